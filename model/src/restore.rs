@@ -16,21 +16,21 @@ use std::fmt;
 
 /// Where a mail service mounts its volume.
 pub const MAIL_DATA: &str = "/srv/mail";
-/// The folder of that volume with the mailboxes.
+/// The folder of the mail volume that holds the mailboxes.
 pub const MAIL_BOXES: &str = "boxes";
 
 /// What a person asked to restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreOptions {
-    /// The friend to restore from; `None`: the one with the newest backup.
+    /// The friend to restore from, or `None` for the friend with the newest backup.
     pub from: Option<HomeName>,
-    /// The snapshot; `None`: the newest.
+    /// The snapshot to restore, or `None` for the newest.
     pub snapshot: Option<String>,
-    /// Restore the last backup made until this time, seconds since the Unix epoch.
+    /// Restore the last backup made until this time, in seconds since the Unix epoch.
     pub as_of_s: Option<u64>,
-    /// One folder, `VOLUME/PATH`, to merge with the present files; `None`: all files are swapped.
+    /// One folder, `VOLUME/PATH`, to merge with the present files. If it is `None`, all files are swapped.
     pub path: Option<String>,
-    /// Restore only what is missing at `path`, from all backups since this time, seconds since the Unix epoch.
+    /// Restore only what is missing at `path`, from all backups since this time, in seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_since_s: Option<u64>,
     /// Finish without the files that are damaged in the backup.
@@ -67,29 +67,32 @@ impl fmt::Display for RestoreSource {
 /// A restore under way, or one whose replaced files are still kept.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Restore {
-    /// Number of the restore in this home: later commands name it.
+    /// The number of the restore in this home, by which later commands refer to it.
     pub number: u64,
+    #[deprecated = "wish=>options"]
     pub wish: RestoreOptions,
     pub stage: RestoreStage,
-    /// How often files were swapped: raised with each undo, so that no swap is done twice.
+    /// A counter that is raised with each undo, so that no swap of files is done twice.
     pub turn: u32,
     pub begun_ms: UnixMs,
     /// Why the restore makes no progress; empty if it does.
+    #[deprecated = "trouble=>error"]
     pub trouble: String,
-    /// The kind of that trouble, if it is a usual one.
+    /// The kind of `error`, if it is a common one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
-    /// Whether no friend has ever had a backup of the service: there is nothing to wait for.
+    /// Whether no friend has ever had a backup of the service, so that there is nothing to wait for.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub never_kept: bool,
-    /// Whether the restored backup was made after the service started with empty volumes: its older data is still
-    /// missing.
+    /// Whether the restored backup was made after the service started with empty volumes, so that its older data is
+    /// still missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[deprecated = "is_since=>is_after_empty_start"]
     pub is_since: bool,
     /// The backup, once the active has chosen it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RestoreSource>,
-    /// The first of the restores of the same files that this one has replaced.
+    /// The number of the first restore of the same files, if this restore has replaced any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<u64>,
     /// The images of the files that are not in use, where they differ: first the backup's, and after the swap those
@@ -123,7 +126,7 @@ pub enum Obstacle {
 pub enum RestoreStage {
     /// The files are copied beside the service's data.
     Filling {
-        /// After `recover`: the service does not run, because its data is missing.
+        /// Whether the service is kept from running because its data is missing, as after `recover`.
         held: bool,
     },
     /// The copied files are merged with the present ones, while the service runs.
@@ -141,36 +144,40 @@ pub enum RestoreStage {
 /// A command about a service's restore.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreOrder {
-    /// `thermidor restore`. Replaces a restore that has changed nothing yet. One of all files also follows an undecided one.
-    Begin { wish: RestoreOptions },
+    /// `thermidor restore`. It replaces a restore that has changed nothing yet. A restore of all files may also follow
+    /// an undecided restore.
+    Begin {
+        #[deprecated = "wish=>options"]
+        wish: RestoreOptions,
+    },
     /// `thermidor restore --undo`: puts the replaced files back, and keeps the restored ones instead.
     Undo,
     /// `thermidor restore --keep`: deletes the files that are set aside.
     Keep,
     /// `thermidor restore --cancel`: gives up a restore that has changed nothing yet. A service that waited for it
-    /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing. One that is held
-    /// after a rescue or a promotion starts on its replica.
+    /// starts with empty volumes, and [`State::unrestored`] remembers that its earlier data is missing. A service that
+    /// is held after a rescue or a promotion starts on its replica.
     Cancel,
-    /// From the active: it fetches the files from this backup.
+    /// The active reports the backup from which it fetches the files.
     Chosen {
         /// The restore's number.
         number: u64,
         source: RestoreSource,
     },
-    /// From the active: it has got these images of the backup, which replace the present ones together with the files.
+    /// The active has fetched these images of the backup, which replace the present ones together with the files.
     Images {
         /// The restore's number.
         number: u64,
         images: Vec<PartImage>,
     },
-    /// From any radiator: the service waits for its data, and its images can't be had. It gets these at once, because no
-    /// radiator takes a service that it could not start.
+    /// Any radiator reports that the service waits for its data, and that its images can't be had. The service gets
+    /// these images at once, because no radiator takes a service that it could not start.
     ReplaceImages {
         /// The restore's number.
         number: u64,
         images: Vec<PartImage>,
     },
-    /// From the active: this stage is complete.
+    /// The active has completed a stage.
     Done {
         /// The restore's number.
         number: u64,
@@ -180,17 +187,19 @@ pub enum RestoreOrder {
         /// service started with empty volumes.
         earlier: bool,
     },
-    /// From the active: the merge is complete.
+    /// The active has completed the merge.
     Merged {
         /// The restore's number.
         number: u64,
         summary: MergeSummary,
     },
-    /// From the active: the restore makes no progress.
+    /// The active reports that the restore makes no progress.
+    #[deprecated = "Trouble=>Stalled"]
     Trouble {
         /// The restore's number.
         number: u64,
-        /// Why; empty: it makes progress again.
+        /// Why the restore makes no progress, or empty if it makes progress again.
+        #[deprecated = "why=>error"]
         why: String,
         /// Whether all friends answer and none has ever had a backup of the service.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -198,28 +207,31 @@ pub enum RestoreOrder {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         obstacle: Option<Obstacle>,
     },
-    /// From the active: all backups were searched, and they have nothing that is missing here.
+    /// The active has searched all backups, and they have nothing that is missing here.
     NothingMissing {
         /// The restore's number.
         number: u64,
         summary: SearchSummary,
     },
-    /// From the active: what the places' answers mean for a service that is held after a rescue or a promotion.
+    /// The active reports what the places' responses mean for a service that is held after a rescue or a promotion.
     Checked {
         /// The check's number.
         number: u64,
         verdict: BackupVerdict,
     },
-    /// From the active: what a person asked for does not exist, so the restore ends before it has changed anything.
+    /// The active has found that what a person asked for does not exist, so the restore ends before it has changed
+    /// anything.
     Impossible {
         /// The restore's number.
         number: u64,
+        #[deprecated = "why=>reason"]
         why: Impossible,
     },
 }
 
 impl RestoreStage {
     /// Whether the service must not run in this stage.
+    #[deprecated = "holds=>holds_service"]
     pub fn holds(self) -> bool {
         matches!(self, Self::Filling { held: true } | Self::Swapping | Self::Undoing)
     }
@@ -237,18 +249,19 @@ impl RestoreOptions {
     }
 
     /// Whether the newest backup of any friend may be used.
+    #[deprecated = "is_open=>accepts_any_backup"]
     pub fn is_open(&self) -> bool {
         self.from.is_none() && self.snapshot.is_none() && self.as_of_s.is_none()
     }
 
-    /// Whether it asks for the state at a time after `than`.
-    pub fn asks_for_later_than(&self, than: UnixMs) -> bool {
-        self.as_of_s.is_some_and(|as_of| as_of.saturating_mul(1000) >= than)
+    /// Whether the options ask for the state at `time_ms` or later.
+    pub fn asks_for_later_than(&self, time_ms: UnixMs) -> bool {
+        self.as_of_s.is_some_and(|as_of| as_of.saturating_mul(1000) >= time_ms)
     }
 }
 
 impl Restore {
-    /// A new restore; `held`: the service waits for it.
+    /// Creates a restore in its first stage. `held` says whether the service waits for it.
     pub fn new(number: u64, wish: RestoreOptions, held: bool, begun_ms: UnixMs) -> Self {
         Self {
             number,
@@ -309,46 +322,47 @@ impl FileSets {
         format!("{service} runs with {}. Set aside are {}", self.used, self.aside)
     }
 
-    /// The commands that decide about them.
+    /// Returns the hint with the commands that decide between the two sets.
     pub fn hint(service: &ServiceName) -> String {
         format!("`thermidor restore {service} --keep` deletes those for good, `--undo` swaps the two sets")
     }
 }
 
 impl State {
-    /// Since when a service's backups lack its earlier data: after the home was recovered it started with empty
-    /// volumes, and that data has not been restored since.
+    /// Returns since when a service's backups lack its earlier data. They do if it started with empty volumes after the
+    /// home was recovered, and that data has not been restored since.
     pub fn unrestored_since(&self, service: &ServiceName) -> Option<UnixMs> {
-        self.unrestored.get(service).copied().filter(|_| !self.restores_everything(service))
+        let since_ms = *self.unrestored.get(service)?;
+        if self.restores_everything(service) { None } else { Some(since_ms) }
     }
 
     /// Whether a restore of everything is meant to add to what has arrived since the home was lost. Mail that started
-    /// with empty mailboxes then gets its earlier messages merged with the new ones, so that no new one is lost. Somebody
-    /// who names a snapshot, or a time after that start, wants everything as it was then.
-    pub fn adds_to_new_data(&self, service: &ServiceName, wish: &RestoreOptions) -> bool {
-        let is_before = self.unrestored_since(service).is_some_and(|began| !wish.asks_for_later_than(began));
+    /// with empty mailboxes then gets its earlier messages merged with the new ones, so that no new message is lost.
+    /// Somebody who names a snapshot, or a time after that start, wants everything as it was then.
+    pub fn adds_to_new_data(&self, service: &ServiceName, options: &RestoreOptions) -> bool {
+        let wants_earlier_data =
+            self.unrestored_since(service).is_some_and(|began| !options.asks_for_later_than(began));
         let is_held = self.blocked_by_restore(service).is_some();
-        wish.path.is_none() && wish.snapshot.is_none() && is_before && !is_held
+        options.path.is_none() && options.snapshot.is_none() && wants_earlier_data && !is_held
     }
 
     /// Whether the restore of a service has brought back all data from before the home was lost, or is certain to: all
     /// files were swapped, or all mailboxes merged.
     pub(crate) fn restores_everything(&self, service: &ServiceName) -> bool {
-        self.restores.get(service).is_some_and(|restore| {
-            let brings_all = match &restore.wish.path {
-                None => !restore.stage.is_before_the_swap(),
-                Some(path) => {
-                    restore.stage == RestoreStage::Cleaning && self.mailboxes(service).as_ref() == Some(path)
-                }
-            };
-            brings_all && !restore.is_undone() && !restore.is_since && restore.wish.deleted_since_s.is_none()
-        })
+        let Some(restore) = self.restores.get(service) else { return false };
+        let brings_all = match &restore.wish.path {
+            None => !restore.stage.is_before_the_swap(),
+            Some(path) => {
+                restore.stage == RestoreStage::Cleaning && self.mailboxes(service).as_ref() == Some(path)
+            }
+        };
+        brings_all && !restore.is_undone() && !restore.is_since && restore.wish.deleted_since_s.is_none()
     }
 
     /// Why the last restore of a service ended without restoring anything, if what was asked for did not exist.
     pub fn impossible_restore(&self, service: &ServiceName) -> Option<&Impossible> {
         match self.last_restore_event(service)? {
-            Fact::Restore(RestoreEvent::Step { step: RestoreStep::Impossible(why), .. }) => Some(why),
+            Fact::Restore(RestoreEvent::Step { step: RestoreStep::Impossible(reason), .. }) => Some(reason),
             _ => None,
         }
     }
@@ -363,10 +377,10 @@ impl State {
         Some(&event?.fact)
     }
 
-    /// How the last restore of a service has begun or ended.
+    /// Returns the event that records how the last restore of a service has begun or ended.
     pub fn last_restore_event(&self, service: &ServiceName) -> Option<&Fact> {
         let event = self.last_event(
-            |fact| matches!(fact, Fact::Restore(RestoreEvent::Step { service: of, .. }) if of == service),
+            |fact| matches!(fact, Fact::Restore(RestoreEvent::Step { service: subject, .. }) if subject == service),
         );
         Some(&event?.fact)
     }
@@ -380,19 +394,21 @@ impl State {
         stage == Some(RestoreStage::Filling { held: true }) || self.backup_check(service).is_some_and(is_held)
     }
 
-    /// The folder with all mailboxes of a mail service, `VOLUME/PATH`: it can be merged message by message.
+    /// Returns the folder with all mailboxes of a mail service, as `VOLUME/PATH`. It can be merged message by message.
     pub fn mailboxes(&self, service: &ServiceName) -> Option<String> {
         self.place_of_mailboxes(service).map(|(volume, folder)| format!("{volume}/{folder}"))
     }
 
-    /// The same as the volume and the path in it.
+    /// Returns the volume with the mailboxes of a mail service, and the path of their folder in it.
+    #[deprecated = "place_of_mailboxes=>mailboxes_location"]
     pub fn place_of_mailboxes(&self, service: &ServiceName) -> Option<(&VolumeName, String)> {
         let spec = self.declared_service(service)?;
         let is_data = |path: &str| path.trim_end_matches('/') == MAIL_DATA;
         let mount = spec.volumes.iter().find(|mount| is_data(&mount.path))?;
-        let above =
+
+        let subpath =
             mount.subpath.iter().flat_map(|path| path.split('/')).filter(|name| !matches!(*name, "" | "."));
-        let folder = above.chain([MAIL_BOXES]).collect::<Vec<_>>().join("/");
+        let folder = subpath.chain([MAIL_BOXES]).collect::<Vec<_>>().join("/");
         matches!(spec.recipe, Some(RecipeSpec::Mail(_))).then_some((&mount.volume, folder))
     }
 
@@ -400,7 +416,8 @@ impl State {
     /// missing. A restore that has changed nothing yet is dropped.
     pub(crate) fn keep_open_restores(&mut self, is_declared: impl Fn(&ServiceName) -> bool) {
         let is_dropped = |name: &&ServiceName| !is_declared(name) && self.fetching_restore(name).is_some();
-        for name in Vec::from_iter(self.restores.keys().filter(is_dropped).cloned()) {
+        let dropped: Vec<_> = self.restores.keys().filter(is_dropped).cloned().collect();
+        for name in dropped {
             self.drop_unswapped_restore(&name);
         }
     }
@@ -419,17 +436,18 @@ impl State {
         }
     }
 
-    /// The restore whose files wait for `--keep` or `--undo`, also while a later one is fetching.
+    /// Returns the restore whose files wait for `--keep` or `--undo`, also while a later restore is fetching.
     pub fn undecided_restore(&self, service: &ServiceName) -> Option<&Restore> {
         let restore = self.restores.get(service)?;
-        Some(restore.undecided.as_deref().unwrap_or(restore)).filter(|it| it.stage == RestoreStage::Swapped)
+        let candidate = restore.undecided.as_deref().unwrap_or(restore);
+        (candidate.stage == RestoreStage::Swapped).then_some(candidate)
     }
 
-    /// A service's restore, unless that is only the undecided one which it had in an earlier state too.
+    /// Returns a service's restore, unless it is just the undecided restore that the service had in `earlier` too.
     pub fn restore_since(&self, earlier: &State, service: &ServiceName) -> Option<&Restore> {
-        let known = earlier.undecided_restore(service).map(|it| (it.number, it.turn, it.stage));
-        let is_known = |it: &Restore| known == Some((it.number, it.turn, it.stage));
-        self.restores.get(service).filter(|restore| !is_known(restore))
+        let identity = |restore: &Restore| (restore.number, restore.turn, restore.stage);
+        let known = earlier.undecided_restore(service).map(identity);
+        self.restores.get(service).filter(|restore| known != Some(identity(restore)))
     }
 
     /// The restore that fetches files, or waits to, while its service goes on.
@@ -437,24 +455,25 @@ impl State {
         self.restores.get(service).filter(|restore| restore.stage == RestoreStage::Filling { held: false })
     }
 
-    /// That restore, if it is about the same files as `wish`.
-    pub fn fetching_restore_of(&self, service: &ServiceName, wish: &RestoreOptions) -> Option<&Restore> {
-        self.fetching_restore(service).filter(|restore| restore.wish.path == wish.path)
+    /// Returns the [fetching restore](Self::fetching_restore), if it is about the same files as `options`.
+    pub fn fetching_restore_of(&self, service: &ServiceName, options: &RestoreOptions) -> Option<&Restore> {
+        self.fetching_restore(service).filter(|restore| restore.wish.path == options.path)
     }
 
     /// What a restore is about, as a person would say it: a mailbox, a path in the container, or all files.
-    pub fn restored_part(&self, service: &ServiceName, wish: &RestoreOptions) -> String {
-        let all = if wish.path.is_none() { "all files" } else { "all mailboxes" };
-        self.typed_part(service, wish).unwrap_or_else(|| all.into())
+    pub fn restored_part(&self, service: &ServiceName, options: &RestoreOptions) -> String {
+        let all = if options.path.is_none() { "all files" } else { "all mailboxes" };
+        self.typed_part(service, options).unwrap_or_else(|| all.into())
     }
 
-    /// The same as a person would type it; `None` for all files or all mailboxes.
-    pub fn typed_part(&self, service: &ServiceName, wish: &RestoreOptions) -> Option<String> {
-        let path = wish.path.as_ref()?;
-        (wish.path != self.mailboxes(service)).then(|| self.part_at(service, path))
+    /// Returns what a restore is about as a person would type it, or `None` for all files or all mailboxes.
+    pub fn typed_part(&self, service: &ServiceName, options: &RestoreOptions) -> Option<String> {
+        let path = options.path.as_ref()?;
+        (options.path != self.mailboxes(service)).then(|| self.part_at(service, path))
     }
 
-    /// Whether its backups have plain folders, which exist only on the radiator that runs it, and have no snapshots.
+    /// Whether a service's backups include plain folders, which exist only on the radiator that runs it, and have no
+    /// snapshots.
     pub fn has_backups_read_in_place(&self, service: &ServiceName) -> bool {
         self.volumes_of(service).any(|(_, volume)| volume.driver.is_folder())
             || self.declared_service(service).is_some_and(|spec| spec.backed_up_folders().next().is_some())
@@ -467,6 +486,7 @@ impl State {
         if self.backup_check(service).is_some() {
             return true;
         }
+
         let Some(restore) = self.restores.get(service) else { return self.is_between_versions(service) };
         match restore.stage {
             RestoreStage::Swapped => false,
@@ -479,22 +499,22 @@ impl State {
 
     /// Whether a restore or an update has begun to exchange a service's files since an earlier state.
     pub fn has_swapped_since(&self, earlier: &State, service: &ServiceName) -> bool {
-        let swap = |state: &State| {
+        let swap_in = |state: &State| {
             let restore = state.restores.get(service)?;
             let has_begun = !restore.wish.merges() && !restore.stage.is_before_the_swap();
             has_begun.then_some((restore.number, restore.turn))
         };
-        swap(self).is_some_and(|now| Some(now) != swap(earlier)) || self.has_gone_back_since(earlier, service)
+        swap_in(self).is_some_and(|now| Some(now) != swap_in(earlier))
+            || self.has_gone_back_since(earlier, service)
     }
 
-    /// Whether a restore of the service has not put its files in place yet: none of its backups is deleted
-    /// meanwhile.
+    /// Whether a restore of the service has not put its files in place yet. None of its backups is deleted meanwhile.
     pub fn is_restoring(&self, service: &ServiceName) -> bool {
         self.restores.get(service).is_some_and(|restore| restore.stage != RestoreStage::Swapped)
             || self.backup_check(service).is_some()
     }
 
-    /// Why a restore keeps a service from running: its volumes are attached, but no container runs.
+    /// Returns why a restore keeps a service from running. Its volumes are then attached, but no container runs.
     pub fn blocked_by_restore(&self, service: &ServiceName) -> Option<&'static str> {
         if self.backup_check(service).is_some() {
             return Some(match self.fetching_restore(service) {
@@ -502,6 +522,7 @@ impl State {
                 None => "waits until it is known that no backup is newer than its replica",
             });
         }
+
         let restore = self.restores.get(service)?;
         match restore.stage {
             RestoreStage::Filling { held: true } => Some("waits until its data is restored from a backup"),

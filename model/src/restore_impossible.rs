@@ -1,10 +1,11 @@
-//! Why a restore can't do what a person has asked for. Another attempt would find the same.
+//! The reasons why a restore can't do what a person has asked for. Another attempt would fail in the same way.
 
 use crate::name::HomeName;
 use crate::restore::RestoreSource;
 use crate::restore_result::{Absence, Names, Replacement, SearchSummary};
 use serde::{Deserialize, Serialize};
 
+/// Why a restore has ended without restoring anything.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Impossible {
     NoSnapshot {
@@ -28,8 +29,9 @@ pub enum Impossible {
         path: String,
         engine: String,
     },
-    /// `named` is a database, or a part of one, and can't be merged.
+    /// `path` is a database, or a part of one, and can't be merged.
     Database {
+        #[deprecated = "named=>path"]
         named: String,
         is_part: bool,
         engine: String,
@@ -41,21 +43,25 @@ pub enum Impossible {
     },
 }
 
+/// A path that the backup does not have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathNotFound {
     pub source: RestoreSource,
-    /// As a person would type it.
+    /// The missing path, as a person would type it.
     pub path: String,
-    /// The nearest folder above it that the backup has, and its content. `None`: the backup has no files.
+    /// The nearest folder above the path that the backup has, and its content. `None` if the backup has no files.
     pub nearest: Option<(Listed, Names)>,
-    /// The places all of whose backups were read; with `is_since`, only those since some time.
+    /// The places all of whose backups were read.
     pub searched: Vec<HomeName>,
+    /// Whether the search covered only the backups since some time.
+    #[deprecated = "is_since=>is_time_limited"]
     pub is_since: bool,
     pub absent: Vec<Absence>,
 }
 
 /// What the names in a folder of a backup stand for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated = "Listed=>ListingKind"]
 pub enum Listed {
     Volumes,
     Mailboxes,
@@ -63,11 +69,12 @@ pub enum Listed {
     Files { folder: String },
 }
 
+/// Why a `host:` folder can't be restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FolderObstacle {
     OtherRestore,
     SingleFile,
     InnerMount,
-    /// It contains backups or data of Thermidor itself.
+    /// The folder contains backups or data of Thermidor itself.
     OwnData,
 }

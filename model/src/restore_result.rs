@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Most names in a message or an event.
+/// The most names that a message or an event lists.
 const NAMES_MAX: usize = 20;
 
 /// What a person has to know of a restored backup.
@@ -44,14 +44,14 @@ pub struct Absence {
 
 impl fmt::Display for Absence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let may = if self.was_search { "have more" } else { "be newer" };
-        write!(f, "The backups at {} were not available, and may {may}", self.place)
+        let possibility = if self.was_search { "have more" } else { "be newer" };
+        write!(f, "The backups at {} were not available, and may {possibility}", self.place)
     }
 }
 
-/// "alice's and disk's backups"
+/// Names the backups at these places, as in "alice's and disk's backups".
 pub fn backups_of(places: &[HomeName]) -> String {
-    let owners = Vec::from_iter(places.iter().map(|place| format!("{place}'s")));
+    let owners: Vec<_> = places.iter().map(|place| format!("{place}'s")).collect();
     format!("{} backups", owners.join(" and "))
 }
 
@@ -94,23 +94,25 @@ impl fmt::Display for Names {
     }
 }
 
+/// What a merge of restored files with the present ones has done.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeSummary {
-    /// `None`: an earlier attempt has merged an unknown number.
+    /// `None` if an earlier attempt has merged an unknown number of files.
     pub counts: Option<MergeCounts>,
     /// Whether all backups since some time were read, and not only one.
     pub was_search: bool,
-    /// The first of the databases that were not touched, and how many more there are.
+    /// The first few of the databases that were not touched.
     pub left_alone: Vec<SkippedDatabase>,
+    /// How many more databases were not touched.
     pub more_left_alone: usize,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeCounts {
     pub added: u64,
-    /// Those of the added files that are messages.
+    /// How many of the added files are messages.
     pub messages: u64,
-    /// Files that differ, and were stored beside the present ones.
+    /// How many files differ, and were stored beside the present ones.
     pub beside: u64,
 }
 
@@ -123,9 +125,9 @@ pub struct SkippedDatabase {
 /// The restore that would replace a path as a whole.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replacement {
-    /// As the container sees it.
+    /// The path as the container sees it.
     pub path: String,
-    /// These two are set as far as the person has chosen a backup.
+    /// The place of the backup. Like `snapshot`, it is set only as far as the person has chosen a backup.
     pub from: Option<HomeName>,
     pub snapshot: Option<String>,
 }
@@ -146,7 +148,7 @@ impl Replacement {
 /// A search for deleted files that has found none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SearchSummary {
-    /// As a person would type it; `None`: all mailboxes.
+    /// The searched part as a person would type it, or `None` for all mailboxes.
     pub part: Option<String>,
     pub places: Vec<HomeName>,
 }

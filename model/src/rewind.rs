@@ -4,23 +4,26 @@
 use crate::name::{ServiceName, UnixMs, VolumeName};
 use crate::state::State;
 
-/// UIDVALIDITY values that are skipped: Dovecot counts up by one for each folder, also for those that are lost.
-const VALIDITIES_APART: u64 = 1000;
+/// How many UIDVALIDITY values are skipped. Dovecot counts up by one for each folder, also for folders that are lost.
+const VALIDITY_GAP: u64 = 1000;
 /// Where UIDVALIDITY starts over. It leaves room below 2³² for an account's folders; as a time it is in 2096.
 const VALIDITY_END: u64 = 4_000_000_000;
 
 impl State {
-    /// Records that a volume goes on from a replica that lacks acknowledged writes. Each mark differs from the one before,
-    /// whatever the clock says.
+    /// Records that a volume goes on from a replica that lacks acknowledged writes. Each mark differs from the previous
+    /// mark, whatever the clock says.
+    #[deprecated = "note_rewind=>record_rewind"]
     pub(crate) fn note_rewind(&mut self, at: UnixMs, volume: &VolumeName) {
         let mark = self.rewound.entry(volume.clone()).or_default();
         *mark = at.max(mark.saturating_add(1));
     }
 
-    /// The same for a rescue, in which any replica may have been left behind without knowing it.
+    /// Records a rewind of every volume with replicas, because a rescue may have left any replica behind unnoticed.
+    #[deprecated = "note_rescue=>record_rescue"]
     pub(crate) fn note_rescue(&mut self, at: UnixMs) {
         let replicated = self.volumes.iter().filter(|(_, volume)| !volume.driver.is_folder());
-        for name in replicated.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        let names: Vec<_> = replicated.map(|(name, _)| name.clone()).collect();
+        for name in names {
             self.note_rewind(at, &name);
         }
     }
@@ -36,20 +39,20 @@ impl State {
     }
 }
 
-/// The first of the UIDVALIDITY values for an account's folders that start anew.
+/// Returns the first of the UIDVALIDITY values for an account's folders that start anew.
 ///
 /// `counter` is the last value that the account is known to have used, and `changed_s` the last time at which its files
-/// are known to have changed. A clock that is past both tells this start from every earlier one with the same files. With
-/// any other clock, the random number `chance` does.
-pub fn next_uid_validity(counter: u32, changed_s: u64, now_s: u64, chance: u16) -> u32 {
+/// are known to have changed. A clock that is past both distinguishes this start from every earlier start with the same
+/// files. With any other clock, the number `random` does so.
+pub fn next_uid_validity(counter: u32, changed_s: u64, now_s: u64, random: u16) -> u32 {
     let known = u64::from(counter).max(if changed_s < VALIDITY_END { changed_s } else { 0 });
     let is_plausible = known < now_s && now_s < VALIDITY_END;
-    let base = if is_plausible { now_s } else { known + u64::from(chance) };
-    (base % VALIDITY_END + VALIDITIES_APART) as u32
+    let base = if is_plausible { now_s } else { known + u64::from(random) };
+    (base % VALIDITY_END + VALIDITY_GAP) as u32
 }
 
-/// The first UID of a folder that starts anew. mbsync takes a new UIDVALIDITY for a mistake if the UIDs still fit, and
-/// then overlooks messages, so they rise too. More than half of the 32 bits' range stays free.
+/// Returns the first UID of a folder that starts anew. mbsync takes a new UIDVALIDITY for a mistake if the UIDs still
+/// fit, and then overlooks messages, so the UIDs rise too. More than half of the 32 bits' range stays free.
 pub fn first_uid(uid_validity: u32) -> u32 {
     uid_validity / 2
 }
@@ -67,7 +70,7 @@ mod tests {
 
     #[test]
     fn with_a_good_clock_each_start_from_the_same_backup_has_a_higher_validity() {
-        let at = |now_s, chance| next_uid_validity(MADE, BACKED_UP, now_s, chance);
+        let at = |now_s, random| next_uid_validity(MADE, BACKED_UP, now_s, random);
         assert!(u64::from(at(BACKED_UP + 1, 9)) > BACKED_UP + 500, "folders were made since the backup");
         assert!(at(BACKED_UP + 2, 0) > at(BACKED_UP + 1, u16::MAX));
     }
@@ -75,7 +78,8 @@ mod tests {
     #[test]
     fn with_a_wrong_clock_the_validity_still_rises_and_two_starts_differ() {
         for now_s in [0, u64::from(MADE) + 5, BACKED_UP, 1 << 32, u64::MAX] {
-            let [one, other] = [0, 1].map(|chance| next_uid_validity(MADE, BACKED_UP, now_s, chance));
+            let one = next_uid_validity(MADE, BACKED_UP, now_s, 0);
+            let other = next_uid_validity(MADE, BACKED_UP, now_s, 1);
             assert!(u64::from(one) > BACKED_UP && one != other && other < 1 << 31, "{now_s}: {one}, {other}");
         }
         assert!(next_uid_validity(MADE, u64::MAX, 0, 0) > MADE, "a file is dated far ahead");
@@ -90,7 +94,7 @@ mod tests {
         }
     }
 
-    /// Mail runs on radiator 1 of 3.
+    /// Returns a home in which mail runs on radiator 1 of 3.
     fn mail_home() -> State {
         let mut state = serving_home(3, 1);
         let mut spec = home_spec(3);
@@ -149,6 +153,7 @@ mod tests {
         let at = Some(Position { epoch: 1, seq: 7 });
         drop_from_set(&mut state, 2, at);
         assert_eq!(state.mail_rewound(&mail()), None, "its radiator may only be slow to start");
+
         let mut given_up = state.clone();
         promote(&mut given_up, 1);
         assert!(given_up.mail_rewound(&mail()).is_some());

@@ -1,20 +1,20 @@
-//! Bit rot: decides which replicas have the right data, and records findings and progress. Pure functions; the
-//! primary's and the secondary's parts are in the crate `thermidor-replication`.
+//! Pure functions that decide which replicas have the right data after bit rot, and record a scrub's findings and
+//! progress. The primary's and the secondary's parts are in the crate `thermidor-replication`.
 
 use crate::name::{NodeId, UnixMs};
 use crate::replica::EXTENT_BYTES;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Findings that are kept by extent; more are only counted.
+/// How many findings are kept by extent. Further findings are only counted.
 pub const FINDINGS_MAX: usize = 64;
-/// Most recent repairs that are kept.
+/// How many of the most recent repairs are kept.
 pub const REPAIRS_MAX: usize = 8;
 
 /// Whether an extent still matches its checksum: the hash that all replicas agreed on, valid until the next write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ChecksumState {
-    /// No checksum: the extent was written since, or never scrubbed.
+    /// There is no checksum, because the extent was written since its last scrub, or was never scrubbed.
     Absent,
     Whole,
     /// The hash differs although nobody wrote the extent: the data has rotted.
@@ -24,13 +24,14 @@ pub enum ChecksumState {
 /// What a replica reads of an extent on its disk, not in the page cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ExtentScan {
-    /// BLAKE3; `None`: the disk could not read the extent.
+    /// The BLAKE3 of the extent, or `None` if the disk could not read it.
     pub hash: Option<[u8; 32]>,
     pub checksum: ChecksumState,
-    /// A resync has copied it from another replica, and no comparison has verified it since.
+    /// Whether a resync has copied the extent from another replica, and no comparison has verified it since.
     pub is_copy: bool,
 }
 
+/// The result of comparing one extent on all replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// All replicas have the same data.
@@ -44,56 +45,70 @@ pub enum Verdict {
     Undecided,
 }
 
-/// Decides from what all replicas found of an extent at one position of the stream.
+/// Decides which data is right, from the scans of an extent that all replicas made at one position of the stream.
 ///
-/// Data under a broken checksum is wrong, also on replicas that copied it. Of the rest, data under a whole checksum is right;
-/// else what at least two originals have, and more than half of them; else what all readable ones have. A copy has no vote,
-/// since it shares the rot of its source. If the evidence contradicts itself, nothing is decided.
-pub fn compare_scans(found: &BTreeMap<NodeId, ExtentScan>) -> Verdict {
-    let held = |found: &ExtentScan, checksum| found.hash.filter(|_| found.checksum == checksum);
-    let rotten: BTreeSet<[u8; 32]> = found.values().filter_map(|f| held(f, ChecksumState::Broken)).collect();
+/// Data under a broken checksum is wrong, also on replicas that copied it. Of the rest, data under a whole checksum is
+/// right; else what at least two originals have, and more than half of them; else what all readable replicas have. A
+/// copy has no vote, since it shares the rot of its source. If the evidence contradicts itself, nothing is decided.
+pub fn compare_scans(scans: &BTreeMap<NodeId, ExtentScan>) -> Verdict {
+    let hashes_with = |checksum: ChecksumState| {
+        scans.values().filter(move |scan| scan.checksum == checksum).filter_map(|scan| scan.hash)
+    };
+    let rotten: BTreeSet<[u8; 32]> = hashes_with(ChecksumState::Broken).collect();
     let trusted: Vec<[u8; 32]> =
-        found.values().filter_map(|f| f.hash).filter(|hash| !rotten.contains(hash)).collect();
-    let values: BTreeSet<[u8; 32]> = trusted.iter().copied().collect();
-    let only = |values: &BTreeSet<[u8; 32]>| values.first().copied().filter(|_| values.len() == 1);
-    if trusted.len() == found.len()
-        && let Some(hash) = only(&values)
+        scans.values().filter_map(|scan| scan.hash).filter(|hash| !rotten.contains(hash)).collect();
+    let distinct: BTreeSet<[u8; 32]> = trusted.iter().copied().collect();
+    if trusted.len() == scans.len()
+        && let Some(hash) = only_hash(&distinct)
     {
         return Verdict::Alike(hash);
     }
-    let sealed =
-        found.values().filter_map(|f| held(f, ChecksumState::Whole)).filter(|hash| !rotten.contains(hash));
-    let sealed: BTreeSet<[u8; 32]> = sealed.collect();
-    let originals = || found.values().filter(|f| !f.is_copy);
-    let votes = |hash: &[u8; 32]| originals().filter(|f| f.hash == Some(*hash)).count();
-    let most = |hash: &&[u8; 32]| votes(hash) > 1 && votes(hash) * 2 > originals().count();
-    let by_number = values.iter().find(most).copied().or_else(|| only(&values));
-    let good = match (only(&sealed), by_number) {
-        (Some(sealed), Some(most)) if sealed != most => None,
-        (None, _) if !sealed.is_empty() => None,
-        (sealed, most) => sealed.or(most),
+
+    // The checksums are one kind of evidence.
+    let whole: BTreeSet<[u8; 32]> =
+        hashes_with(ChecksumState::Whole).filter(|hash| !rotten.contains(hash)).collect();
+
+    // The votes of the originals are the other kind.
+    let originals = || scans.values().filter(|scan| !scan.is_copy);
+    let votes = |hash: &[u8; 32]| originals().filter(|scan| scan.hash == Some(*hash)).count();
+    let has_majority = |hash: &&[u8; 32]| votes(hash) > 1 && votes(hash) * 2 > originals().count();
+    let by_votes = distinct.iter().find(has_majority).copied().or_else(|| only_hash(&distinct));
+
+    let good = match (only_hash(&whole), by_votes) {
+        (Some(by_checksum), Some(by_votes)) if by_checksum != by_votes => None,
+        (None, _) if !whole.is_empty() => None,
+        (by_checksum, by_votes) => by_checksum.or(by_votes),
     };
     let Some(good) = good else { return Verdict::Undecided };
-    let wrong = found.iter().filter(|(_, f)| f.hash != Some(good)).map(|(node, _)| *node).collect();
+    let wrong = scans.iter().filter(|(_, scan)| scan.hash != Some(good)).map(|(node, _)| *node).collect();
     Verdict::Wrong { good, wrong }
 }
 
-/// How fast a volume is searched.
+/// Returns the hash of a set that has exactly one.
+fn only_hash(hashes: &BTreeSet<[u8; 32]>) -> Option<[u8; 32]> {
+    if hashes.len() == 1 { hashes.first().copied() } else { None }
+}
+
+/// How fast a volume is scrubbed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Pace {
-    /// Interval between the beginnings of two passes, ms.
+    /// The interval between the beginnings of two passes.
+    #[deprecated = "pass_every_ms=>pass_interval_ms"]
     pub pass_every_ms: u64,
-    /// A volume's first pass waits so long for its file system and its replicas, or it would only find holes, ms.
+    /// How long a volume's first pass waits for its file system and its replicas. It would otherwise only find holes.
     pub first_pass_delay_ms: u64,
-    /// The shortest interval between two extents in an automatic pass, ms.
+    /// The shortest interval between two extents in an automatic pass.
     pub interval_min_ms: u64,
-    /// The longest one, ms.
+    /// The longest interval between two extents in an automatic pass.
     pub interval_max_ms: u64,
-    /// Extents scrubbed in parallel in a pass that a person asked for.
+    /// How many extents are scrubbed in parallel in a pass that a person asked for.
+    #[deprecated = "at_once=>concurrency"]
     pub at_once: usize,
-    /// Progress is recorded after so many extents ...
+    /// The number of extents after which progress is recorded.
+    #[deprecated = "note_extents=>record_after_extents"]
     pub note_extents: u64,
-    /// ... or so long, ms.
+    /// The time after which progress is recorded, even if fewer extents were scrubbed.
+    #[deprecated = "note_ms=>record_interval_ms"]
     pub note_ms: u64,
 }
 
@@ -116,9 +131,9 @@ impl Pace {
     /// The interval between two extents with which a pass ends halfway to the next one, even if none of the rest is a
     /// hole. The other half is for resyncs, and for times in which the service does not run.
     pub fn interval_ms(&self, record: &ScrubRecord, now_ms: UnixMs) -> u64 {
-        let left_ms = record.began_ms.saturating_add(self.pass_every_ms / 2).saturating_sub(now_ms);
-        let left_extents = record.extents.saturating_sub(record.next).max(1);
-        (left_ms / left_extents).clamp(self.interval_min_ms, self.interval_max_ms)
+        let remaining_ms = record.began_ms.saturating_add(self.pass_every_ms / 2).saturating_sub(now_ms);
+        let remaining_extents = record.extents.saturating_sub(record.next).max(1);
+        (remaining_ms / remaining_extents).clamp(self.interval_min_ms, self.interval_max_ms)
     }
 }
 
@@ -126,7 +141,7 @@ impl Pace {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Finding {
     pub at_ms: UnixMs,
-    /// Replicas with the same data, group by group.
+    /// The replicas, in groups that have the same data.
     pub groups: Vec<Vec<NodeId>>,
     /// Replicas whose disk could not read the extent.
     pub unreadable: Vec<NodeId>,
@@ -135,11 +150,11 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub fn new(at_ms: UnixMs, found: &BTreeMap<NodeId, ExtentScan>, undecided: bool) -> Self {
+    pub fn new(at_ms: UnixMs, scans: &BTreeMap<NodeId, ExtentScan>, undecided: bool) -> Self {
         let mut groups: BTreeMap<[u8; 32], Vec<NodeId>> = BTreeMap::new();
         let mut unreadable = vec![];
-        for (node, found) in found {
-            match found.hash {
+        for (node, scan) in scans {
+            match scan.hash {
                 Some(hash) => groups.entry(hash).or_default().push(*node),
                 None => unreadable.push(*node),
             }
@@ -147,8 +162,8 @@ impl Finding {
         Self { at_ms, groups: groups.into_values().collect(), unreadable, undecided }
     }
 
-    /// Whether no replica certainly has the whole extent: one can't read it, and the others may have copied it from
-    /// that one.
+    /// Whether no replica certainly has the whole extent: one replica can't read it, and the others may have copied it
+    /// from there.
     fn is_lost(&self) -> bool {
         self.undecided && !self.unreadable.is_empty() && self.groups.len() < 2
     }
@@ -161,9 +176,9 @@ impl Finding {
         )
     }
 
-    /// For people; `name` returns a radiator's name.
+    /// Describes the finding for people. `name` returns a radiator's name.
     pub fn describe(&self, extent: u64, name: impl Fn(NodeId) -> String) -> String {
-        let list = |nodes: &[NodeId]| nodes.iter().map(|n| name(*n)).collect::<Vec<_>>().join(" and ");
+        let list = |nodes: &[NodeId]| nodes.iter().map(|node| name(*node)).collect::<Vec<_>>().join(" and ");
         if self.is_lost() {
             return format!(
                 "{} can't be read on {}, and no other radiator surely has it: the file that lies there gives an error, \
@@ -172,6 +187,7 @@ impl Finding {
                 list(&self.unreadable)
             );
         }
+
         let mut parts: Vec<String> = self.groups.iter().map(|group| list(group)).collect();
         if !self.unreadable.is_empty() {
             parts.push(format!("{} (can't be read)", list(&self.unreadable)));
@@ -180,6 +196,7 @@ impl Finding {
             [one] => format!("{one}: it changed without being written"),
             _ => format!("differs: {}", parts.join(" against ")),
         };
+
         let end = if self.undecided {
             "nobody can tell which is right, nothing was changed"
         } else {
@@ -192,7 +209,6 @@ impl Finding {
 /// A successful repair.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Repair {
-    /// When, Unix ms.
     pub at_ms: UnixMs,
     pub extent: u64,
     /// Replicas with wrong data.
@@ -201,12 +217,12 @@ pub struct Repair {
 
 impl Repair {
     pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
-        let wrong: Vec<String> = self.wrong.iter().map(|n| name(*n)).collect();
+        let wrong: Vec<String> = self.wrong.iter().map(|node| name(*node)).collect();
         repair_text(self.extent, &wrong)
     }
 }
 
-/// A repair, for people.
+/// Describes a repair for people.
 pub fn repair_text(extent: u64, radiators: &[String]) -> String {
     format!(
         "{} was wrong on {} and was repaired from another replica",
@@ -215,26 +231,27 @@ pub fn repair_text(extent: u64, radiators: &[String]) -> String {
     )
 }
 
-/// An extent's position in the device, for people.
+/// Describes an extent's position in the device for people.
 pub fn offset_text(extent: u64) -> String {
     format!("MiB {}", (extent * EXTENT_BYTES) >> 20)
 }
 
-/// Progress and findings of the search. Every replica stores it, so that the next primary can continue.
+/// The progress and findings of a volume's scrub. Every replica stores them, so that the next primary can continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ScrubRecord {
-    /// Number of the current or last pass; 0: none has begun yet.
+    /// The number of the current or last pass, or 0 if none has begun yet.
     pub pass: u64,
     pub running: bool,
-    /// A person asked for this pass: it runs at full speed.
+    /// Whether a person asked for this pass, which then runs at full speed.
+    #[deprecated = "asked=>is_requested"]
     pub asked: bool,
     /// The next extent to scrub.
     pub next: u64,
     /// Number of extents of the volume.
     pub extents: u64,
-    /// Beginning of the pass, Unix ms.
+    /// When the pass began.
     pub began_ms: UnixMs,
-    /// End of the last complete pass, Unix ms; 0: there was none.
+    /// When the last complete pass ended, or 0 if there was none.
     pub ended_ms: UnixMs,
     /// Replicas that were compared in the whole pass.
     pub compared: BTreeSet<NodeId>,
@@ -243,7 +260,7 @@ pub struct ScrubRecord {
     pub repairs: Vec<Repair>,
     /// Extents on which replicas still differ.
     pub open: BTreeMap<u64, Finding>,
-    /// Number of further such extents in this pass.
+    /// How many differing extents this pass has found beyond those in `open`.
     pub open_more: u64,
 }
 
@@ -255,10 +272,17 @@ impl ScrubRecord {
 
     /// Extents that no replica has completely, with the replicas that lack a part.
     pub fn incomplete_extents(&self) -> BTreeMap<u64, BTreeSet<NodeId>> {
-        let lacking = |f: &Finding| f.unreadable.iter().chain(f.groups.iter().flatten()).copied().collect();
-        self.open.iter().filter(|(_, f)| f.is_lost()).map(|(extent, f)| (*extent, lacking(f))).collect()
+        let lacking = |finding: &Finding| {
+            finding.unreadable.iter().chain(finding.groups.iter().flatten()).copied().collect()
+        };
+        self.open
+            .iter()
+            .filter(|(_, finding)| finding.is_lost())
+            .map(|(extent, finding)| (*extent, lacking(finding)))
+            .collect()
     }
 
+    #[deprecated = "note_repair=>record_repair"]
     pub fn note_repair(&mut self, repair: Repair) {
         self.repaired += 1;
         self.repaired_ever += 1;
@@ -267,6 +291,7 @@ impl ScrubRecord {
         self.repairs.drain(..surplus);
     }
 
+    #[deprecated = "note_finding=>record_finding"]
     pub fn note_finding(&mut self, extent: u64, finding: Finding) {
         if self.open.len() < FINDINGS_MAX || self.open.contains_key(&extent) {
             self.open.insert(extent, finding);
@@ -284,17 +309,17 @@ mod tests {
     const B: [u8; 32] = [2; 32];
     const C: [u8; 32] = [3; 32];
 
-    fn all(found: &[(Option<[u8; 32]>, ChecksumState)]) -> BTreeMap<NodeId, ExtentScan> {
-        let found = found.iter().enumerate();
-        found
-            .map(|(at, (hash, checksum))| {
-                (at as NodeId + 1, ExtentScan { hash: *hash, checksum: *checksum, is_copy: false })
+    fn all(scans: &[(Option<[u8; 32]>, ChecksumState)]) -> BTreeMap<NodeId, ExtentScan> {
+        let scans = scans.iter().enumerate();
+        scans
+            .map(|(index, (hash, checksum))| {
+                (index as NodeId + 1, ExtentScan { hash: *hash, checksum: *checksum, is_copy: false })
             })
             .collect()
     }
 
-    fn good(found: &[(Option<[u8; 32]>, ChecksumState)]) -> Option<[u8; 32]> {
-        match compare_scans(&all(found)) {
+    fn good(scans: &[(Option<[u8; 32]>, ChecksumState)]) -> Option<[u8; 32]> {
+        match compare_scans(&all(scans)) {
             Verdict::Wrong { good, .. } => Some(good),
             _ => None,
         }
@@ -305,8 +330,8 @@ mod tests {
     #[test]
     fn matching_copies_agree_and_the_majority_of_three_is_right() {
         assert_eq!(compare_scans(&all(&[(Some(A), Absent), (Some(A), Whole)])), Verdict::Alike(A));
-        let found = all(&[(Some(A), Absent), (Some(B), Absent), (Some(A), Absent)]);
-        assert_eq!(compare_scans(&found), Verdict::Wrong { good: A, wrong: [2].into() });
+        let scans = all(&[(Some(A), Absent), (Some(B), Absent), (Some(A), Absent)]);
+        assert_eq!(compare_scans(&scans), Verdict::Wrong { good: A, wrong: [2].into() });
         assert_eq!(good(&[(Some(A), Absent), (Some(B), Absent), (Some(C), Absent)]), None);
         assert_eq!(good(&[(Some(A), Absent), (Some(A), Absent), (Some(B), Absent), (Some(B), Absent)]), None);
     }
@@ -336,9 +361,9 @@ mod tests {
     #[test]
     fn a_copy_has_no_vote() {
         let with_copies = |copies: &[NodeId]| {
-            let mut found = all(&[(Some(A), Absent), (Some(A), Absent), (Some(B), Absent)]);
-            found.iter_mut().for_each(|(node, scan)| scan.is_copy = copies.contains(node));
-            compare_scans(&found)
+            let mut scans = all(&[(Some(A), Absent), (Some(A), Absent), (Some(B), Absent)]);
+            scans.iter_mut().for_each(|(node, scan)| scan.is_copy = copies.contains(node));
+            compare_scans(&scans)
         };
         assert_eq!(with_copies(&[3]), Verdict::Wrong { good: A, wrong: [3].into() });
         for copies in [&[2][..], &[1, 2], &[2, 3]] {

@@ -6,13 +6,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// How the names of the secrets begin that the home makes for the DNS challenge, and replaces after a theft.
+/// The name prefix of the secrets that the home makes for the DNS challenge, and replaces after a theft.
+#[deprecated = "SITE_SECRETS=>SITE_SECRET_PREFIX"]
 pub const SITE_SECRETS: &str = "certificate/site-";
 
 /// The secret with the key of the ACME account that answers DNS challenges.
 pub const SITE_ACCOUNT_SECRET: &str = "certificate/site-account";
 
-/// How the names of the secrets with sites' certificates begin. The site's name follows.
+/// The name prefix of the secrets with sites' certificates. The site's name follows it.
+#[deprecated = "SITE_CERTIFICATE_SECRETS=>SITE_CERTIFICATE_SECRET_PREFIX"]
 pub const SITE_CERTIFICATE_SECRETS: &str = "certificate/site-of-";
 
 pub fn certificate_secret(site: &str) -> String {
@@ -24,7 +26,7 @@ pub fn certificate_secret(site: &str) -> String {
 pub struct KeptSite {
     pub service: ServiceName,
     pub name: String,
-    /// It leads to the home's address in the LAN, and gets its certificate by the DNS challenge.
+    /// Whether the name leads to the home's address in the LAN, and gets its certificate by the DNS challenge.
     pub is_for_lan: bool,
     pub dns: SiteDns,
 }
@@ -38,7 +40,7 @@ pub struct SiteDns {
 }
 
 impl SiteDns {
-    fn of(dns: &DnsSpec) -> Option<Self> {
+    fn from_spec(dns: &DnsSpec) -> Option<Self> {
         Some(Self {
             provider: dns.provider.clone()?,
             addresses: dns.addresses.clone(),
@@ -54,30 +56,32 @@ pub struct OwnRecords {
     pub addresses: BTreeSet<IpAddr>,
     /// The answers to DNS challenges.
     pub texts: BTreeSet<String>,
-    /// A person has made the record, with the home's address. The home keeps it current, but leaves it when its site goes.
+    /// Whether a person has made the record, with the home's address. The home keeps such a record current, but leaves
+    /// it when its site goes.
     pub is_adopted: bool,
 }
 
 impl HomeSpec {
-    /// The settings with the provider that has this name: mail's in mail's domains, and else the web server's.
+    /// Returns the DNS settings for a site's name: mail's settings in mail's domains, and else the web server's.
     /// `dns: manual` at the web server leaves all sites to a person.
     pub fn dns_of_site(&self, name: &str) -> Option<SiteDns> {
-        let of_web = self.web_server().and_then(|(.., web)| web.dns.as_deref());
-        if of_web.is_some_and(|dns| dns.provider.is_none()) {
+        let web_dns = self.web_server().and_then(|(.., web)| web.dns.as_deref());
+        if web_dns.is_some_and(|dns| dns.provider.is_none()) {
             return None;
         }
 
         let is_in = |domain: &str| name == domain || name.ends_with(&format!(".{domain}"));
-        let of_mail = self.services.values().find_map(|service| match &service.recipe {
+        let mail_dns = self.services.values().find_map(|service| match &service.recipe {
             Some(RecipeSpec::Mail(mail)) if mail.all_domains().any(is_in) => {
-                SiteDns::of(mail.features.dns.as_ref()?)
+                SiteDns::from_spec(mail.features.dns.as_ref()?)
             }
             _ => None,
         });
-        let Some(mut dns) = of_mail else { return SiteDns::of(of_web?) };
+        let Some(mut dns) = mail_dns else { return SiteDns::from_spec(web_dns?) };
+
         // Mail may arrive at the gateway while visitors don't, or the other way round.
         if self.gateway.is_some() {
-            dns.addresses = of_web.map(|web| web.addresses.clone()).unwrap_or_default();
+            dns.addresses = web_dns.map(|web| web.addresses.clone()).unwrap_or_default();
         }
         Some(dns)
     }
@@ -91,34 +95,37 @@ impl HomeSpec {
 
     pub fn kept_sites(&self) -> Vec<KeptSite> {
         let Some((.., web)) = self.web_server() else { return Vec::new() };
-        let mut all = Vec::new();
+
+        let mut sites = Vec::new();
         for (service, name) in self.web_names() {
             if !web.is_signed_at_home(&name)
                 && !self.is_name_of_mail(&name)
                 && let Some(dns) = self.dns_of_site(&name)
             {
                 let is_for_lan = web.closed_names.contains(&name);
-                all.push(KeptSite { service: service.clone(), name, is_for_lan, dns });
+                sites.push(KeptSite { service: service.clone(), name, is_for_lan, dns });
             }
         }
-        all
+        sites
     }
 }
 
 /// What the DNS has at a site's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[deprecated = "FoundName=>NameRecords"]
 pub enum FoundName {
-    /// Its own address records. A free name has none.
+    /// The name's own address records. A free name has none.
     Addresses(BTreeSet<IpAddr>),
     /// A CNAME record, and the addresses to which it leads.
     Alias(String, BTreeSet<IpAddr>),
-    /// It has no record, but a wildcard answers for it with these addresses.
+    /// The name has no record, but a wildcard answers for it with these addresses.
     Wildcard(BTreeSet<IpAddr>),
 }
 
+/// What the home does about the records at a site's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SiteStep {
-    /// The record is the home's, and is right after this change, which may be none.
+    /// The record is the home's, and is right after this change, which may be empty.
     Keep { add: BTreeSet<IpAddr>, remove: BTreeSet<IpAddr> },
     /// An alias or a wildcard leads to the home. Somebody else keeps that current, such as the router.
     Follow,
@@ -128,25 +135,25 @@ pub enum SiteStep {
 
 /// Decides how a name comes to lead to `wanted`. `own` are the addresses that the home has given it before.
 pub fn next_step(
-    found: &FoundName,
+    records: &FoundName,
     wanted: &BTreeSet<IpAddr>,
     own: &BTreeSet<IpAddr>,
     is_for_lan: bool,
 ) -> SiteStep {
-    let there = match found {
-        FoundName::Addresses(there) => there,
-        // While the answer to a DNS challenge stands below a name, no wildcard applies to that (RFC 4592).
+    let current = match records {
+        FoundName::Addresses(current) => current,
+        // While the answer to a DNS challenge stands below a name, no wildcard applies to that name (RFC 4592).
         FoundName::Wildcard(_) if is_for_lan => &BTreeSet::new(),
-        FoundName::Alias(_, there) | FoundName::Wildcard(there) if !there.is_disjoint(wanted) => {
+        FoundName::Alias(_, current) | FoundName::Wildcard(current) if !current.is_disjoint(wanted) => {
             return SiteStep::Follow;
         }
         FoundName::Alias(..) | FoundName::Wildcard(_) => return SiteStep::Foreign,
     };
 
-    // The home does not find its IPv6 address out, so a person may have added that to the home's record.
+    // The home does not detect its IPv6 address, so a person may have added it to the home's record.
     let (ours, foreign): (BTreeSet<IpAddr>, BTreeSet<IpAddr>) =
-        there.iter().partition(|&address| own.contains(address) || wanted.contains(address));
-    let is_rival = |address: &IpAddr| wanted.iter().any(|it| it.is_ipv4() == address.is_ipv4());
+        current.iter().partition(|&address| own.contains(address) || wanted.contains(address));
+    let is_rival = |address: &IpAddr| wanted.iter().any(|other| other.is_ipv4() == address.is_ipv4());
     if foreign.iter().any(|address| ours.is_empty() || is_rival(address)) {
         return SiteStep::Foreign;
     }
@@ -166,6 +173,7 @@ mod tests {
         let keep = |add, remove| SiteStep::Keep { add: set(add), remove: set(remove) };
         let records = |text| FoundName::Addresses(set(text));
         let alias = |text| FoundName::Alias("box.example.net".into(), set(text));
+
         for (found, is_for_lan, step) in [
             (records(""), false, keep("192.0.2.2", "")),
             (records("192.0.2.2"), false, keep("", "")),

@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-/// Ends the name of a vault's folder that holds shares.
+/// The suffix of the name of a vault's folder that holds shares.
 pub const FOLDER_SUFFIX: &str = ".spread";
+
 /// How many friends a spread backup may begin with. Later it can do with one fewer.
 pub const FRIENDS: RangeInclusive<usize> = 4..=16;
 /// How many friends of a new spread backup may be lost.
 pub const SPARE: usize = 2;
 
-/// Who holds the shares of a backup, and what was seen there at the last look.
+/// Who holds the shares of a backup, and what the last check found there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpreadRecord {
     /// How many shares give a pack back. It never changes.
@@ -24,52 +25,61 @@ pub struct SpreadRecord {
     pub head: Option<u64>,
     /// Heads up to this number are of an earlier backup in the same folder, which was deleted.
     pub void_head: Option<u64>,
-    /// How many more of the friends that answered can be lost before some pack is. Negative: one can't be read now.
+    /// How many more of the friends that responded can be lost before some pack is lost. It is negative if some pack
+    /// can't be read now.
+    #[deprecated = "bears=>tolerable_losses"]
     pub bears: Option<i16>,
+    /// When the holders were last checked.
+    #[deprecated = "looked=>checked_ms"]
     pub looked: UnixMs,
-    /// Filling has made way for other tasks, and goes on at once.
+    /// Whether filling has made way for other tasks, and goes on at once.
     pub is_filling: bool,
 }
 
 /// One friend's part in a spread backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HolderRecord {
-    /// Which share of each pack it holds.
+    /// Which share of each pack the friend holds.
     pub number: u8,
-    /// `spread:` no longer names it. It keeps its number, and is still read while others are filled.
+    /// Whether `spread:` no longer names the friend. It keeps its number, and is still read while others are filled.
     pub is_former: bool,
-    /// The number of the last head that it got.
+    /// The number of the last head that the friend got.
     pub head: Option<u64>,
-    /// How many files it lacked when it last answered.
+    /// How many files the friend lacked when it last responded.
+    #[deprecated = "lacks=>missing_files"]
     pub lacks: u64,
     /// Damaged files that are not replaced yet, as `KIND/NAME`; at most [`DOUBTS_MAX`](crate::backup::DOUBTS_MAX).
     pub damaged: BTreeSet<String>,
-    /// Its vault has checked all files since the last damage was found.
+    /// Whether the friend's vault has checked all files since the last damage was found.
     #[serde(default)]
     pub is_checked: bool,
-    /// Since when it leaves retention challenges unanswered. It counts as lost until it answers them rightly.
+    /// Since when the friend leaves retention challenges unanswered. It counts as lost until it answers them correctly.
     pub unanswered_since: Option<UnixMs>,
-    /// Why it can't take its shares.
+    /// Why the friend can't take its shares.
+    #[deprecated = "trouble=>failure"]
     pub trouble: Option<BackupFailure>,
-    /// Whether it did not answer at the last look.
+    /// Whether the friend did not respond at the last check.
     pub is_away: bool,
-    /// When it was last found to have lost or changed something, and what. This stays after the repair.
+    /// When the friend was last found to have lost or changed something, and what. This stays after the repair.
     pub fault: Option<(UnixMs, String)>,
 }
 
 impl SpreadRecord {
-    /// The record for the friends that `spread:` names now. A new friend gets a number that nobody has had, so the shares
-    /// of the one that it replaces stay useful.
+    /// Returns the record for the friends that `spread:` names now. A new friend gets a number that nobody has had, so
+    /// the shares of the friend that it replaces stay useful.
     pub fn for_friends(known: Option<&Self>, friends: &[HomeName]) -> Self {
         let needed = u8::try_from(friends.len().saturating_sub(SPARE)).unwrap_or(u8::MAX);
         let mut record = known.cloned().unwrap_or(Self { needed, ..Self::default() });
+
+        // A friend that leaves the list counts as a loss, unless it was away or held nothing.
         for (name, holder) in &mut record.holders {
             let is_former = !friends.contains(name);
             if is_former && !holder.is_former && !holder.is_away && holder.head.is_some() {
-                record.bears = record.bears.map(|bears| bears - 1);
+                record.bears = record.bears.map(|losses| losses - 1);
             }
             holder.is_former = is_former;
         }
+
         for friend in friends {
             if !record.holders.contains_key(friend) {
                 let number = record.free_number();
@@ -79,12 +89,14 @@ impl SpreadRecord {
         record
     }
 
-    /// After 256 friends, the number of a former one is used again.
+    /// Returns the lowest unused share number. After 256 friends, the number of a former friend is used again.
     fn free_number(&self) -> u8 {
-        let claim = |number: &u8| {
-            self.holders.values().filter(|holder| holder.number == *number).map(|h| !h.is_former).max()
+        // An unused number (`None`) sorts before a former holder's, and that before a present holder's.
+        let usage = |number: &u8| {
+            let holders = self.holders.values().filter(|holder| holder.number == *number);
+            holders.map(|holder| !holder.is_former).max()
         };
-        (0..=u8::MAX).min_by_key(claim).unwrap_or_default()
+        (0..=u8::MAX).min_by_key(usage).unwrap_or_default()
     }
 
     /// The holders that `spread:` names.
@@ -92,37 +104,36 @@ impl SpreadRecord {
         self.holders.iter().filter(|(_, holder)| !holder.is_former)
     }
 
-    /// Whether a holder had all of the backup when it last answered.
+    /// Whether a holder had all of the backup when it last responded.
     pub fn is_complete(&self, holder: &HolderRecord) -> bool {
         self.head.is_some() && holder.head == self.head && holder.lacks == 0 && holder.damaged.is_empty()
     }
 
-    /// Whether some friend has to be filled, or looked at again.
+    /// Whether some friend has to be filled, or checked again.
     pub fn needs_filling(&self) -> bool {
         self.present_holders().any(|(_, holder)| !self.is_complete(holder) || holder.trouble.is_some())
     }
 
-    /// `3 of 5 friends are needed, and 2 more may be lost`.
+    /// Returns a text such as "3 of 5 friends are needed, and 2 more may be lost".
     pub fn describe(&self) -> String {
         let layout = format!("{} of {} friends are needed", self.needed, self.present_holders().count());
         match self.bears {
             None => layout,
             Some(..0) => format!("{layout}, and a part of the backup can't be read now"),
             Some(0) => format!("{layout}, and no more may be lost"),
-
-            Some(bears) => format!("{layout}, and {bears} more may be lost"),
+            Some(losses) => format!("{layout}, and {losses} more may be lost"),
         }
     }
 
-    /// What is wrong with a holder now, as words that follow its name.
+    /// Returns what is wrong with a holder now, as a text that follows its name.
     pub fn shortcoming(&self, holder: &HolderRecord) -> Option<String> {
         match (&holder.trouble, holder.lacks) {
-            (Some(trouble), _) => Some(trouble.why.clone()),
+            (Some(failure), _) => Some(failure.why.clone()),
             _ if holder.unanswered_since.is_some() => Some("has not answered its last spot checks".into()),
             _ if self.head.is_none() || self.is_complete(holder) => None,
             (None, 0) => Some("waits to be filled".into()),
             (None, 1) => Some("lacks 1 file, and is being filled".into()),
-            (None, lacks) => Some(format!("lacks {lacks} files, and is being filled")),
+            (None, missing) => Some(format!("lacks {missing} files, and is being filled")),
         }
     }
 }
@@ -155,8 +166,10 @@ mod tests {
     fn a_replaced_friend_is_a_loss_until_the_new_one_is_filled() {
         let mut record = SpreadRecord::for_friends(None, &homes("a b c d e"));
         record.holders.values_mut().for_each(|holder| holder.head = Some(7));
-        (record.head, record.bears) = (Some(7), Some(2));
+        record.head = Some(7);
+        record.bears = Some(2);
         assert!(!record.needs_filling());
+
         let replaced = SpreadRecord::for_friends(Some(&record), &homes("a b c d f"));
         assert!(replaced.needs_filling());
         assert_eq!(replaced.describe(), "3 of 5 friends are needed, and 1 more may be lost");

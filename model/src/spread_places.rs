@@ -6,7 +6,7 @@ use crate::spread::{FOLDER_SUFFIX, HolderRecord, SpreadRecord};
 use crate::state::State;
 
 impl State {
-    /// Whether a name means a spread backup. A friend that was called so before there were any keeps its name.
+    /// Whether a name means a spread backup. A friend that had this name before spread backups existed keeps it.
     pub fn is_spread(&self, place: &HomeName) -> bool {
         place.as_str() == SPREAD && !self.friends.contains_key(place)
     }
@@ -32,10 +32,10 @@ impl State {
         Some(SpreadRecord { void_head: self.void_heads.get(self.backup_folder(subject)).copied(), ..record })
     }
 
-    /// The record of a subject at a place. That of a spread backup has the friends that home.yaml names now.
+    /// Returns the record of a subject at a place. A spread backup's record has the friends that home.yaml names now.
     pub fn backup_record(&self, subject: &Subject, place: &HomeName) -> BackupRecord {
         let known = self.backups.get(subject).and_then(|records| records.get(place));
-        let spread = self.spread_of(subject).filter(|_| self.is_spread(place)).map(Box::new);
+        let spread = if self.is_spread(place) { self.spread_of(subject).map(Box::new) } else { None };
         BackupRecord { spread, ..known.cloned().unwrap_or_default() }
     }
 
@@ -45,7 +45,8 @@ impl State {
         format!("{}{suffix}", self.backup_folder(subject))
     }
 
-    /// The other friends that had all of their shares when they last answered. A former one may have deleted them since.
+    /// Returns the other friends that had all of their shares when they last responded. Former friends are left out,
+    /// because they may have deleted their shares since.
     pub(crate) fn complete_besides<'a>(
         &'a self,
         record: &'a SpreadRecord,
@@ -57,20 +58,21 @@ impl State {
         others.map(|(_, holder)| holder).filter(|holder| record.is_complete(holder))
     }
 
-    /// How many of those still answer.
+    /// Counts the friends from [`Self::complete_besides`] that still respond.
     pub(crate) fn dependable_besides(&self, record: &SpreadRecord, friend: &HomeName) -> usize {
         self.complete_besides(record, friend)
             .filter(|holder| !holder.is_away && holder.unanswered_since.is_none())
             .count()
     }
 
-    /// For each backup of which a friend has shares: how many other friends answer and have all, and how many are needed.
+    /// Returns, for each backup of which a friend has shares, how many other friends respond and have all of their
+    /// shares, and how many are needed.
     pub fn spread_without(&self, friend: &HomeName) -> Vec<(&Subject, usize, usize)> {
-        let left = |subject| {
+        let counts = |subject| {
             let record = self.recorded_spread(subject)?;
-            record.holders.get(friend).filter(|holder| holder.head.is_some())?;
-            Some((subject, self.dependable_besides(record, friend), usize::from(record.needed)))
+            let has_shares = record.holders.get(friend)?.head.is_some();
+            has_shares.then(|| (subject, self.dependable_besides(record, friend), usize::from(record.needed)))
         };
-        self.backups.keys().filter_map(left).collect()
+        self.backups.keys().filter_map(counts).collect()
     }
 }

@@ -26,10 +26,10 @@ pub use crate::lease_extension::LeaseExtension;
 pub use crate::replica::PassedOver;
 pub use crate::sealed::Sealed;
 
-/// Above 1, so that 8816656 refuses the state too, which knows no [`FORMAT`].
+/// The version of the state. It is above 1, so that the build 8816656, which knows no [`FORMAT`], refuses it too.
 pub const STATE_VERSION: u32 = 2;
 
-/// How many routine events are kept, and how many others.
+/// How many routine events are kept. The same limit applies to all other events.
 pub const EVENTS_MAX: usize = 500;
 
 /// How many events wait while no channel takes them.
@@ -38,18 +38,18 @@ pub const OUTBOX_MAX: usize = 500;
 /// The format of this release's state and commands. Each release has its own.
 pub const FORMAT: u32 = 12;
 
-/// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command sent again after more others
-/// than that is applied again; in practice a sender gives up within seconds.
+/// How many results of [`Command::Once`](crate::Command::Once) are remembered. A command that is sent again after its
+/// result was pushed out is applied again. In practice a sender gives up within seconds.
 pub const ONCE_MAX: usize = 64;
 
-/// Most open invitations.
+/// The most invitations that may be open at once.
 pub const TOKENS_MAX: usize = 64;
 
 /// Everything the members agree on.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct State {
     pub version: u32,
-    /// [`FORMAT`]. A stored state with a lower one is migrated before it is used.
+    /// The [`FORMAT`] of this state. A stored state with a lower format is migrated before it is used.
     #[serde(default, rename = "feature_level")]
     pub format: u32,
     /// `None` until the home is founded.
@@ -61,9 +61,10 @@ pub struct State {
     pub generation_ms: UnixMs,
     /// The newer generation of this home, if a notice of one arrived.
     #[serde(default)]
+    #[deprecated = "outlived=>newer_generation"]
     pub outlived: Option<NewerGeneration>,
     pub timing: Timing,
-    /// The home's certificate authority, PEM (public part).
+    /// The public part of the home's certificate authority, as PEM.
     pub authority_pem: String,
     /// The members' public keys, and the progress of a replacement of the home's keys.
     #[serde(default)]
@@ -71,7 +72,7 @@ pub struct State {
     pub members: BTreeMap<NodeId, Member>,
     /// The number the next member gets.
     pub next_node: NodeId,
-    /// Open invitations by the BLAKE3 of their secret, hex.
+    /// The open invitations, by the hex BLAKE3 of their secret.
     pub tokens: BTreeMap<String, Invitation>,
     /// The last applied home.yaml.
     pub declared: Option<Declared>,
@@ -80,8 +81,9 @@ pub struct State {
     pub time_zone: Option<crate::time_zone::HomeTimeZone>,
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub inherited_heating: crate::heat::InheritedHeating,
-    /// Whether the household has heard that `mqtt:` leaves Home Assistant open.
+    /// Whether the household has been notified that `mqtt:` leaves Home Assistant open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[deprecated = "has_told_of_assistant=>has_warned_of_assistant"]
     pub has_told_of_assistant: bool,
     /// CLI changes to fields that home.yaml also sets.
     pub overrides: Overrides,
@@ -95,11 +97,11 @@ pub struct State {
     /// The services that have completed as jobs, and are not started: see [`crate::completion`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub completed_services: BTreeSet<ServiceName>,
-    /// The last epoch of services that left home.yaml. One that comes back continues from there, because a guard never
-    /// serves an epoch twice.
+    /// The last epochs of services that left home.yaml. A service that comes back continues from there, because a guard
+    /// never serves an epoch twice.
     #[serde(default)]
     pub retired_epochs: BTreeMap<ServiceName, u64>,
-    /// The versions of images that they ran: their data may be too new for others.
+    /// The versions of the images that services ran before they left home.yaml. Their data may be too new for others.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub retired_versions: BTreeMap<ServiceName, ImageVersion>,
     /// The versions of the images of each app's parts. They stay for as long as the app or its volume does.
@@ -114,10 +116,10 @@ pub struct State {
     /// What the home has written into the DNS for its sites, by the records' name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub site_records: BTreeMap<String, crate::site_dns::OwnRecords>,
-    /// The home's own certificates for mail, by host name. One that is no longer used stays, in case its name returns.
+    /// The home's own certificates for mail, by host name. An unused certificate stays, in case its name returns.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mail_certificates: BTreeMap<String, crate::mail::own_certificate::OwnCertificate>,
-    /// The security updates of the web server. Those of mail are in its records.
+    /// The security updates of the web server. Mail keeps its security updates in its own records.
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub web_auto_update: AutoUpdateRecord,
     pub volumes: BTreeMap<VolumeName, Volume>,
@@ -127,8 +129,8 @@ pub struct State {
     /// Images of deleted volumes that their radiators have not deleted yet.
     #[serde(default)]
     pub removed_images: Vec<RemovedImage>,
-    /// Images that stayed when their replicas were removed, because they were in sync or may have later writes. They are
-    /// deleted with their volume.
+    /// Images that stayed when their replicas were removed, because they were in sync or may have later writes. They
+    /// are deleted with their volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spare_images: Vec<RemovedImage>,
     /// Replicas of members that left, oldest first, for as long as their images have nothing that the volume lacks.
@@ -153,8 +155,8 @@ pub struct State {
     /// The number of the last restore or update.
     #[serde(default)]
     pub restores_begun: u64,
-    /// Services that started with empty volumes instead of waiting for their restore, and when the home was recovered:
-    /// backups made since then lack their earlier data.
+    /// Services that started with empty volumes instead of waiting for their restore, and when the home was recovered.
+    /// Backups made since then lack their earlier data.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unrestored: BTreeMap<ServiceName, UnixMs>,
     pub address: Address,
@@ -171,7 +173,7 @@ pub struct State {
     /// Mail accounts made by the CLI, by service and local part. Accounts of a service that left home.yaml are kept
     /// until its last volume is deleted.
     pub mail_accounts: BTreeMap<ServiceName, BTreeMap<String, MailAccount>>,
-    /// Kept for as long as the accounts are.
+    /// The other records of each mail service, which are kept for as long as its accounts are.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mail: BTreeMap<ServiceName, MailRecords>,
     /// Homes that this one was paired with.
@@ -180,7 +182,8 @@ pub struct State {
     /// Former friends whose backups the vault deletes, and since when.
     #[serde(default)]
     pub parted: BTreeMap<HomeName, UnixMs>,
-    /// It stays while the gateway is away, so that mail waits for it and DNS records go on naming it.
+    /// The gateway's offer. It stays while the gateway is away, so that mail waits for the gateway and DNS records go
+    /// on naming it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway_offer: Option<crate::gateway::GatewayOffer>,
     /// The last pairing code.
@@ -188,7 +191,7 @@ pub struct State {
     pub pairing: Option<PairingInvitation>,
     #[serde(default)]
     pub kit: Option<KitRecord>,
-    /// The old kit, as long as a friend accepts only that one.
+    /// The old kit, for as long as a friend accepts no other.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kit_change: Option<KitChange>,
     /// For the folder of each spread backup that was deleted: the number up to which its heads are void.
@@ -206,8 +209,8 @@ pub struct State {
     /// folder of its own name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub backup_folders: BTreeMap<ServiceName, ServiceName>,
-    /// Packed build contexts by their BLAKE3, hex: in the home's export, and those that a migrated state came with. All
-    /// others are files on the radiators.
+    /// Packed build contexts by their hex BLAKE3. Only the home's export and a migrated state have any here. All other
+    /// contexts are files on the radiators.
     pub contexts: BTreeMap<String, SharedBytes>,
     /// The energy of each radiator, also of former members. Copies of the state share it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -222,7 +225,7 @@ pub struct State {
     /// When home.yaml was last applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_ms: Option<UnixMs>,
-    /// What is wrong, and what the household has heard of it.
+    /// The open problems, and what the household has been notified of.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<crate::problem::ProblemId, crate::problem::OpenProblem>,
     /// The last events, oldest first: see [`EVENTS_MAX`].
@@ -335,19 +338,21 @@ mod by_subject {
 /// The home's keys: only public parts and hashes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keys {
-    /// Raised with each replacement; authority and home key with the same number belong together.
+    /// The number of the keys, which is raised with each replacement. An authority and a home key with the same number
+    /// belong together.
     pub number: u64,
-    /// BLAKE3 of the home key with this number, hex; empty for number 0, the keys with which the home was founded.
+    /// The hex BLAKE3 of the home key with this number. It is empty for number 0, with which the home was founded.
     pub home_key_hash: String,
     /// The number of the home key under which the secrets are sealed; lower than `number` during a replacement.
     pub sealed_under: u64,
     /// Members that have stored their part of the current keys.
     pub holders: BTreeSet<NodeId>,
-    /// BLAKE3 of each member's public key, hex. A certificate for another key is not accepted for that member, whoever
-    /// signed it.
+    /// The hex BLAKE3 of each member's public key. A certificate for another key is not accepted for that member,
+    /// whoever signed it.
     pub members: BTreeMap<NodeId, String>,
 }
 
+/// A radiator or a witness of the home.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub name: RadiatorName,
@@ -376,9 +381,9 @@ pub enum Role {
 /// A radiator that should not heat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Off {
-    /// It turns on again at this time.
+    /// When the radiator turns on again.
     pub until_ms: Option<UnixMs>,
-    /// It also gives up its vote, because its power will be cut.
+    /// Whether the radiator also gives up its vote, because its power will be cut.
     pub power_off: bool,
 }
 
@@ -387,6 +392,7 @@ pub struct Invitation {
     pub expires_ms: UnixMs,
 }
 
+/// An applied home.yaml.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Declared {
     /// Raised with each `apply`.
@@ -396,23 +402,24 @@ pub struct Declared {
     pub spec: HomeSpec,
 }
 
+/// What people have changed with commands, on top of home.yaml.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Overrides {
-    /// `thermidor target`, °C, by radiator.
+    /// The targets set with `thermidor target`, in °C, by radiator.
     pub targets_c: BTreeMap<RadiatorName, f64>,
-    /// When those of `thermidor target --until` end.
+    /// When the targets set with `thermidor target --until` end.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub target_ends_ms: BTreeMap<RadiatorName, UnixMs>,
-    /// `thermidor service stop`
+    /// The services stopped with `thermidor service stop`.
     #[serde(default)]
     pub stopped: BTreeSet<ServiceName>,
-    /// `thermidor stop APP/PART`. No set is empty.
+    /// The parts stopped with `thermidor stop APP/PART`. No set is empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stopped_parts: BTreeMap<ServiceName, BTreeSet<crate::spec::PartName>>,
     /// The commands that work on the volumes of apps, by random numbers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub holds: BTreeMap<u64, crate::app_hold::AppHold>,
-    /// `thermidor mode`
+    /// The mode set with `thermidor mode`.
     #[serde(default, skip_serializing_if = "crate::spec::is_default")]
     pub mode: crate::heat::ModeOverride,
     /// Radiators that heat only against frost, and keep their services.
@@ -421,51 +428,53 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    /// The target that a person has set, unless it has ended, °C. It ends without a majority too.
+    /// Returns the target that a person has set, in °C, unless it has ended. A target ends even without a majority.
     pub fn target_at(&self, radiator: &RadiatorName, now: UnixMs) -> Option<f64> {
         let has_ended = self.target_ends_ms.get(radiator).is_some_and(|end| *end <= now);
-        self.targets_c.get(radiator).copied().filter(|_| !has_ended)
+        if has_ended { None } else { self.targets_c.get(radiator).copied() }
     }
 }
 
+/// Where a service runs, and how it moves.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Service {
     /// Raised each time the service gets an active, even if it is the same one.
     pub epoch: u64,
-    /// The only radiator that may run the service; `None`: no radiator may.
+    /// The only radiator that may run the service, or `None` if no radiator may.
     pub active: Option<NodeId>,
     /// What the active should do.
     pub phase: Phase,
     /// When the present active was chosen.
     pub since_ms: UnixMs,
     /// Where a person asked to move it (`thermidor move`), until the planner has done or refused that.
+    #[deprecated = "wish=>requested_move"]
     pub wish: Option<NodeId>,
-    /// When heat moved it in the last 24 hours, at most 32 entries.
+    /// The times at which heat moved the service in the last 24 hours, at most 32 entries.
     pub moved_ms: Vec<UnixMs>,
     /// Radiators on which it crashed too often, and until when it avoids them.
     pub avoid: BTreeMap<NodeId, UnixMs>,
     /// A move that has stopped the service and ends with the next active.
     #[serde(default)]
     pub moving: Option<Moving>,
-    /// The version of its container's image that every radiator runs; `None`: none is agreed.
+    /// The version of its container's image that every radiator runs, or `None` if none is agreed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_version: Option<ImageVersion>,
 }
 
 impl Service {
-    /// The agreed version, if it is one of this image.
+    /// Returns the agreed version, if it is a version of this image.
     pub(crate) fn version_of(&self, image: &str) -> Option<&str> {
         let agreed = self.image_version.as_ref().filter(|agreed| agreed.image == image);
         agreed.map(|agreed| agreed.version.as_str())
     }
 }
 
-/// A version of a container's image. A tag such as `nextcloud:30` means another one each time the image is published.
+/// A version of a container's image. A tag such as `nextcloud:30` means a new version each time it is published.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageVersion {
-    /// The image as home.yaml names it, or the name of one that the radiators build.
+    /// The image as home.yaml names it, or the name of an image that the radiators build.
     pub image: String,
-    /// The digest by which its registry keeps this version, or a mark of when the radiators were asked to build it again.
+    /// The digest by which the registry keeps this version, or a mark of when the radiators were asked to rebuild it.
     pub version: String,
 }
 
@@ -476,11 +485,13 @@ pub struct Moving {
     pub from: NodeId,
     /// Where it should go.
     pub to: Option<NodeId>,
-    /// [`ActivationReason::Heat`], or [`ActivationReason::Planned`] for a person's request, a radiator that is off, or
-    /// one on which it crashed.
+    /// [`ActivationReason::Heat`], or [`ActivationReason::Planned`] if a person asked for the move, the radiator is
+    /// off, or the service crashed on it.
+    #[deprecated = "why=>reason"]
     pub why: ActivationReason,
 }
 
+/// What the active should do with a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     Run,
@@ -491,11 +502,12 @@ pub enum Phase {
     },
 }
 
+/// A volume's settings, and where its replicas are.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Volume {
-    /// The service that has it attached; while nobody has, the service to which home.yaml gives it.
+    /// The service that has the volume attached, or while none has, the service to which home.yaml gives it.
     pub service: ServiceName,
-    /// Size of the device, bytes.
+    /// The size of the device.
     pub size_bytes: u64,
     /// How it is stored. A shared or local folder has a "replica" on each radiator that may serve it, always in sync.
     #[serde(default)]
@@ -510,7 +522,7 @@ pub struct Volume {
     pub epoch: u64,
     /// The only radiator whose volume process may take writes.
     pub active: Option<NodeId>,
-    /// Radiators with a replica, and its identity.
+    /// The radiators that have a replica, each with the replica's identity.
     pub replicas: BTreeMap<NodeId, ReplicaId>,
     /// Radiators whose replica has every acknowledged write.
     pub in_sync: BTreeSet<NodeId>,
@@ -521,20 +533,20 @@ pub struct Volume {
     /// a person decides.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passed_over: BTreeMap<NodeId, PassedOver>,
-    /// For an app: the contents that have arrived or on which it may have run, also former ones.
+    /// The contents of an app's volume that have arrived or on which the app may have run, including former contents.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub settled: BTreeMap<String, Arrival>,
 }
 
 impl Volume {
-    /// Removes a replica; returns whether it was in sync.
+    /// Removes a replica, and returns whether it was in sync.
     pub(crate) fn lose_replica(&mut self, node: NodeId) -> bool {
         self.replicas.remove(&node);
         self.passed_over.remove(&node);
         self.in_sync.remove(&node)
     }
 
-    /// Whether a radiator has its only in-sync replica.
+    /// Whether this radiator has the volume's only in-sync replica.
     pub(crate) fn is_only_on(&self, node: NodeId) -> bool {
         self.in_sync.contains(&node) && self.in_sync.len() == 1
     }
@@ -544,8 +556,8 @@ impl Volume {
         self.epoch == 0 && !self.driver.is_folder() && !self.replicas.is_empty()
     }
 
-    /// Whether its service must stop until enough replicas are in sync: `on_degraded: stop`, and fewer than
-    /// `durability`.
+    /// Whether the volume's service must stop until enough replicas are in sync. It must with `on_degraded: stop`, if
+    /// fewer than `durability` are.
     pub fn stops_its_service(&self) -> bool {
         self.on_degraded == OnDegraded::Stop && (self.in_sync.len() as u32) < self.durability
     }
@@ -582,23 +594,23 @@ pub struct Address {
 /// A mail account made by the CLI.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailAccount {
-    /// SHA512-crypt, as Dovecot takes it.
+    /// The password's SHA512-crypt hash, as Dovecot takes it.
     pub password_hash: String,
     pub aliases: BTreeSet<String>,
 }
 
-fn uses(service: &ServiceSpec, volume: &VolumeName) -> bool {
+fn uses_volume(service: &ServiceSpec, volume: &VolumeName) -> bool {
     service.volumes.iter().any(|mount| mount.volume == *volume)
 }
 
 /// The service that uses a volume, according to a declaration.
 pub fn declared_service_of<'a>(spec: &'a HomeSpec, volume: &VolumeName) -> Option<&'a ServiceName> {
-    spec.services.iter().find(|(_, service)| uses(service, volume)).map(|(name, _)| name)
+    spec.services.iter().find(|(_, service)| uses_volume(service, volume)).map(|(name, _)| name)
 }
 
 impl State {
     pub fn spec(&self) -> Option<&HomeSpec> {
-        self.declared.as_ref().map(|d| &d.spec)
+        self.declared.as_ref().map(|declared| &declared.spec)
     }
 
     /// What home.yaml says of a service.
@@ -626,12 +638,12 @@ impl State {
 
     /// A member's number by name.
     pub fn node(&self, name: &RadiatorName) -> Option<NodeId> {
-        self.members.iter().find(|(_, m)| m.name == *name).map(|(id, _)| *id)
+        self.members.iter().find(|(_, member)| member.name == *name).map(|(id, _)| *id)
     }
 
     /// A member's name, or its number if it has left.
     pub fn name_of(&self, node: NodeId) -> String {
-        self.members.get(&node).map_or_else(|| format!("member {node}"), |m| m.name.to_string())
+        self.members.get(&node).map_or_else(|| format!("member {node}"), |member| member.name.to_string())
     }
 
     /// Whether a person has turned the member off in order to cut its power.
@@ -639,8 +651,8 @@ impl State {
         self.members.get(&node).is_some_and(Member::is_powered_off)
     }
 
-    /// The version of an image that a service runs on every radiator; `None`: none is agreed. A service that never ran
-    /// begins with the version that another one runs of the same image.
+    /// Returns the version of an image that a service runs on every radiator, or `None` if none is agreed. A service
+    /// that never ran begins with the version that another service runs of the same image.
     pub fn image_version(&self, service: &ServiceName, image: &str) -> Option<&str> {
         let service = self.services.get(service)?;
         match service.version_of(image) {
@@ -649,13 +661,13 @@ impl State {
         }
     }
 
-    /// The version of an image that a part of an app runs on every radiator; `None`: none is agreed. A part without
-    /// one of its own has that of another part with the same image.
+    /// Returns the version of an image that a part of an app runs on every radiator, or `None` if none is agreed. A
+    /// part without a version of its own has the version of another part with the same image.
     pub fn part_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
-        let all = self.part_versions.get(service)?;
+        let versions = self.part_versions.get(service)?;
         let app = self.declared_app(service);
-        let others = app.into_iter().flat_map(|app| app.parts.keys()).filter_map(|other| all.get(other));
-        let agreed = all.get(part).into_iter().chain(others).find(|agreed| agreed.image == image);
+        let others = app.into_iter().flat_map(|app| app.parts.keys()).filter_map(|other| versions.get(other));
+        let agreed = versions.get(part).into_iter().chain(others).find(|agreed| agreed.image == image);
         agreed.map(|agreed| agreed.version.as_str())
     }
 
@@ -671,9 +683,11 @@ impl State {
         service: &'a ServiceName,
     ) -> impl Iterator<Item = (&'a VolumeName, &'a Volume)> + 'a {
         let volumes: BTreeMap<&VolumeName, &Volume> = match self.declared_service(service) {
-            Some(declared) => {
-                declared.volumes.iter().filter_map(|m| self.volumes.get_key_value(&m.volume)).collect()
-            }
+            Some(declared) => declared
+                .volumes
+                .iter()
+                .filter_map(|mount| self.volumes.get_key_value(&mount.volume))
+                .collect(),
             None => self.volumes.iter().filter(|(_, volume)| volume.service == *service).collect(),
         };
         volumes.into_iter()
@@ -685,22 +699,24 @@ impl State {
         &'a self,
         service: &'a ServiceName,
     ) -> impl Iterator<Item = (&'a VolumeName, &'a Volume)> + 'a {
-        self.volumes.iter().filter(move |(_, v)| v.service == *service && v.active.is_some())
+        self.volumes.iter().filter(move |(_, volume)| volume.service == *service && volume.active.is_some())
     }
 
     /// Whether a service runs with other volumes than home.yaml gives it now.
+    #[deprecated = "is_to_change_volumes=>has_pending_volume_change"]
     pub fn is_to_change_volumes(&self, service: &ServiceName) -> bool {
         let is_declared = self.declared_service(service).is_some();
         let is_active = self.active_radiator(service).is_some();
-        let has = self.attached_volumes(service).map(|(name, _)| name);
-        is_declared && is_active && !has.eq(self.volumes_of(service).map(|(name, _)| name))
+        let attached = self.attached_volumes(service).map(|(name, _)| name);
+        is_declared && is_active && !attached.eq(self.volumes_of(service).map(|(name, _)| name))
     }
 
     /// Members that are in sync for every volume of a service; all radiators if it has none.
     pub fn members_with_data(&self, service: &ServiceName) -> BTreeSet<NodeId> {
-        let radiators = self.radiators().map(|(id, _)| *id);
-        self.volumes_of(service).fold(radiators.collect(), |set: BTreeSet<NodeId>, (_, v)| {
-            set.intersection(&v.in_sync).copied().collect()
-        })
+        let mut members: BTreeSet<NodeId> = self.radiators().map(|(id, _)| *id).collect();
+        for (_, volume) in self.volumes_of(service) {
+            members.retain(|node| volume.in_sync.contains(node));
+        }
+        members
     }
 }

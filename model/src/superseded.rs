@@ -11,22 +11,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewerGeneration {
     pub generation: u64,
-    /// When it began, by its own clock; 0 if unknown.
+    /// When the newer generation began, by its own clock, or 0 if that is unknown.
     pub since_ms: UnixMs,
     /// The friend whose vault passed the notice on.
     pub from: HomeName,
     /// When the notice arrived here.
+    #[deprecated = "heard_ms=>received_ms"]
     pub heard_ms: UnixMs,
     /// When a person decided that this home continues all the same.
     #[serde(default)]
     pub overruled_ms: Option<UnixMs>,
 }
 
-/// What to do next: shown wherever a message reports that services are stopped.
+/// The hint that is shown wherever a message reports that the services of a superseded home are stopped.
 pub const SUPERSEDED_HINT: &str = "if you did that, let this radiator join the new home (`thermidor invite` there, `thermidor join TOKEN` \
                     here); if not, somebody has your recovery kit: run `thermidor resume --kit-was-stolen`";
 
-/// What happened, without a date and a full stop: the caller adds the date.
+/// Returns what has happened, without a date and a full stop. The caller adds the date.
 pub fn newer_copy_text(home: Option<&HomeName>, from: &HomeName) -> String {
     let home = home.map_or("this home", HomeName::as_str);
     format!("{home} was recovered or rescued elsewhere, as a signed notice from {from} proves")
@@ -44,9 +45,10 @@ impl State {
         self.outlived.as_ref().filter(|known| known.overruled_ms.is_none())
     }
 
-    /// Whether a command starts a service or decides what runs: refused while the services are stopped.
+    /// Whether a command is refused because the home is superseded, and the command would start a service or decide
+    /// what runs.
     pub(crate) fn is_blocked(&self, command: &Command) -> bool {
-        let places = matches!(
+        let decides_what_runs = matches!(
             command,
             Command::Activate { .. }
                 | Command::Wish { .. }
@@ -56,6 +58,6 @@ impl State {
                 | Command::Promote { .. }
                 | Command::HoldAddress { to: Some(_), .. }
         );
-        places && self.superseded_by().is_some()
+        decides_what_runs && self.superseded_by().is_some()
     }
 }

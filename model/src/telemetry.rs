@@ -1,4 +1,4 @@
-//! What radiators report to the leader, and the leader's summary for the planner. Only kept in memory.
+//! What radiators report to the leader, and the leader's summary for the planner. All of it is kept only in memory.
 
 use crate::app_start::PartReport;
 use crate::failure::Failure;
@@ -15,98 +15,99 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
     pub node: NodeId,
-    /// Heat demand, W. Negative if it is too warm; `None`: unknown, because there is no sensor or its reading is too
-    /// old.
+    /// The heat demand, which is negative if it is too warm. `None` if there is no sensor or its reading is too old.
     pub demand_w: Option<f64>,
-    /// Of its room or tank, °C.
+    /// The temperature of the radiator's room or tank.
     pub temperature_c: Option<f64>,
-    /// Target temperature, °C.
+    /// The target temperature.
     pub target_c: Option<f64>,
-    /// Current electric power, W.
+    /// The electric power that the radiator draws now.
     pub power_w: f64,
-    /// Share of each service in that power, W.
+    /// The share of each service in `power_w`.
     pub service_w: BTreeMap<ServiceName, f64>,
     pub memory_free_bytes: u64,
     pub cores: u32,
-    /// Free space on the disk with its volumes, bytes; `None`: unknown.
+    /// The free space on the disk with the volumes, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_bytes: Option<u64>,
-    /// Size of that disk, bytes; `None`: unknown.
+    /// The size of the disk with the volumes, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_size_bytes: Option<u64>,
-    /// How long its container engine has not answered, ms; 0: it answers.
+    /// How long the container engine has not responded, or 0 if it responds.
     #[serde(default)]
     pub engine_away_ms: u64,
-    /// How many more files fit on that disk; `None`: unknown, or without limit.
+    /// How many more files fit on the disk with the volumes. `None` if that is unknown, or without limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_free_files: Option<u64>,
-    /// Space on that disk that a new replica of a volume has already, in an image from an earlier membership; bytes.
+    /// The disk space that a new replica of each volume has already, in an image from an earlier membership.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reusable_bytes: BTreeMap<VolumeName, u64>,
     /// Whether each service could start here.
     pub images: BTreeMap<ServiceName, Readiness>,
-    /// The id of each service's image here, unless that is built, or the home has agreed on its version.
+    /// The id of each service's image here, unless the image is built, or the home has agreed on its version.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unagreed_images: BTreeMap<ServiceName, String>,
-    /// For those images, a hash of their contents: engines with different stores give one image different ids.
+    /// A hash of the contents of each of `unagreed_images`. Engines with different stores give one image different ids.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_identities: BTreeMap<ServiceName, String>,
     /// Services that keep an older container here, because their new image has not arrived.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub awaited_images: BTreeSet<ServiceName>,
-    /// Services that it prepares once more, after a failure.
+    /// Services that the radiator prepares once more, after a failure.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retried_images: BTreeSet<ServiceName>,
-    /// Age of the packages in the image of each recipe that is built here and runs here, by its own clock, days.
+    /// The age of the packages in the image of each recipe that is built and runs here, by the radiator's own clock.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub image_age_days: BTreeMap<ServiceName, u64>,
-    /// What it finds in those folders of apps that the home does not know yet; `None`: the path is missing.
+    /// What the radiator finds in the folders of apps that the home does not know yet, or `None` for a missing path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub host_folders: BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>,
-    /// The services that its containers keep from leaving it for heat.
+    /// The services that their containers keep from leaving this radiator for heat.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub layer_ties: BTreeMap<ServiceName, crate::layer::LayerTie>,
-    /// Its containers, by service.
+    /// The radiator's containers, by service.
     pub instances: BTreeMap<ServiceName, Instance>,
-    /// Its replicas. One whose process does not answer, or that has no image yet, is left out.
+    /// The radiator's replicas. A replica whose process does not respond, or that has no image yet, is left out.
     pub replicas: BTreeMap<VolumeName, ReplicaReport>,
     /// Last probe of each service that runs here.
     #[serde(default)]
     pub probes: BTreeMap<ServiceName, ProbeReport>,
-    /// Set while its guard does not answer: nothing can start here then.
+    /// Set while the radiator's guard does not respond. Nothing can start here then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub missing_guard: Option<MissingGuard>,
-    /// How long its machine has been shutting down, ms.
+    /// How long the machine has been shutting down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shutdown_ms: Option<u64>,
-    /// Why it can't add or remove the floating address.
+    /// Why the radiator can't add or remove the floating address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[deprecated = "address_trouble=>address_error"]
     pub address_trouble: Option<String>,
     /// Services with a published port that its ingress can't open.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_ports: BTreeMap<ServiceName, BlockedPort>,
-    /// `None` until its thermostat has decided.
+    /// The thermostat's report, or `None` until it has decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heat: Option<crate::heat::HeatReport>,
-    /// `None` without a tie-breaker.
+    /// The report on the tie-breaker, or `None` if the home has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tie: Option<crate::tie_breaker::TieReport>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<Problem>,
 }
 
-/// Of a service's ports that are not open on a radiator, the one that has been so for longest.
+/// The port of a service that has been blocked on a radiator for the longest time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockedPort {
     pub port: u16,
-    /// What is in its way, for people.
+    /// What blocks the port, as a text for people.
+    #[deprecated = "why=>error"]
     pub why: String,
-    /// How long the radiator's daemon has seen that, ms.
+    /// How long the radiator's daemon has seen the port blocked.
     pub blocked_ms: u64,
 }
 
 impl BlockedPort {
-    /// "port 25 is not open on bureau: exim4 (process 812) uses it".
+    /// Returns a text such as "port 25 is not open on bureau: exim4 (process 812) uses it".
     pub fn describe(&self, radiator: &str) -> String {
         self.hindrance(radiator).to_string()
     }
@@ -120,7 +121,7 @@ impl BlockedPort {
     }
 }
 
-/// What a radiator's daemon has done in place of a guard that does not answer.
+/// What a radiator's daemon has done in place of a guard that does not respond.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MissingGuard {
     /// Services of which nothing runs there any more, with the epoch that ended. Their leases were not given back.
@@ -166,11 +167,11 @@ pub struct Instance {
     /// The epoch in which it was started.
     pub epoch: u64,
     pub running: bool,
-    /// Docker's health check or the recipe's probe; `None`: unknown.
+    /// The result of Docker's health check or the recipe's probe, if it is known.
     pub healthy: Option<bool>,
     /// How often it crashed since the service was placed here.
     pub ended_count: u32,
-    /// It ran and ended in its epoch, and neither the radiator nor the engine's end stopped it.
+    /// Whether the instance ran and ended in its epoch, and neither the radiator nor the engine's end stopped it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ended_by_itself: bool,
     #[serde(default)]
@@ -180,7 +181,7 @@ pub struct Instance {
     /// Whether `detail` only repeats the states of `parts`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub detail_repeats_parts: bool,
-    /// Of an app, on its active.
+    /// The parts of an app. Only its active reports them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub parts: BTreeMap<PartName, PartReport>,
 }
@@ -189,15 +190,16 @@ pub struct Instance {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Serving {
-    /// It has not answered since its start.
+    /// Whether the instance has not responded since its start.
+    #[deprecated = "awaits_answer=>awaits_response"]
     pub awaits_answer: bool,
-    /// It is paused or stopped while a backup captures its volumes.
+    /// Whether the instance is paused or stopped while a backup captures its volumes.
     pub held_for_backup: bool,
-    /// Its container has ended with code 0.
+    /// Whether the container has ended with code 0.
     pub has_succeeded: bool,
-    /// Since its radiator last saw it start or stop, ms.
+    /// The time since the radiator last saw the instance start or stop.
     pub unchanged_ms: u64,
-    /// The last revision of home.yaml that its containers were found to match; 0: they are to be replaced.
+    /// The last revision of home.yaml that the containers were found to match, or 0 if they are to be replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -225,8 +227,8 @@ pub enum CrawlerPause {
 }
 
 impl Instance {
-    /// Whether its radiator does not start it again in this epoch, because of `restart: no`. An app's radiator has
-    /// already asked the `restart` of each part.
+    /// Whether the radiator does not start the instance again in this epoch, because of `restart: no`. An app's
+    /// radiator has already checked the `restart` of each part.
     pub fn stays_ended(&self, spec: &ServiceSpec, epoch: u64) -> bool {
         self.ended_by_itself && self.epoch == epoch && (!spec.restart || spec.app.is_some())
     }
@@ -240,24 +242,24 @@ pub struct ReplicaReport {
     pub state: ReplicaState,
     /// Bytes left to resync; 0 on the primary.
     pub behind_bytes: u64,
-    /// Space on the disk, bytes.
+    /// The space that the replica takes on the disk.
     pub used_bytes: u64,
-    /// Length of its device, bytes, if it can't grow to the volume's size; otherwise 0.
+    /// The length of the replica's device if it can't grow to the volume's size, and otherwise 0.
     #[serde(default)]
     pub not_grown_bytes: u64,
-    /// On the primary: progress and findings of the search for bit rot.
+    /// The progress and findings of the scrub. Only the primary reports them.
     #[serde(default, rename = "examination")]
     pub scrub: Option<crate::scrub::ScrubRecord>,
-    /// On the primary: resyncs of other replicas.
+    /// The resyncs of the other replicas. Only the primary reports them.
     #[serde(default, rename = "catch_ups")]
     pub resyncs: BTreeMap<NodeId, ResyncProgress>,
-    /// Its image was opened and has not been primary or secondary since: the disk may have an old state.
+    /// Whether the image was opened and has not been primary or secondary since, so that its state may be old.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unproved: bool,
-    /// Its resync has not ended, so it can't serve alone.
+    /// Whether the replica's resync has not ended, so that it can't serve alone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub torn: bool,
-    /// It has stopped because its disk is full: it has its data, and works again once there is room.
+    /// Whether the replica has stopped because its disk is full. It has its data, and works again once there is room.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_full: bool,
 }
@@ -284,48 +286,49 @@ pub enum ReplicaState {
     Resyncing,
     /// No primary is connected.
     Waiting,
-    /// Its process does not answer, or the image is missing, foreign or failed; and why.
+    /// The replica's process does not respond, or its image is missing, foreign or failed. The text gives the reason.
     Failed(String),
 }
 
-/// An answer that ends a blackout counts from when its request was sent, which may be so much earlier, ms.
-const ANSWER_AGE_MAX_MS: u64 = 2_000;
+/// A response that ends a blackout counts from when its request was sent, which may be this much earlier.
+const RESPONSE_AGE_MAX_MS: u64 = 2_000;
 
 /// Everything that the planner uses in addition to the state.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Observed {
     pub leader: NodeId,
-    /// Last reports of members that answered within two seconds.
+    /// The last reports of the members that responded within two seconds.
     pub reports: BTreeMap<NodeId, Report>,
-    /// Time since each member last answered in any way, ms; missing: not within `leading_ms`.
+    /// The time since each member last responded in any way. A member that has not within `leading_ms` is missing.
     pub silent_ms: BTreeMap<NodeId, u64>,
     pub leases: BTreeMap<ServiceName, LeaseState>,
     /// The floating address's lease.
     pub address_lease: LeaseState,
-    /// The floating address was released or barred in its current epoch, so no radiator can hold it in that epoch again.
+    /// Whether the floating address was released or barred in its current epoch, so that no radiator can hold it in
+    /// that epoch again.
     pub address_given_back: bool,
     /// Current voters of the Raft group, with the stand-in of an armed tie-breaker.
     pub voters: std::collections::BTreeSet<NodeId>,
-    /// This leader answers for that stand-in.
+    /// Whether this leader has won the tie-breaker's round, and so responds for the stand-in.
     pub has_won_round: bool,
-    /// An upgrade is being prepared, so the tie-breaker disarms.
+    /// Whether an upgrade is being prepared, so that the tie-breaker disarms.
     pub is_upgrading: bool,
-    /// How long this member has been leader without a blackout, ms.
+    /// How long this member has been leader without a blackout.
     pub leading_ms: u64,
-    /// A blackout has just ended, or still lasts: silent members lose nothing.
+    /// Whether a blackout has just ended, or still lasts. Silent members lose nothing meanwhile.
     pub is_in_grace: bool,
-    /// How long it has known what the state says now.
+    /// How long this leader has known what the state says now.
     pub known: KnownSince,
-    /// Members that were away for long, and have not answered steadily since.
+    /// Members that were away for long, and have not responded steadily since.
     pub on_probation: BTreeSet<NodeId>,
 }
 
 impl Observed {
-    /// Forgets the silences from before a blackout that ended so long ago: they were not the members' doing. A new leader
-    /// knows as little, so every wait for a silent member begins again.
+    /// Forgets the silences from before a blackout that ended `ended_ms` ago, because they were not the members' doing.
+    /// A new leader knows as little, so every wait for a silent member begins again.
     pub fn count_from_blackout(&mut self, ended_ms: u64) {
         self.leading_ms = ended_ms;
-        self.silent_ms.retain(|_, silent_ms| *silent_ms <= ended_ms + ANSWER_AGE_MAX_MS);
+        self.silent_ms.retain(|_, silent_ms| *silent_ms <= ended_ms + RESPONSE_AGE_MAX_MS);
     }
 
     /// Whether the stand-in of a tie-breaker is among the voters.
@@ -333,7 +336,7 @@ impl Observed {
         self.voters.iter().any(|voter| crate::tie_breaker::round_of(*voter).is_some())
     }
 
-    /// How long a radiator has been shutting down, ms.
+    /// Returns how long a radiator has been shutting down.
     pub fn shutdown_ms(&self, node: NodeId) -> Option<u64> {
         self.reports.get(&node)?.shutdown_ms
     }
@@ -342,12 +345,12 @@ impl Observed {
 /// Whether a lease may be held.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseState {
-    /// It may: it was granted too recently, or by an earlier leader that this one can't know about yet.
+    /// The lease was granted too recently, or by an earlier leader that this leader can't know about yet.
     #[default]
     MayBeHeld,
-    /// It has run out, but its holder is given time to renew it.
+    /// The lease has run out, but its holder is given time to renew it.
     Paused,
-    /// No radiator can hold it, and none is waited for.
+    /// No radiator can hold the lease, and none is waited for.
     Ended,
 }
 
@@ -355,27 +358,27 @@ pub enum LeaseState {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRequest {
     pub node: NodeId,
-    /// Epochs of services that were stopped or fenced: the leader need not wait for these leases.
+    /// The epochs of services that were stopped or fenced. The leader need not wait for these leases.
     pub returned: BTreeMap<ServiceName, u64>,
     /// The released epoch of the floating address.
     pub returned_address: Option<u64>,
     /// The epoch in which the floating address is held here now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_address: Option<u64>,
-    /// Epochs of services that are paused here. The answer says which of them are lost.
+    /// The epochs of services that are paused here. The response says which of them are lost.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub paused: BTreeMap<ServiceName, u64>,
-    /// The same for the floating address.
+    /// The epoch of the floating address, if its lease is paused here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_address: Option<u64>,
-    /// Whether the radiator's daemon answered within `daemon_absent_max_ms`. Without it nothing is granted.
+    /// Whether the radiator's daemon responded within `daemon_absent_timeout_ms`. Otherwise nothing is granted.
     pub daemon_alive: bool,
     /// The latest notice that the guard has obeyed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extension: Option<ExtensionNotice>,
 }
 
-/// The leader's answer, after a quorum round that began when it had the request.
+/// The leader's response to a [`LeaseRequest`], after a quorum round that began when it had the request.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseGrant {
     /// Granted services, with their epoch.
@@ -385,21 +388,21 @@ pub struct LeaseGrant {
     /// The paused epochs of the request that no leader will grant again.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<ServiceName, u64>,
-    /// The same for the floating address.
+    /// The paused epoch of the floating address, if no leader will grant it again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_address: Option<u64>,
-    /// Length of the leases, counted from when the request was *sent*, ms.
+    /// The length of the leases, counted from when the request was *sent*.
     pub lease_ms: u64,
     /// Members and their addresses, so that a guard whose daemon is down can find the next leader.
     pub members: BTreeMap<NodeId, std::net::SocketAddr>,
     /// The leader's wall clock.
     pub at_ms: UnixMs,
-    /// Unless it is over, the leases last `Timing::extended_lease_ms`.
+    /// The notice of an extension. Unless the extension is over, the leases last `Timing::extended_lease_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub extension: Option<ExtensionNotice>,
 }
 
-/// What a leader tells a guard about extended leases, and the guard repeats. A later notice is greater.
+/// A leader's notice to a guard about extended leases, which the guard repeats. A later notice is greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ExtensionNotice {
     pub number: u64,
@@ -409,9 +412,11 @@ pub struct ExtensionNotice {
 /// How often an instance may crash before another radiator is tried.
 pub const CRASHES_MAX: u32 = 5;
 
-/// After so long without an answer from the container engine, a service leaves a radiator although its container still
-/// runs there, ms. An upgrade of the engine takes less, and must move nothing.
+/// How long the container engine may fail to respond before a service leaves the radiator, although its container still
+/// runs there. An upgrade of the engine takes less, and must move nothing.
+#[deprecated = "ENGINE_AWAY_MAX_MS=>ENGINE_AWAY_TIMEOUT_MS"]
 pub const ENGINE_AWAY_MAX_MS: u64 = 60_000;
 
-/// The same for a service whose container has ended meanwhile, ms.
+/// How long the container engine may fail to respond before a service whose container has ended leaves the radiator.
+#[deprecated = "ENGINE_RESTART_MAX_MS=>ENGINE_RESTART_TIMEOUT_MS"]
 pub const ENGINE_RESTART_MAX_MS: u64 = 10_000;

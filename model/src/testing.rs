@@ -82,7 +82,8 @@ pub fn volume_spec(size_bytes: u64, replicas: u32) -> VolumeSpec {
     }
 }
 
-/// What a regulator is given at a minute since a Monday and `seconds` after its last step, if nothing is measured.
+/// Returns a regulator's inputs when nothing is measured. `minute` counts from a Monday, and `seconds` from the
+/// regulator's last step.
 pub fn without_readings(minute: usize, seconds: f64, reachable_w: f64) -> Inputs<'static> {
     Inputs {
         unix_ms: minute as u64 * 60_000,
@@ -122,12 +123,13 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
         heating: Default::default(),
     };
     let volume = volume_spec(64 << 20, 3.min(radiators as u32));
+
     HomeSpec {
         home: HomeName::new("maison").expect("a name"),
         address: None,
         radiators: RADIATORS[..radiators]
             .iter()
-            .map(|r| (RadiatorName::new(*r).expect("a name"), radiator.clone()))
+            .map(|name| (RadiatorName::new(*name).expect("a name"), radiator.clone()))
             .collect(),
         unlisted: Default::default(),
         placement: PlacementSpec::default(),
@@ -153,13 +155,17 @@ pub fn home_spec(radiators: usize) -> HomeSpec {
 pub fn app_with_contents(contents: &[(&str, Arrival)]) -> AppSpec {
     let mut app = AppSpec { project: "wiki".into(), folder: "wiki".into(), ..AppSpec::default() };
     let mut part = PartSpec { image: Some("example/web:1".into()), ..PartSpec::default() };
+
     for (number, &(at, arrival)) in contents.iter().enumerate() {
-        let origin =
-            at.strip_prefix("folder").map_or(Origin::Nothing, |path| Origin::Path(format!(".{path}")));
+        let origin = match at.strip_prefix("folder") {
+            Some(path) => Origin::Path(format!(".{path}")),
+            None => Origin::Nothing,
+        };
         app.contents.insert(at.into(), Content { origin, read_only: false, arrival });
         let source = MountSource::Volume { at: at.into(), seed: false };
         part.mounts.push(PartMount { source, path: format!("/mnt/{number}"), read_only: false });
     }
+
     app.parts.insert("web".into(), part);
     app
 }
@@ -171,6 +177,7 @@ pub fn home_with_app(name: &str, app: AppSpec) -> HomeSpec {
     let volumes = vec![mount(volume.clone(), "/")];
     let service =
         ServiceSpec { image: None, volumes, own_network: true, app: Some(app.into()), ..plain_service() };
+
     spec.services.insert(ServiceName::new(name).expect("a name"), service);
     spec.volumes.insert(volume, volume_spec(64 << 20, 1));
     spec
@@ -216,6 +223,7 @@ pub fn joined(radiators: usize) -> State {
             timing: Timing::default(),
         },
     );
+
     for name in &RADIATORS[1..radiators] {
         join(&mut state, name, Role::Radiator);
     }
@@ -242,7 +250,7 @@ pub fn markers(state: &State) -> Vec<&str> {
     texts.collect()
 }
 
-/// Lets a machine join; returns its number.
+/// Lets a machine join, and returns its number.
 pub fn join(state: &mut State, name: &str, role: Role) -> NodeId {
     let number = state.next_node;
     done(state, Command::Invite { token_hash: name.into(), expires_ms: 2_000_000 });
@@ -259,7 +267,7 @@ pub fn join(state: &mut State, name: &str, role: Role) -> NodeId {
 /// The command that declares `spec` after what is declared now.
 pub fn declare(state: &State, spec: HomeSpec) -> Command {
     Command::Declare {
-        revision_was: state.declared.as_ref().map_or(0, |d| d.revision),
+        revision_was: state.declared.as_ref().map_or(0, |declared| declared.revision),
         text: String::new(),
         spec: Box::new(spec),
         keep_overrides: false,
@@ -279,15 +287,18 @@ pub fn home_of(radiators: usize) -> State {
 /// [`home_of`] with in-sync replicas of `box` on all radiators, and `mail` active on member `active` in epoch 1.
 pub fn serving_home(radiators: usize, active: NodeId) -> State {
     let mut state = home_of(radiators);
-    for node in std::iter::once(active).chain((1..=radiators as NodeId).filter(|n| *n != active)) {
+    let standbys = (1..=radiators as NodeId).filter(|node| *node != active);
+    for node in std::iter::once(active).chain(standbys.clone()) {
         let set_was = state.volumes[&box_volume()].set_version;
         done(&mut state, Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(node) });
     }
+
     let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
     let why = crate::command::ActivationReason::Start;
     let reason = crate::placement::StartReason::Placed { wanted_w: None };
     done(&mut state, Command::Activate { service: mail(), epoch_was: 0, to: active, sets, why, reason });
-    for node in (1..=radiators as NodeId).filter(|n| *n != active) {
+
+    for node in standbys {
         let volume = &state.volumes[&box_volume()];
         let epoch = volume.epoch;
         let set_was = volume.set_version;
@@ -299,8 +310,8 @@ pub fn serving_home(radiators: usize, active: NodeId) -> State {
     state
 }
 
-/// Declares the rest-server `nas`, with the password `secret:backup/nas`, as the tie-breaker. `mail` gets its recipe, and so
-/// is the principal service.
+/// Declares the rest-server `nas`, with the password `secret:backup/nas`, as the tie-breaker. `mail` gets its recipe,
+/// and so is the principal service.
 pub fn declare_tie_breaker(state: &mut State) {
     let name = HomeName::new("nas").expect("a name");
     let spec = &mut state.declared.as_mut().expect("a declaration").spec;

@@ -1,5 +1,5 @@
 //! A place that lets a home of two survive the loss of either radiator. Both vote, together with a *stand-in*: a voter
-//! without a process. The radiator that wins the round at the place answers for it.
+//! without a process. The radiator that wins the round at the place responds for the stand-in.
 
 use crate::name::{HomeName, NodeId};
 use crate::place_address::PlaceKind;
@@ -9,15 +9,15 @@ use crate::state::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Above the number of every member, and still exact in JavaScript.
+/// The id of the first stand-in. It is above the number of every member, and still exact in JavaScript.
 const FIRST_STAND_IN: NodeId = 1 << 52;
 
-/// Each round has a stand-in of its own, so that an old win counts for nothing.
+/// Returns the voter id of a round's stand-in. Each round has its own, so that an old win counts for nothing.
 pub fn stand_in(round: u64) -> NodeId {
     FIRST_STAND_IN + round
 }
 
-/// The round of a stand-in; `None` for a member.
+/// Returns the round of a stand-in, or `None` if the voter is a member.
 pub fn round_of(voter: NodeId) -> Option<u64> {
     voter.checked_sub(FIRST_STAND_IN)
 }
@@ -41,11 +41,11 @@ impl TiePlace {
 /// One arming of the tie-breaker. Nothing in it changes, because both radiators must claim at the same place.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Round {
-    /// Never used again in this home.
+    /// The round's number, which is never used again in this home.
     pub number: u64,
-    /// Random, so that the files of a round can't be those of a rescued or recovered copy of the home.
+    /// A random number, so that the files of a round can't be those of a rescued or recovered copy of the home.
     pub nonce: u64,
-    /// It had the only vote, and wins if both claim at once.
+    /// The radiator that had the only vote. It wins if both claim at once.
     pub preferred: NodeId,
     pub other: NodeId,
     pub place: TiePlace,
@@ -57,16 +57,18 @@ impl Round {
     }
 }
 
-/// What a radiator tells the leader about the tie-breaker.
+/// What a radiator reports to the leader about the tie-breaker.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TieReport {
-    /// Its last probe of the declared place has succeeded.
+    /// Whether the radiator's last probe of the declared place has succeeded.
     pub reaches_place: bool,
-    /// Why that probe has failed.
+    /// Why the last probe has failed.
+    #[deprecated = "trouble=>error"]
     pub trouble: Option<String>,
-    /// It has found this round prepared at the place, without any claim, and is able to claim it.
+    /// The round that the radiator has found prepared at the place, without any claim, and is able to claim.
     pub ready_for: Option<u64>,
-    /// It has tried to claim this round, or has found a claim there, or no longer finds the round.
+    /// The round that the radiator has tried to claim, or in which it has found a claim, or which it no longer finds.
+    #[deprecated = "has_spent=>spent_round"]
     pub has_spent: Option<u64>,
 }
 
@@ -82,7 +84,7 @@ pub enum TieStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Unarmed {
-    /// The friend that it names has no vault, or has to be confirmed again.
+    /// The friend that `tie_breaker:` names has no vault, or has to be confirmed again.
     NoPlace,
     Upgrading,
     /// The members that are on, and stay on, are not exactly two radiators.
@@ -91,6 +93,7 @@ pub enum Unarmed {
     LacksData(NodeId),
     PlaceUnreachable {
         node: NodeId,
+        #[deprecated = "trouble=>error"]
         trouble: String,
     },
     /// Nothing is in the way: a probe or the next round is awaited.
@@ -98,7 +101,8 @@ pub enum Unarmed {
 }
 
 impl HomeSpec {
-    /// Why `tie_breaker:` can't name what it does. A friend that is the tie-breaker already may stay it without a vault.
+    /// Returns why the place in `tie_breaker:` can't be the tie-breaker. A friend that is the tie-breaker already may
+    /// remain so without a vault.
     pub fn tie_breaker_refusal(&self, state: &State) -> Option<DeclarationRefusal> {
         let name = self.tie_breaker.as_ref()?;
         if let Some(place) = self.backup_places.get(name) {
@@ -116,7 +120,7 @@ impl HomeSpec {
 }
 
 impl State {
-    /// The place that home.yaml names now. An open round may still have an earlier one.
+    /// Returns the place that home.yaml names now. An open round may still have an earlier place.
     pub fn tie_place(&self) -> Option<TiePlace> {
         let name = self.spec()?.tie_breaker.as_ref()?;
         match self.backup_place(name) {

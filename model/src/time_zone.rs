@@ -1,4 +1,4 @@
-//! The home's one time zone. `time_zone:` names it; otherwise the home takes that of its radiators once, and keeps it.
+//! The home's one time zone. `time_zone:` names it. Otherwise the home adopts its radiators' zone once, and keeps it.
 
 use crate::event::HeatEvent;
 use crate::name::{RadiatorName, UnixMs};
@@ -10,19 +10,19 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeTimeZone {
-    /// Such as `Europe/Paris`, if it is known.
+    /// The zone's name, such as `Europe/Paris`, if it is known.
     pub name: Option<String>,
-    /// Its present rule as POSIX writes it, for machines that don't know the name.
+    /// The zone's present rule as POSIX writes it, for machines that don't know the name.
     pub rule: String,
 }
 
 impl HomeTimeZone {
-    /// The zone of a machine on which nobody has set one.
+    /// Whether this is UTC, the zone of a machine on which nobody has set one.
     pub fn is_utc(&self) -> bool {
         ["UTC0", "GMT0"].contains(&self.rule.as_str())
     }
 
-    /// As the variable `TZ` takes it.
+    /// Returns the zone as the variable `TZ` takes it.
     pub fn as_str(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.rule)
     }
@@ -35,17 +35,19 @@ impl State {
         self.spec()?.time_zone.as_deref().filter(|declared| Some(*declared) != present)
     }
 
-    /// The zone to take from the radiators' machines; `None`: wait for those that have not answered.
+    /// Returns the zone to adopt from the radiators' machines, or `None` to wait for those that have not responded.
     ///
-    /// Each radiator has so far followed its own, so the zone that moves the fewest schedules wins. In a tie UTC loses.
+    /// Each radiator has so far followed its own zone, so the zone that moves the fewest schedules wins. In a tie UTC
+    /// loses.
     pub fn time_zone_to_adopt(
         &self,
         machines: &BTreeMap<RadiatorName, Option<HomeTimeZone>>,
         has_waited_long: bool,
     ) -> Option<HomeTimeZone> {
         let rank = |zone: &&HomeTimeZone| {
-            let alike =
-                machines.iter().filter(|(_, other)| other.as_ref().is_some_and(|it| it.rule == zone.rule));
+            let alike = machines
+                .iter()
+                .filter(|(_, other)| other.as_ref().is_some_and(|theirs| theirs.rule == zone.rule));
             let schedules = alike.clone().filter(|(name, _)| self.has_schedule(name)).count();
             (schedules, !zone.is_utc(), alike.count(), zone.name.is_some())
         };
@@ -65,7 +67,7 @@ impl State {
         })
     }
 
-    /// `moved` are the radiators whose schedules have so far followed another zone.
+    /// Sets the home's zone. `moved` are the radiators whose schedules have so far followed another zone.
     pub(crate) fn set_time_zone(
         &mut self,
         at: UnixMs,
@@ -103,7 +105,7 @@ mod tests {
 
     #[test]
     fn the_home_adopts_the_zone_that_moves_the_fewest_schedules() {
-        // For each of three radiators its zone, or `-` if it is silent. A `*` marks those with a schedule.
+        // Each case gives the zones of three radiators, with `-` for a silent one. A `*` marks those with a schedule.
         for (radiators, has_waited_long, adopted) in [
             ("UTC UTC UTC", false, Some("UTC")),
             ("UTC Paris UTC", false, Some("Paris")),
@@ -118,14 +120,14 @@ mod tests {
             let mut state = home_of(3);
             let mut machines = BTreeMap::new();
             let declared = &mut state.declared.as_mut().unwrap().spec.radiators;
-            for ((name, radiator), word) in declared.iter_mut().zip(radiators.split(' ')) {
-                radiator
-                    .heating
-                    .quiet
-                    .extend(word.ends_with('*').then_some((Window { from: 0, to: 60 }, 0.0)));
-                machines
-                    .insert(name.clone(), (!word.starts_with('-')).then(|| zone(word.trim_end_matches('*'))));
+            for ((name, radiator), text) in declared.iter_mut().zip(radiators.split(' ')) {
+                if text.ends_with('*') {
+                    radiator.heating.quiet.push((Window { from: 0, to: 60 }, 0.0));
+                }
+                let machine_zone = (!text.starts_with('-')).then(|| zone(text.trim_end_matches('*')));
+                machines.insert(name.clone(), machine_zone);
             }
+
             assert_eq!(
                 state.time_zone_to_adopt(&machines, has_waited_long),
                 adopted.map(zone),
@@ -146,6 +148,7 @@ mod tests {
             let command = declare(state, spec);
             done(state, command);
         };
+
         let state = &mut home_of(1);
         assert!(is_taken(state, "UTC") && !is_taken(state, "Paris"));
 

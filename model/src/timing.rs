@@ -3,36 +3,38 @@
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Two clocks that differ by no more than this confirm each other's date, ms. One that is set to local time does no harm.
+/// Two clocks that differ by no more than this confirm each other's date. A clock set to local time does no harm.
 pub const CLOCKS_APART_MAX_MS: u64 = 24 * 3_600_000;
 
 /// Times of consensus, leases and replication. Tests may scale the defaults; [`Timing::check`] finds unsafe
 /// combinations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
-    /// Raft heartbeat, ms.
+    /// The interval of Raft's heartbeats.
     pub heartbeat_ms: u64,
-    /// Shortest election timeout, ms.
+    /// The shortest election timeout.
     pub election_min_ms: u64,
-    /// Longest election timeout, ms. For so long a follower does not vote after it heard from a leader.
+    /// The longest election timeout. A follower does not vote for this long after a message from a leader.
     pub election_max_ms: u64,
-    /// Length of a lease, counted from when the radiator *sent* its request, ms.
+    /// The length of a lease, counted from when the radiator *sent* its request.
     pub lease_ms: u64,
-    /// Extra time that the leader waits after a lease before it raises the epoch, for clock drift, ms.
+    /// The extra time that the leader waits after a lease before it raises the epoch, to allow for clock drift.
     pub margin_ms: u64,
-    /// Interval at which the guard renews its leases, ms.
+    /// The interval at which the guard renews its leases.
     pub renew_ms: u64,
-    /// The guard begins to fence so long before the lease ends, ms.
+    /// How long before the end of a lease the guard begins to fence.
     pub fence_ms: u64,
-    /// A replica that does not answer for so long is dropped from the in-sync set, ms.
+    /// How long a replica may fail to respond before it is dropped from the in-sync set.
     pub replica_timeout_ms: u64,
-    /// How long the ingress holds a new connection while its service is down, ms.
+    /// How long the ingress holds a new connection while its service is down.
+    #[deprecated = "park_max_ms=>park_timeout_ms"]
     pub park_max_ms: u64,
-    /// How long a service may run without its radiator's daemon, ms.
+    /// How long a service may run without its radiator's daemon.
+    #[deprecated = "daemon_absent_max_ms=>daemon_absent_timeout_ms"]
     pub daemon_absent_max_ms: u64,
-    /// A voter that does not answer for so long loses its vote, ms.
+    /// How long a voter may fail to respond before it loses its vote.
     pub forget_after_ms: u64,
-    /// Interval of a radiator's reports to the leader, ms.
+    /// The interval of a radiator's reports to the leader.
     pub report_ms: u64,
 }
 
@@ -58,7 +60,7 @@ impl Default for Timing {
 /// See [`Timing::blackout_min_ms`].
 const BLACKOUT_MIN_MS: u64 = 2_000;
 
-/// Lower limit of `forget_after_ms`: a member that only restarts must keep its vote.
+/// The lower limit of `forget_after_ms`, because a member that only restarts must keep its vote.
 const FORGET_AFTER_MIN_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -78,7 +80,7 @@ pub enum UnsafeTiming {
 }
 
 impl Timing {
-    /// Returns why this combination is unsafe.
+    /// Checks that this combination of times is safe.
     pub fn check(&self) -> Result<(), UnsafeTiming> {
         let Self { margin_ms, lease_ms, renew_ms, fence_ms, forget_after_ms, .. } = *self;
         if margin_ms * 20 < lease_ms {
@@ -96,18 +98,19 @@ impl Timing {
         Ok(())
     }
 
-    /// For machines that are so many times slower: longer until a silent one counts as failed. What people wait for stays.
-    pub fn slower(self, times: u64) -> Self {
+    /// Returns the timing for machines that are `factor` times slower, so that it takes longer until a silent machine
+    /// counts as failed. The times that people wait for stay as they are.
+    pub fn slower(self, factor: u64) -> Self {
         Self {
-            heartbeat_ms: self.heartbeat_ms * times,
-            election_min_ms: self.election_min_ms * times,
-            election_max_ms: self.election_max_ms * times,
-            lease_ms: self.lease_ms * times,
-            margin_ms: self.margin_ms * times,
-            renew_ms: self.renew_ms * times,
-            fence_ms: self.fence_ms * times,
-            replica_timeout_ms: self.replica_timeout_ms * times,
-            daemon_absent_max_ms: self.daemon_absent_max_ms * times,
+            heartbeat_ms: self.heartbeat_ms * factor,
+            election_min_ms: self.election_min_ms * factor,
+            election_max_ms: self.election_max_ms * factor,
+            lease_ms: self.lease_ms * factor,
+            margin_ms: self.margin_ms * factor,
+            renew_ms: self.renew_ms * factor,
+            fence_ms: self.fence_ms * factor,
+            replica_timeout_ms: self.replica_timeout_ms * factor,
+            daemon_absent_max_ms: self.daemon_absent_max_ms * factor,
             ..self
         }
     }
@@ -117,12 +120,12 @@ impl Timing {
         u32::try_from(self.lease_ms / Self::default().lease_ms).unwrap_or(u32::MAX).max(1)
     }
 
-    /// A longer time without a working leader was a blackout, and no ordinary election, ms.
+    /// Returns the limit above which a time without a working leader was a blackout, and no ordinary election.
     pub fn blackout_min_ms(&self) -> u64 {
         (BLACKOUT_MIN_MS * u64::from(self.slowness())).max(self.election_max_ms * 6)
     }
 
-    /// Length of a lease during a planned restart of the only voter, ms.
+    /// Returns the length of a lease during a planned restart of the only voter.
     pub fn extended_lease_ms(&self) -> u64 {
         self.daemon_absent_max_ms.max(self.lease_ms)
     }
@@ -141,8 +144,10 @@ mod tests {
         assert_eq!(Timing::default().check(), Ok(()));
         let thin = Timing { margin_ms: 10, ..Timing::default() };
         assert!(thin.check().unwrap_err().to_string().contains("5 %"));
+
         assert_eq!(Timing::default().slower(100).check(), Ok(()));
         assert_eq!((Timing::default().slowness(), Timing::default().slower(20).slowness()), (1, 20));
+
         let hasty = Timing { forget_after_ms: 1_000, ..Timing::default() };
         assert!(hasty.check().unwrap_err().to_string().contains("restarts"));
     }

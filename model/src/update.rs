@@ -1,6 +1,6 @@
-//! An update, by `thermidor update` or by a changed image in `apply`, as part of the home's state: the versions before and
-//! after, and the stage. The radiator on which the service is active does each stage; after a failover the next one
-//! continues there.
+//! An update, by `thermidor update` or by a changed image in `apply`, as part of the home's state: the versions before
+//! and after, and the stage. The radiator on which the service is active does each stage. After a failover the next
+//! active continues at the same stage.
 
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::refusal::{Refusal, UpdateRefusal};
@@ -12,32 +12,37 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Stands for the one container of a service where an app has the name of a part.
+/// The part name that stands for the only container of a service that is not an app.
 pub const WHOLE_SERVICE: &str = "";
 
 /// The version of a built image that was never built again, once the home has gone back to it. Without a version any
-/// build would do, also the one that has failed.
+/// build would do, also the build that has failed.
 pub const FIRST_BUILD: &str = "";
 
-/// How long after its time limits an update may still go back, ms: a failover may come in between.
+/// How long after its time limits an update may still go back, because a failover may come in between.
 pub const GOING_BACK_GRACE_MS: u64 = 600_000;
 
-/// Longest `--wait` and `--timeout`, s. Both together are well below the age at which a snapshot is given up.
+/// The longest `--wait` and `--timeout`. Both together are well below the age at which a snapshot is given up.
 pub const UPDATE_LIMIT_MAX_S: u64 = 6 * 3600;
 
-/// `--wait` and `--timeout` unless they are given, s.
+/// The default of `--wait`.
 pub const WAIT_DEFAULT_S: u64 = 60;
+/// The default of `--timeout`.
 pub const TIMEOUT_DEFAULT_S: u64 = 600;
 
-/// The way out of [`UpdateStage::Swapping`], which can't be cancelled.
+/// The hint for the way out of [`UpdateStage::Swapping`], which can't be cancelled.
+#[deprecated = "IF_FULL=>FULL_VOLUME_HINT"]
 pub const IF_FULL: &str = "if its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
 
-/// Another version of one image.
+/// What an [`ImageChange`] shows for an image without a name.
+const BUILT_IMAGE: &str = "a built image";
+
+/// A change from one version of an image to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionChange {
-    /// As in [`crate::state::ImageVersion`].
+    /// The image's name, as in [`crate::state::ImageVersion`].
     pub image: String,
-    /// `None`: it is built, and was never built again.
+    /// The old version, or `None` if the home builds the image and has never rebuilt it.
     pub old: Option<String>,
     pub new: String,
 }
@@ -49,21 +54,22 @@ impl VersionChange {
     }
 }
 
-/// What a person asked for.
+/// The update that a person asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated = "UpdateWish=>UpdateOptions"]
 pub struct UpdateWish {
-    /// By part, or by [`WHOLE_SERVICE`].
+    /// The changes, by part or under [`WHOLE_SERVICE`].
     pub changes: BTreeMap<PartName, VersionChange>,
-    /// How long the new version must be healthy, s.
+    /// How long the new version must be healthy.
     pub wait_s: u64,
-    /// How long it may take to become healthy, s.
+    /// How long the new version may take to become healthy.
     pub timeout_s: u64,
 }
 
-/// Another `image:` in a declaration. An image that is built may have the empty name.
+/// A changed `image:` in a declaration. An image that is built may have the empty name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageChange {
-    /// Or [`WHOLE_SERVICE`].
+    /// The part whose image changes, or [`WHOLE_SERVICE`].
     pub part: PartName,
     pub old: String,
     pub new: String,
@@ -71,8 +77,8 @@ pub struct ImageChange {
 
 impl fmt::Display for ImageChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [old, new] =
-            [&self.old, &self.new].map(|name| if name.is_empty() { "a built image" } else { name });
+        let old = if self.old.is_empty() { BUILT_IMAGE } else { &self.old };
+        let new = if self.new.is_empty() { BUILT_IMAGE } else { &self.new };
         f.write_str(format!("{} from {old} to {new}", self.part).trim_start())
     }
 }
@@ -81,17 +87,18 @@ impl fmt::Display for ImageChange {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FormerService {
     pub spec: ServiceSpec,
-    /// By part, or by [`WHOLE_SERVICE`].
+    /// The versions of the images, by part or under [`WHOLE_SERVICE`].
     pub versions: BTreeMap<PartName, ImageVersion>,
 }
 
-/// What an update has that `apply` has begun. Its wish names no versions: the declaration changes instead.
+/// The details of an update that `apply` has begun. Its options name no versions, because the declaration changes
+/// instead.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AppliedChange {
     pub images: Vec<ImageChange>,
-    /// Whether it goes back by itself if it fails. That of a stopped service waits for `--undo`.
+    /// Whether the update goes back by itself if it fails. The update of a stopped service waits for `--undo`.
     pub rolls_back: bool,
-    /// `None` once it is in force again, or never will be.
+    /// The service before the change. `None` once that declaration is in force again, or never will be.
     pub former: Option<Box<FormerService>>,
 }
 
@@ -100,25 +107,27 @@ pub struct AppliedChange {
 pub struct UpdateSnapshot {
     /// The service's epoch at that time.
     pub epoch: u64,
-    /// The radiators that had theirs before the new version started. One that another radiator has may be later.
+    /// The radiators that had their snapshots before the new version started. Another radiator's snapshot may be later.
     pub holders: BTreeSet<NodeId>,
 }
 
 /// An update under way, or a service's last one.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Update {
-    /// Counted together with the restores, because both exchange files by their number.
+    /// The update's number. Updates and restores are counted together, because both exchange files by their number.
     pub number: u64,
+    #[deprecated = "wish=>options"]
     pub wish: UpdateWish,
     pub stage: UpdateStage,
     /// When this stage began.
     pub since_ms: UnixMs,
     /// `None` before the switch, and if there is no way back.
     pub snapshot: Option<UpdateSnapshot>,
-    /// Only the image goes back, and no snapshot is taken: mail that was accepted must stay in its mailboxes.
+    /// Whether only the image goes back, and no snapshot is taken. Mail that was accepted must stay in its mailboxes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_data: bool,
     /// What has gone wrong; empty if nothing has.
+    #[deprecated = "why=>causes"]
     pub why: UpdateCauses,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<AppliedChange>,
@@ -147,7 +156,7 @@ pub enum UpdateStage {
 pub enum UpdateEnd {
     /// The new version has proved healthy.
     Good,
-    /// It ended before the switch.
+    /// The update ended before the switch.
     Unchanged,
     /// The old version runs on the snapshot's data, or with [`Update::keeps_data`] on the present data.
     WentBack,
@@ -159,14 +168,15 @@ pub enum UpdateEnd {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateOutcome {
     pub end: UpdateEnd,
+    #[deprecated = "why=>causes"]
     pub why: UpdateCauses,
-    /// Whether `apply` has begun it.
+    /// Whether `apply` has begun the update.
     pub is_applied: bool,
     pub kept: Option<KeptData>,
     pub undo: Option<UndoPeriod>,
 }
 
-/// What a service has of which only the image goes back.
+/// The data that a service keeps when only its image goes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display, Serialize, Deserialize)]
 pub enum KeptData {
     #[display("mail")]
@@ -207,11 +217,12 @@ pub enum NoUpdate {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateOrder {
     Begin {
+        #[deprecated = "wish=>options"]
         wish: UpdateWish,
     },
     /// `thermidor update --cancel`: the version that the home has now stays.
     Cancel,
-    /// From the active: what has come of a stage.
+    /// The active reports the result of a stage.
     Report {
         number: u64,
         /// The service's epoch in which the stage was done.
@@ -219,33 +230,22 @@ pub enum UpdateOrder {
         stage: UpdateStage,
         result: StageResult,
     },
-    /// From `apply`: the limits for going back, in place of the default ones.
-    Watch {
-        wait_s: u64,
-        timeout_s: u64,
-    },
-    /// `thermidor apply --no-snapshot`
+    /// `apply` sets the limits for going back, in place of the default ones.
+    Watch { wait_s: u64, timeout_s: u64 },
+    /// `thermidor apply --no-snapshot`: the update goes on without a snapshot.
     Waive,
     /// `thermidor update --undo`: go back now.
     Undo,
-    /// From the active: the backup before the update is made.
-    BackedUp {
-        number: u64,
-        backup: UpdateBackup,
-    },
-    /// `--no-backup`
+    /// The active has made the backup before the update.
+    BackedUp { number: u64, backup: UpdateBackup },
+    /// `--no-backup`: the update does not wait for a backup.
     SkipBackup,
-    /// From the active: the new version has passed its first check, and gets its clients.
-    Open {
-        number: u64,
-        epoch: u64,
-    },
-    /// From any radiator: the time for `--undo` is over.
+    /// The active reports that the new version has passed its first check, and gets its clients.
+    Open { number: u64, epoch: u64 },
+    /// Any radiator reports that the time for `--undo` is over.
     Expire,
-    /// From `thermidor import`: the app begins with these versions.
-    Adopt {
-        versions: BTreeMap<PartName, ImageVersion>,
-    },
+    /// `thermidor import` sets the versions with which the app begins.
+    Adopt { versions: BTreeMap<PartName, ImageVersion> },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -262,11 +262,12 @@ pub enum StageResult {
 
 impl UpdateStage {
     /// Whether the service must not run in this stage.
+    #[deprecated = "holds=>holds_service"]
     pub fn holds(self) -> bool {
         matches!(self, Self::Stopping | Self::Copying | Self::Swapping)
     }
 
-    /// `None` until it is decided which version stays.
+    /// Returns how the update has ended, or `None` until it is decided which version stays.
     pub fn end(self) -> Option<UpdateEnd> {
         match self {
             Self::Cleaning(end) | Self::Over(end) => Some(end),
@@ -289,17 +290,18 @@ impl Update {
         self.stage == UpdateStage::Swapping || self.stage.end() == Some(UpdateEnd::WentBack)
     }
 
-    /// Whether it goes back by itself if the new version fails.
+    /// Whether the update goes back by itself if the new version fails.
     pub fn rolls_back(&self) -> bool {
         self.applied.as_ref().is_none_or(|applied| applied.rolls_back)
     }
 
-    /// The declaration to which it may still go back.
+    /// Returns the declaration to which the update may still go back.
     pub fn former(&self) -> Option<&FormerService> {
         self.applied.as_ref()?.former.as_deref()
     }
 
-    /// Whether another `apply` or a restore ends it, instead of being refused: a script does not expect an update.
+    /// Whether another `apply` or a restore ends the update instead of being refused, because a script does not expect
+    /// an update.
     pub fn gives_way(&self) -> bool {
         self.applied.is_some()
             && (self.stage.is_before_the_switch()
@@ -307,13 +309,13 @@ impl Update {
                 || (self.stage.is_over() && self.awaits_undo()))
     }
 
-    /// What [`Self::keeps_data`] keeps.
+    /// Returns which data stays because of [`Self::keeps_data`].
     pub fn kept(&self) -> Option<KeptData> {
         let is_web = self.wish.changes.values().any(|change| change.image.starts_with("thermidor/web:"));
         self.keeps_data.then_some(if is_web { KeptData::Certificates } else { KeptData::Mail })
     }
 
-    /// What is known of it when it has come to this end.
+    /// Returns the outcome of the update when it has come to this end.
     pub fn outcome(&self, end: UpdateEnd) -> UpdateOutcome {
         let undo = match self.backup_to_go_back_to() {
             Some(_) => Some(UndoPeriod::Week),
@@ -349,9 +351,13 @@ impl State {
             .updates
             .values()
             .filter_map(Update::of_present_version)
-            .filter(|it| it.undo.keeps_old_images);
+            .filter(|update| update.undo.keeps_old_images);
         let old = undoable.flat_map(|update| update.wish.changes.values()).map(|change| &change.old);
-        let restores = self.restores.values().flat_map(|it| [Some(it), it.undecided.as_deref()]).flatten();
+        let restores = self
+            .restores
+            .values()
+            .flat_map(|restore| [Some(restore), restore.undecided.as_deref()])
+            .flatten();
         let of_restores = restores.flat_map(|restore| &restore.images).map(|image| &image.version);
         is_agreed || old.chain(of_restores).any(|kept| kept.as_deref() == Some(version))
     }
@@ -368,7 +374,9 @@ impl State {
 
     /// Whether the containers of the declaration must not start yet, although those of the former one may run on.
     pub fn awaits_snapshot(&self, service: &ServiceName) -> bool {
-        self.updates.get(service).is_some_and(|it| it.applied.is_some() && it.stage.is_before_the_switch())
+        self.updates
+            .get(service)
+            .is_some_and(|update| update.applied.is_some() && update.stage.is_before_the_switch())
     }
 
     /// Whether an update may still change the versions of a service.
@@ -382,7 +390,7 @@ impl State {
         self.updates.get(service).is_some_and(|update| is_between(update.stage))
     }
 
-    /// Why an update keeps a service from running: its volumes are attached, but no container runs.
+    /// Returns why an update keeps a service from running. Its volumes are then attached, but no container runs.
     pub fn blocked_by_update(&self, service: &ServiceName) -> Option<&'static str> {
         match self.updates.get(service)?.stage {
             UpdateStage::Stopping => Some("is stopped for its update"),
@@ -393,10 +401,11 @@ impl State {
 
     /// Whether an update has begun to exchange a service's files since an earlier state.
     pub(crate) fn has_gone_back_since(&self, earlier: &State, service: &ServiceName) -> bool {
-        let back = |state: &State| {
-            Some(state.updates.get(service).filter(|u| u.has_gone_back() && !u.keeps_data)?.number)
+        let rollback_in = |state: &State| {
+            let update = state.updates.get(service)?;
+            (update.has_gone_back() && !update.keeps_data).then_some(update.number)
         };
-        back(self).is_some_and(|now| Some(now) != back(earlier))
+        rollback_in(self).is_some_and(|now| Some(now) != rollback_in(earlier))
     }
 
     /// A note for each place to which a service may write, and which going back leaves as it is.
@@ -410,6 +419,7 @@ impl State {
             MountSource::Shared { folder, .. } => Some(format!("the shared folder {folder}")),
             _ => None,
         });
+
         places
             .map(|place| format!("{place} is not in the snapshot, and stays as the new version leaves it"))
             .collect()

@@ -1,4 +1,4 @@
-//! Why an update has not ended well. The state holds these values, and they become words where they are shown.
+//! Why an update has not ended well. The state holds these values, and they become text where they are shown.
 
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
@@ -67,9 +67,9 @@ impl UpdateCauses {
 
     /// Whether the update would have gone on without the backup before it.
     pub fn lacks_backup(&self) -> bool {
-        self.0
-            .iter()
-            .any(|it| matches!(it, UpdateCause::BackupFailed { .. } | UpdateCause::BackupTimeout { .. }))
+        self.0.iter().any(|cause| {
+            matches!(cause, UpdateCause::BackupFailed { .. } | UpdateCause::BackupTimeout { .. })
+        })
     }
 }
 
@@ -88,6 +88,7 @@ impl From<&str> for UpdateCauses {
 
 impl fmt::Display for UpdateCauses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&Vec::from_iter(self.0.iter().map(UpdateCause::to_string)).join("; "))
+        let texts: Vec<_> = self.0.iter().map(UpdateCause::to_string).collect();
+        f.write_str(&texts.join("; "))
     }
 }

@@ -1,7 +1,8 @@
-//! Where in a volume's history a replica or a backup is. That takes no clock.
+//! Where in a volume's history a replica or a backup is, determined without a clock.
 //!
-//! A volume's writes are numbered by epoch and sequence. After a rescue, a promotion or a recovery the volume goes on from an
-//! earlier point, and its numbers say nothing about the writes that were left behind. So each of these begins a *branch*.
+//! A volume's writes are numbered by epoch and sequence. After a rescue, a promotion or a recovery the volume goes on
+//! from an earlier point, and its numbers say nothing about the writes that were left behind. So each of these events
+//! begins a *branch*.
 
 use crate::name::{UnixMs, VolumeName};
 use crate::replica::Position;
@@ -9,9 +10,10 @@ use crate::state::State;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
+/// A point at which a volume's history has left an earlier history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
-    /// When it began. This only tells it from other branches.
+    /// When the branch began. The time only serves to distinguish it from other branches.
     pub id: UnixMs,
     /// The position of the replica that went on.
     pub from: Position,
@@ -19,18 +21,20 @@ pub struct Branch {
     pub is_restored: bool,
 }
 
+/// A position in a volume's history, with the branches that lead to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumePosition {
     pub volume: VolumeName,
-    /// The oldest first.
+    /// The branches, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub branches: Vec<Branch>,
-    /// On the last branch.
+    /// The position on the last branch.
     pub position: Position,
 }
 
 impl VolumePosition {
-    /// Whether a backup is older or newer than this replica. `None`: each has writes that the other lacks.
+    /// Returns whether a backup is older (`Less`) or newer (`Greater`) than this replica, or `None` if each has writes
+    /// that the other lacks.
     pub fn age_of(&self, backup: &Self) -> Option<Ordering> {
         let shared = self.branches.iter().zip(&backup.branches).take_while(|(a, b)| a.id == b.id).count();
         match (self.branches.get(shared), backup.branches.get(shared)) {

@@ -9,10 +9,10 @@ use crate::state::State;
 use crate::update::{Update, UpdateEnd, UpdateStage};
 use serde::{Deserialize, Serialize};
 
-/// How long a volume keeps a snapshot, ms.
+/// How long a volume keeps a snapshot.
 pub const SNAPSHOT_MAX_MS: u64 = 24 * 3_600_000;
 
-/// How long the old images and the backup are kept, ms.
+/// How long the old images and the backup are kept.
 pub const UNDO_MAX_MS: u64 = 7 * 24 * 3_600_000;
 
 /// The backup that was made just before an update.
@@ -39,16 +39,16 @@ impl UpdateBackup {
     }
 }
 
-/// What an update remembers for going back. It is emptied when that is no longer possible.
+/// What an update remembers for going back. The record is emptied when going back is no longer possible.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UndoRecord {
-    /// The old version runs until a backup is made, or a person waives that.
+    /// Whether the old version runs on until a backup is made, or a person waives the backup.
     #[serde(skip_serializing_if = "is_default")]
     pub awaits_backup: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<UpdateBackup>,
-    /// The last update that has stayed, until this one stays too.
+    /// The last update that has stayed, which is remembered until this update stays too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier: Option<Box<Update>>,
     #[serde(skip_serializing_if = "is_default")]
@@ -56,40 +56,42 @@ pub struct UndoRecord {
     /// The service's epoch in which the new version has passed its first check, and got its clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub opened_in: Option<u64>,
-    /// A person has asked to go back, and so accepts that later writes are set aside.
+    /// Whether a person has asked to go back, and so accepts that later writes are set aside.
     #[serde(skip_serializing_if = "is_default")]
+    #[deprecated = "is_asked=>is_requested"]
     pub is_asked: bool,
-    /// A restore of the backup is fetching its files.
+    /// Whether a restore of the backup is fetching its files.
     #[serde(skip_serializing_if = "is_default")]
     pub is_restoring: bool,
 }
 
+/// The means by which an update is undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WayBack<'a> {
-    /// The data stays as it is.
+    /// Only the image goes back, and the data stays as it is.
     Image,
-    /// It may turn out to be lost. The backup then takes its place.
+    /// The data returns to the snapshot. If the snapshot turns out to be lost, the backup takes its place.
     Snapshot,
     Backup(&'a UpdateBackup),
 }
 
 impl Update {
-    /// Whether it has ended on the new version.
+    /// Whether the update has ended on the new version.
     pub fn has_stayed(&self) -> bool {
         matches!(self.stage.end(), Some(UpdateEnd::Good | UpdateEnd::StaysNew))
     }
 
-    /// Whether it has its snapshot, and the declaration that belongs to that.
+    /// Whether the update has its snapshot, and the declaration that belongs to the snapshot.
     fn has_snapshot(&self) -> bool {
         self.snapshot.is_some() && (self.applied.is_none() || self.former().is_some())
     }
 
-    /// Whether it has ended, and keeps its snapshot for `--undo`.
+    /// Whether the update has ended, and keeps its snapshot for `--undo`.
     pub fn awaits_undo(&self) -> bool {
         self.has_stayed() && self.has_snapshot()
     }
 
-    /// The update that has brought the version that runs: this one, or the one before.
+    /// Returns the update that has brought the running version, which is this update or the one before.
     pub fn of_present_version(&self) -> Option<&Self> {
         let has_switched =
             !self.stage.is_before_the_switch() && self.stage.end() != Some(UpdateEnd::Unchanged);
@@ -101,16 +103,16 @@ impl Update {
         self.of_present_version()?.undo.backup.as_ref()
     }
 
-    /// The update that `--undo` means. After a rollback that is not the one before, which would go back a second version.
+    /// Returns the update that `--undo` refers to. After a rollback this is not the earlier update, because undoing
+    /// that would go back a second version.
     pub fn to_undo(&self) -> &Self {
-        self.undo
-            .earlier
-            .as_deref()
-            .filter(|_| self.stage.end() == Some(UpdateEnd::Unchanged))
-            .unwrap_or(self)
+        match &self.undo.earlier {
+            Some(earlier) if self.stage.end() == Some(UpdateEnd::Unchanged) => earlier,
+            _ => self,
+        }
     }
 
-    /// What `--undo` does.
+    /// Returns how `--undo` would go back, if it still can.
     pub fn way_back(&self, now_ms: UnixMs) -> Option<WayBack<'_>> {
         self.to_undo().own_way_back(now_ms)
     }
@@ -130,7 +132,8 @@ impl Update {
         }
     }
 
-    /// Nothing keeps the secrets and files of an earlier update's former declaration, so only its backup stays usable.
+    /// Returns this update as a later update remembers it. Nothing keeps the secrets and files of an earlier update's
+    /// former declaration, so only its backup stays usable.
     fn as_earlier(&self) -> Box<Self> {
         let mut earlier = Box::new(self.clone());
         earlier.undo.earlier = None;
@@ -141,12 +144,13 @@ impl Update {
         earlier
     }
 
-    /// Whether it has ended on the new version, and its backup leads back.
+    /// Whether the update has ended on the new version, and its backup leads back.
     pub(crate) fn has_backup_to_return_to(&self) -> bool {
         self.has_stayed() && self.undo.backup.is_some()
     }
 
-    /// The snapshot itself is left to grow too old. The former declaration stays for as long as the backup needs it.
+    /// Forgets the snapshot, which is left to grow too old. The former declaration stays for as long as the backup
+    /// needs it.
     pub(crate) fn drop_snapshot(&mut self) {
         self.snapshot = None;
         if !self.has_backup_to_return_to()
@@ -156,7 +160,7 @@ impl Update {
         }
     }
 
-    /// Follows a repair, after which a backup has another id.
+    /// Updates the references to a backup that has another id after a repair.
     pub(crate) fn rename_backup(&mut self, old: &NamedBackup, new: &NamedBackup) {
         if let Some(backup) = self.undo.backup.as_mut().filter(|backup| backup.named == *old) {
             backup.named = new.clone();
@@ -166,25 +170,33 @@ impl Update {
         }
     }
 
-    /// When the home forgets its [`UndoRecord`]; `None` while it is under way, and once that is done.
+    /// Returns when the home forgets the [`UndoRecord`]. `None` while the update is under way, and once the record is
+    /// forgotten.
     pub fn undo_ends_ms(&self) -> Option<UnixMs> {
         if !self.stage.is_over() || self.undo == UndoRecord::default() {
             return None;
         }
+
         let update = self.of_present_version().unwrap_or(self);
-        let without_backup = update.since_ms + if update.keeps_data { UNDO_MAX_MS } else { SNAPSHOT_MAX_MS };
-        Some(update.undo.backup.as_ref().map_or(0, UpdateBackup::ends_ms).max(without_backup))
+        let period_ms = if update.keeps_data { UNDO_MAX_MS } else { SNAPSHOT_MAX_MS };
+        let without_backup = update.since_ms + period_ms;
+        match &update.undo.backup {
+            Some(backup) => Some(backup.ends_ms().max(without_backup)),
+            None => Some(without_backup),
+        }
     }
 }
 
 impl State {
-    /// The places at which a service is backed up before its update. A first upload may take weeks, so only those count
-    /// that have a backup of it already.
+    /// Returns the places at which a service is backed up before its update. A first upload may take weeks, so only
+    /// places that have a backup of it already count.
     pub fn places_before_update(&self, service: &ServiceName) -> Vec<&HomeName> {
         let declared = self.declared_service(service).and_then(|spec| spec.backup.as_ref());
-        let Some(declared) = declared.filter(|_| !self.keeps_data_in_update(service)) else {
+        let Some(declared) = declared else { return Vec::new() };
+        if self.keeps_data_in_update(service) {
             return Vec::new();
-        };
+        }
+
         let is_used = |place: &HomeName| {
             let is_spread = self.is_spread(place) && !declared.spread.is_empty();
             is_spread || (declared.to.contains(place) && self.takes_backups(place))
@@ -198,8 +210,11 @@ impl State {
 
     /// The record with which an update of a service begins.
     pub(crate) fn first_undo_record(&self, service: &ServiceName) -> UndoRecord {
-        let earlier =
-            self.updates.get(service).and_then(Update::of_present_version).filter(|it| it.has_stayed());
+        let earlier = self
+            .updates
+            .get(service)
+            .and_then(Update::of_present_version)
+            .filter(|update| update.has_stayed());
         UndoRecord {
             awaits_backup: !self.places_before_update(service).is_empty(),
             earlier: earlier.map(Update::as_earlier),
@@ -210,11 +225,13 @@ impl State {
 
     /// Whether the old version has to run on, because the backup before its update is not made yet.
     pub fn awaits_backup(&self, service: &ServiceName) -> bool {
-        self.updates.get(service).is_some_and(|it| it.stage == UpdateStage::Fetching && it.undo.awaits_backup)
+        self.updates
+            .get(service)
+            .is_some_and(|update| update.stage == UpdateStage::Fetching && update.undo.awaits_backup)
     }
 
-    /// Whether clients wait, because a rollback would take their writes away: the new version has passed no check yet, or
-    /// is about to be stopped. Recipes are probed through their ports, which therefore stay open.
+    /// Whether clients wait, because a rollback would take their writes away: the new version has passed no check yet,
+    /// or is about to be stopped. Recipes are probed through their ports, which therefore stay open.
     pub fn holds_clients(&self, service: &ServiceName) -> bool {
         let is_closed = |update: &Update| match update.stage {
             UpdateStage::Trying => {
@@ -227,8 +244,8 @@ impl State {
             && self.declared_service(service).is_some_and(|spec| spec.recipe.is_none())
     }
 
-    /// The epoch since which clients may have reached a service's new version. Those of a recipe, and those on the host's
-    /// or a shared network, never wait.
+    /// Returns the epoch since which clients may have reached a service's new version. The clients of a recipe, and
+    /// clients on the host's or a shared network, never wait.
     pub fn reachable_since(&self, service: &ServiceName) -> Option<u64> {
         let update = self.updates.get(service)?;
         let spec = self.declared_service(service)?;
@@ -244,26 +261,27 @@ impl State {
     pub fn keeps_replaced_images(&self, service: &ServiceName) -> bool {
         let update = self.updates.get(service).and_then(Update::of_present_version);
         self.is_update_undecided(service)
-            || update.is_some_and(|it| it.undo.keeps_old_images)
-            || self.restores.get(service).is_some_and(|it| !it.images.is_empty())
+            || update.is_some_and(|update| update.undo.keeps_old_images)
+            || self.restores.get(service).is_some_and(|restore| !restore.images.is_empty())
     }
 
-    /// What retention has to spare for `--undo`.
+    /// Returns the backup that retention has to spare for `--undo`.
     pub(crate) fn backup_kept_for_undo(&self, service: &ServiceName) -> Option<KeptBackup> {
         self.updates.get(service)?.backup_to_go_back_to().map(UpdateBackup::kept)
     }
 
     /// What a person has to know before an update: for how long it can be undone.
     pub fn undo_promise(&self, service: &ServiceName, has_snapshot: bool, skips_backup: bool) -> String {
-        let why_none = if skips_backup { "`--no-backup` skips its backup" } else { "it has no backup yet" };
+        let no_backup_reason =
+            if skips_backup { "`--no-backup` skips its backup" } else { "it has no backup yet" };
         if !skips_backup && !self.places_before_update(service).is_empty() {
             format!("it is backed up first, and for a week `thermidor update {service} --undo` goes back")
         } else if has_snapshot {
             format!(
-                "there is no way back after a day, or after its radiators have restarted, because {why_none}"
+                "there is no way back after a day, or after its radiators have restarted, because {no_backup_reason}"
             )
         } else {
-            format!("there is no way back, because {why_none}")
+            format!("there is no way back, because {no_backup_reason}")
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Paths as Compose resolves them: by their text, without asking the disk.
 
-/// Whether it begins at `/` or `~`.
+/// Whether a path begins at `/` or `~`.
 pub fn is_rooted(path: &str) -> bool {
     path.starts_with(['/', '~'])
 }
 
-/// Without empty parts and `.`, and with `..` only at the beginning of a relative path.
+/// Returns the path without empty parts and `.`, and with `..` only at the beginning of a relative path.
 pub fn clean(path: &str) -> String {
     let is_absolute = path.starts_with('/');
     let mut parts: Vec<&str> = Vec::new();
@@ -17,14 +17,17 @@ pub fn clean(path: &str) -> String {
             parts.push(part);
         }
     }
-    match (is_absolute, parts.is_empty()) {
-        (true, _) => format!("/{}", parts.join("/")),
-        (false, true) => ".".to_string(),
-        (false, false) => parts.join("/"),
+
+    if is_absolute {
+        format!("/{}", parts.join("/"))
+    } else if parts.is_empty() {
+        ".".to_string()
+    } else {
+        parts.join("/")
     }
 }
 
-/// Where `path` leads from `folder`.
+/// Returns where `path` leads from `folder`.
 pub fn resolve(folder: &str, path: &str) -> String {
     match path.strip_prefix('~') {
         Some(rest) => clean(&format!("~/{rest}")),
@@ -37,7 +40,7 @@ pub fn parent(path: &str) -> String {
     resolve(path, "..")
 }
 
-/// The rest of `inner`, if it is `outer` or lies below it. Both are clean.
+/// Returns the rest of `inner`, if it is `outer` or lies below it. Both paths must be [`clean`].
 pub fn below<'p>(outer: &str, inner: &'p str) -> Option<&'p str> {
     let rest = match outer {
         _ if outer == inner => "",
@@ -48,17 +51,18 @@ pub fn below<'p>(outer: &str, inner: &'p str) -> Option<&'p str> {
     (rest.split('/').next() != Some("..")).then_some(rest)
 }
 
-/// Whether one of them is the other, or contains it.
+/// Whether one of the paths is the other, or contains it.
 pub fn overlap(a: &str, b: &str) -> bool {
     below(a, b).is_some() || below(b, a).is_some()
 }
 
-/// The place in the app's volume of a path that was written relative to the project. It stays the same when the project
-/// moves to another folder.
+/// Returns the place in the app's volume of a path that was written relative to the project. The place stays the same
+/// when the project moves to another folder.
 pub fn place_of_relative(folder: &str, path: &str) -> String {
     if let Some(rest) = below(folder, path) {
         return clean(&format!("folder/{rest}"));
     }
+
     let outer_folders = std::iter::successors(Some(parent(folder)), |outer| Some(parent(outer)));
     let outside = outer_folders.zip(1..=64).find_map(|(outer, steps)| {
         let rest = below(&outer, path)?;
@@ -67,12 +71,13 @@ pub fn place_of_relative(folder: &str, path: &str) -> String {
     outside.unwrap_or_else(|| place_of_rooted(path))
 }
 
+/// Returns the place in the app's volume of a path that begins at `/` or `~`.
 pub fn place_of_rooted(path: &str) -> String {
     let parts: Vec<&str> = path.split('/').map(|part| if part == ".." { "%2E%2E" } else { part }).collect();
     clean(&format!("paths/{}", parts.join("/")))
 }
 
-/// Whether Compose allows it as the name of a service, a volume, a network, a config or a secret.
+/// Whether Compose allows `name` for a service, a volume, a network, a config or a secret.
 pub fn is_compose_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..")
         && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'))

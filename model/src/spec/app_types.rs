@@ -16,13 +16,13 @@ pub const APP_RECORDS: &str = ".thermidor";
 pub struct AppSpec {
     /// The Compose project's name, under which Docker Compose would keep its volumes.
     pub project: String,
-    /// Another name under which `apply` has found it in Docker, as after `docker compose -p NAME up`.
+    /// Another name under which `apply` has found the project in Docker, as after `docker compose -p NAME up`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_as: Option<String>,
     /// The folder of its first Compose file, relative to home.yaml unless it was written as an absolute path. `apply`
     /// makes it and the origins absolute for `thermidor import`.
     pub folder: String,
-    /// Those of its active profiles.
+    /// The parts of the active profiles.
     pub parts: BTreeMap<PartName, PartSpec>,
     /// The services of inactive profiles that `thermidor run` can use. They add no secret to the app, and no network
     /// but `default`, and depend on each other only to complete, without a circle.
@@ -34,34 +34,36 @@ pub struct AppSpec {
     /// TCP ports that answer on 127.0.0.1 of every radiator. Nothing else in the home has their numbers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub loopback_ports: Vec<(PartName, AppPort)>,
-    /// Those that a part uses, `default` included.
+    /// The networks that some part uses, `default` included.
     pub networks: BTreeMap<String, AppNetwork>,
-    /// What Compose calls those that are external or have a `name:`. A change of `networks` would restart the app.
+    /// What Compose calls the networks that are external or have a `name:`. These names are kept apart, because a
+    /// change of `networks` would restart the app.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub network_names: BTreeMap<String, String>,
     /// Where the contents of its volume come from, by the path in the volume: one for each [`MountSource::Volume`].
     /// Paths begin with `folder` (the project's folder), `outside` (`../`), `paths` (absolute ones), `volumes` (named
     /// ones), `unnamed/PART`, `configs` or `secrets`. `apply` may add [`crate::app_data::UNNAMED`].
     pub contents: BTreeMap<String, Content>,
-    /// BLAKE3 of the archive of the files that travel with `apply`. It is stored as a build context is.
+    /// The BLAKE3 of the archive of the files that travel with `apply`. The archive is stored like a build context.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files_hash: Option<String>,
     /// The paths under `host:` with `shared: true`: every radiator has the same files at and below them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub shared_paths: BTreeSet<String>,
-    /// It is a folder that other apps share: it has no parts, and one content at [`super::sharing::FOLDER_CONTENT`].
+    /// Whether this is a folder that other apps share. Such a folder has no parts, and one content at
+    /// [`super::sharing::FOLDER_CONTENT`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_folder: bool,
     /// Whether each write to its volume returns only once the in-sync replicas have it, as if it were fsynced.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sync_writes: bool,
-    /// Whether it is updated at night to the newest images of its tags.
+    /// Whether the app is updated at night to the newest images of its tags.
     #[serde(default, skip_serializing_if = "is_default")]
     pub auto_update: bool,
-    /// `accept:`
+    /// The caveats listed in `accept:`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<super::Caveat>,
-    /// Those that it has and does not accept. They are a to-do.
+    /// The caveats that the app has and does not accept. They are a to-do.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub caveats: BTreeSet<super::Caveat>,
 }
@@ -70,14 +72,15 @@ pub struct AppSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
     pub origin: Origin,
-    /// Whether no part may write to it.
+    /// Whether no part may write to the content.
     pub read_only: bool,
-    /// How it gets into the volume. `apply` sets it from what it finds at the origin. Until then
+    /// How the content gets into the volume. `apply` sets this from what it finds at the origin. Until then
     /// [`Arrival::File`] marks configs and secrets, which must exist.
     #[serde(default, skip_serializing_if = "is_default")]
     pub arrival: Arrival,
 }
 
+/// Where a [`Content`] comes from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
     /// A file or folder where `apply` runs: absolute, below `~`, or relative to home.yaml.
@@ -90,14 +93,15 @@ pub enum Origin {
     Text(EnvValue),
 }
 
+/// How a [`Content`] gets into the app's volume.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Arrival {
-    /// It begins as an empty folder.
+    /// The content begins as an empty folder.
     #[default]
     Empty,
     /// A file in the archive of [`AppSpec::files_hash`], or from [`Origin::Text`].
     File,
-    /// A folder in that archive.
+    /// A folder in the archive of [`AppSpec::files_hash`].
     SettingsFolder,
     /// A folder that is copied once; the app does not start before.
     CopiedOnce,
@@ -116,7 +120,7 @@ impl Arrival {
 #[serde(default)]
 pub struct PartSpec {
     pub image: Option<String>,
-    /// Its context is relative to home.yaml.
+    /// `build:`, whose context is relative to home.yaml.
     pub build: Option<BuildSpec>,
     /// `build.target:`
     pub build_target: Option<String>,
@@ -124,13 +128,14 @@ pub struct PartSpec {
     pub entrypoint: Option<Vec<String>>,
     /// `environment:` and `env_file:`, merged.
     pub environment: BTreeMap<String, EnvValue>,
-    /// Only those that the home publishes; ranges are written out.
+    /// The ports that the home publishes, with ranges written out.
     pub ports: Vec<AppPort>,
-    /// TCP ports in the container that are not published: `expose:`, and those on 127.0.0.1 or without a port outside.
+    /// TCP ports in the container that are not published: `expose:`, and ports on 127.0.0.1 or without a port outside.
     pub inner_ports: Vec<u16>,
     /// `volumes:`, `volumes_from:`, `configs:` and `secrets:`.
     pub mounts: Vec<PartMount>,
-    /// `volumes_from:`, each with whether it is read-only. Only the engine knows the volumes that their images declare.
+    /// The parts in `volumes_from:`, each with whether it is read-only. Only the engine knows the volumes that their
+    /// images declare.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes_from: Vec<(PartName, bool)>,
     pub healthcheck: Option<HealthSpec>,
@@ -138,10 +143,11 @@ pub struct PartSpec {
     pub depends_on: BTreeMap<PartName, Dependency>,
     pub restart: Restart,
     pub network: PartNetwork,
-    /// `stop_grace_period:`, s
+    /// `stop_grace_period:`
     pub stop_grace_s: u64,
-    /// `post_start:` and `pre_stop:`
+    /// `post_start:`
     pub post_start: Vec<Hook>,
+    /// `pre_stop:`
     pub pre_stop: Vec<Hook>,
     pub options: EngineOptions,
 }
@@ -191,7 +197,7 @@ pub struct Dependency {
     pub condition: Condition,
     /// `required: false`: its failure does not keep the part from starting.
     pub is_optional: bool,
-    /// `restart: true`, or a shared name space: the part starts again after this one has.
+    /// Whether the part starts again after its dependency has: with `restart: true`, or a shared name space.
     pub restarts: bool,
 }
 
@@ -199,7 +205,7 @@ pub struct Dependency {
 pub enum Condition {
     Started,
     Healthy,
-    /// It has ended with code 0.
+    /// The dependency has ended with code 0.
     Completed,
 }
 
@@ -207,7 +213,7 @@ pub enum Condition {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Restart {
     No,
-    /// Unless it ended with code 0. Also where `restart:` is not given.
+    /// The part starts again unless it ended with code 0. This also applies where `restart:` is not given.
     #[default]
     OnFailure,
     /// `on-failure:N`
@@ -229,6 +235,7 @@ pub enum PartNetwork {
     Off,
 }
 
+/// How a part joins one network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Attachment {
@@ -241,10 +248,10 @@ pub struct Attachment {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AppNetwork {
-    /// It leads nowhere else.
+    /// Whether the network leads nowhere else.
     pub internal: bool,
     pub ipv6: bool,
-    /// `ipam.config:`; empty: each radiator chooses.
+    /// `ipam.config:`. If it is empty, each radiator chooses a subnet.
     pub subnets: Vec<AppSubnet>,
     pub mtu: Option<u32>,
     /// The name under which other apps join it too.
@@ -271,7 +278,7 @@ pub struct Hook {
     pub environment: BTreeMap<String, String>,
 }
 
-/// What is handed to the engine as Compose does it. Named after Compose's keys.
+/// The options that are handed to the engine as Compose does it. The fields are named after Compose's keys.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EngineOptions {
@@ -298,17 +305,17 @@ pub struct EngineOptions {
     /// `gpus:`, and `deploy.resources.reservations.devices:`
     pub device_requests: Vec<DeviceRequestSpec>,
     pub sysctls: BTreeMap<String, String>,
-    /// Soft and hard limit; -1: none.
+    /// The soft and the hard limit by name, where -1 means no limit.
     pub ulimits: BTreeMap<String, (i64, i64)>,
     /// Mount options by path.
     pub tmpfs: BTreeMap<String, String>,
     pub shm_size_bytes: Option<u64>,
-    /// `NAME:ADDRESS`
+    /// Entries of the form `NAME:ADDRESS`.
     pub extra_hosts: Vec<String>,
     pub dns: Vec<String>,
     pub dns_search: Vec<String>,
     pub dns_opt: Vec<String>,
-    /// As written, so also `host` or `service:NAME`.
+    /// The mode as written, which may also be `host` or `service:NAME`.
     pub pid: Option<String>,
     pub ipc: Option<String>,
     pub uts: Option<String>,
@@ -316,7 +323,7 @@ pub struct EngineOptions {
     pub cgroup: Option<String>,
     pub memory_max_bytes: Option<u64>,
     pub memory_reserved_bytes: Option<u64>,
-    /// -1: no limit.
+    /// The limit for memory and swap together, or -1 for no limit.
     pub memory_and_swap_bytes: Option<i64>,
     pub mem_swappiness: Option<u8>,
     pub oom_score_adj: Option<i32>,
@@ -324,7 +331,7 @@ pub struct EngineOptions {
     pub cpus_max: Option<f64>,
     pub cpu_shares: Option<u32>,
     pub cpuset: Option<String>,
-    /// -1: no limit.
+    /// The limit for processes, or -1 for no limit.
     pub pids_limit: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_name: Option<String>,
@@ -344,7 +351,7 @@ pub struct LogDriver {
 pub struct DeviceMapping {
     pub host: String,
     pub path: String,
-    /// `rwm`
+    /// The permissions, such as `rwm`.
     pub permissions: String,
 }
 
@@ -352,14 +359,14 @@ pub struct DeviceMapping {
 #[serde(default)]
 pub struct DeviceRequestSpec {
     pub driver: Option<String>,
-    /// -1: all.
+    /// The number of devices, or -1 for all.
     pub count: Option<i64>,
     pub device_ids: Vec<String>,
     pub capabilities: Vec<String>,
 }
 
 impl PartSpec {
-    /// The parts whose name spaces or volumes it shares.
+    /// Returns the parts whose name spaces or volumes this part shares.
     pub fn owners(&self) -> impl Iterator<Item = &str> {
         let network = match &self.network {
             PartNetwork::OfPart(owner) => Some(owner.as_str()),
@@ -372,21 +379,21 @@ impl PartSpec {
 }
 
 impl AppSpec {
-    /// Also one of an inactive profile.
+    /// Returns a part by its name, even if its profile is inactive.
     pub fn any_part(&self, name: &str) -> Option<&PartSpec> {
         self.parts.get(name).or(self.on_demand.get(name))
     }
 
-    /// Also those of inactive profiles.
+    /// Returns all parts, including those of inactive profiles.
     pub fn all_parts(&self) -> impl Iterator<Item = &PartSpec> {
         self.parts.values().chain(self.on_demand.values())
     }
 
-    /// The active part that runs the same image as this one.
+    /// Returns the active part that runs the same image as `part`.
     pub fn part_with_image_of(&self, part: &PartSpec) -> Option<&PartName> {
-        let source = |it: &PartSpec| {
-            let build = it.build.clone().map(|build| BuildSpec { hash: None, ..build });
-            (it.image.clone(), build, it.build_target.clone(), it.options.platform.clone())
+        let source = |spec: &PartSpec| {
+            let build = spec.build.clone().map(|build| BuildSpec { hash: None, ..build });
+            (spec.image.clone(), build, spec.build_target.clone(), spec.options.platform.clone())
         };
         self.parts.iter().find(|(_, other)| source(other) == source(part)).map(|(name, _)| name)
     }
@@ -396,7 +403,7 @@ impl AppSpec {
         self.parts.iter().flat_map(|(name, part)| part.ports.iter().map(move |port| (name, *port)))
     }
 
-    /// The part that has the network in which this one listens.
+    /// Returns the part that owns the network in which the part `name` listens.
     pub fn network_owner<'a>(&'a self, mut name: &'a PartName) -> &'a PartName {
         for _ in 0..self.parts.len() {
             match self.parts.get(name).map(|part| &part.network) {
@@ -412,7 +419,7 @@ impl AppSpec {
         self.parts.values().any(|part| part.network == PartNetwork::Host)
     }
 
-    /// The sealed secrets that it needs.
+    /// Returns the sealed secrets that the app needs.
     pub fn secrets(&self) -> impl Iterator<Item = &SecretName> {
         let texts = self.contents.values().filter_map(|content| match &content.origin {
             Origin::Text(text) => Some(text),
@@ -429,21 +436,22 @@ impl AppSpec {
 /// `web:`: a name under which the recipe `web` shows a service or an app.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebSite {
-    /// In lower case.
+    /// The host name, in lower case.
     pub name: String,
-    /// It gets the requests at and below this path, such as `/api`; empty: those that no other site of the name gets.
+    /// The site gets the requests at and below this path, such as `/api`. With an empty path it gets the requests that
+    /// no other site of the name gets.
     #[serde(default, skip_serializing_if = "is_default")]
     pub path: String,
     /// Whether the path is removed from requests.
     #[serde(default, skip_serializing_if = "is_default")]
     pub strip_path: bool,
-    /// The part that answers; `None` for a service.
+    /// The part that serves the site, or `None` for a service.
     pub part: Option<PartName>,
     /// The port in its container.
     pub port: u16,
-    /// Whether that port speaks TLS.
+    /// Whether `port` speaks TLS.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tls: bool,
-    /// The port at which the ingress takes the web server's connections for it, and nobody else's.
+    /// The port at which the ingress takes the web server's connections for this site, and nobody else's.
     pub inner_port: u16,
 }

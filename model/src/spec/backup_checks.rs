@@ -9,8 +9,8 @@ use crate::state::State;
 use std::collections::BTreeSet;
 
 impl HomeSpec {
-    /// What a service does while its volumes are captured. Snapshots of several volumes are of one moment only if it
-    /// writes nothing in between. A copy of a whole folder may take long, so that has to be asked for.
+    /// Returns what a service does while its volumes are captured. Snapshots of several volumes are of one moment only
+    /// if it writes nothing in between. A copy of a whole folder may take long, so a pause for that has to be declared.
     pub fn backup_mode(&self, name: &ServiceName) -> BackupMode {
         let Some(service) = self.services.get(name) else { return BackupMode::Running };
         let is_brief = volumes_of(service).len() > 1 && self.first_folder(service).is_none();
@@ -38,36 +38,42 @@ impl HomeSpec {
         warnings
     }
 
-    /// The home's settings, and those of each service.
+    /// Returns the home's backup settings, and those of each service.
     fn all_backups(&self) -> impl Iterator<Item = &BackupSpec> {
-        self.backup.inherited.iter().chain(self.services.values().filter_map(|it| it.backup.as_ref()))
+        self.backup
+            .inherited
+            .iter()
+            .chain(self.services.values().filter_map(|service| service.backup.as_ref()))
     }
 
-    /// Refuses the names in `to:` and `spread:` that are neither places nor friends. One that is missing in the present
-    /// declaration too is only a problem in `status`.
+    /// Refuses the names in `to:` and `spread:` that are neither places nor friends. A name that is missing in the
+    /// present declaration too is only a problem in `status`.
     pub fn unknown_place_refusals(&self, state: &State) -> Vec<String> {
-        let missing_in = |spec: &Self| {
+        let missing_in = |spec: &Self| -> BTreeSet<HomeName> {
             let names = spec.all_backups().flat_map(BackupSpec::names);
             let missing = names
                 .filter(|name| !spec.backup_places.contains_key(*name) && !state.friends.contains_key(*name));
-            BTreeSet::from_iter(missing.cloned())
+            missing.cloned().collect()
         };
-        let known = state.spec().map(missing_in).unwrap_or_default();
+        let already_missing = state.spec().map(missing_in).unwrap_or_default();
+
         let refusal = |name: &HomeName| {
             format!(
                 "`backup:` names {name}, but there is no such place or friend: correct or remove that name. \
                  `thermidor add backup` sets up a place or a friend, and writes its name there"
             )
         };
-        missing_in(self).difference(&known).map(refusal).collect()
+        missing_in(self).difference(&already_missing).map(refusal).collect()
     }
 
     /// Why the home can't make the spread backups that this file asks for.
     pub fn backup_refusals(&self, state: &State) -> Vec<String> {
-        let spreading = || self.services.iter().filter_map(|(name, s)| Some((name, s.backup.as_ref()?)));
-        let spreading = || spreading().filter(|(_, backup)| !backup.spread.is_empty());
+        let backups =
+            || self.services.iter().filter_map(|(name, service)| Some((name, service.backup.as_ref()?)));
+        let spreading = || backups().filter(|(_, backup)| !backup.spread.is_empty());
+
         let at_places = spreading().filter_map(|(name, backup)| {
-            let place = backup.spread.iter().find(|it| self.backup_places.contains_key(*it))?;
+            let place = backup.spread.iter().find(|holder| self.backup_places.contains_key(*holder))?;
             Some(format!(
                 "`services.{name}.backup.spread`: only friends keep shares, so name {place} in `to:`"
             ))
@@ -88,8 +94,9 @@ impl HomeSpec {
             else {
                 continue;
             };
+
             let lent = lent_bytes(vault, state);
-            // As much again may wait for deletion.
+            // Backups that wait for deletion may take as much space again.
             let needed = lent.saturating_mul(2);
             if volume.size_bytes < needed {
                 warnings.push(format!(
@@ -115,6 +122,8 @@ fn spread_refusal(state: &State, service: &ServiceName, friends: &[HomeName]) ->
              and pair again with `--as NAME`"
         ));
     }
+
+    // A new spread backup needs the minimum number of friends.
     let Some(recorded) = state.recorded_spread(&Subject::Service(service.clone())) else {
         let count = friends.len();
         let least = crate::spread::FRIENDS.start();
@@ -122,6 +131,8 @@ fn spread_refusal(state: &State, service: &ServiceName, friends: &[HomeName]) ->
             format!("`{key}` needs {least} friends to begin with, not {count}. With fewer, full copies are safer: write `to:` instead")
         });
     };
+
+    // An existing backup needs more friends than it takes to read it.
     let needed = usize::from(recorded.needed);
     (friends.len() <= needed).then(|| {
         format!(
@@ -137,7 +148,8 @@ fn volumes_of(service: &ServiceSpec) -> BTreeSet<&VolumeName> {
     service.volumes.iter().map(|mount| &mount.volume).collect()
 }
 
-/// What the friends and the homes with terms of their own get together; without any, what the first friend will get.
+/// Returns the space that the friends and the homes with terms of their own get together. Without any, it is the space
+/// that the first friend will get.
 fn lent_bytes(vault: &VaultSpec, state: &State) -> u64 {
     let confirmed = state.friends.iter().filter(|(_, friend)| friend.is_confirmed()).map(|(name, _)| name);
     let homes: BTreeSet<_> = confirmed.chain(vault.friends.keys()).collect();

@@ -21,7 +21,8 @@ impl Caveat {
     pub const ALL: [Self; 5] =
         [Self::NoVpn, Self::NoMiddlewares, Self::OwnCopies, Self::FixedEnvFile, Self::EmptyFolders];
 
-    /// Its name in `accept:`.
+    /// Returns the caveat's name in `accept:`.
+    #[deprecated = "word=>as_str"]
     pub fn word(self) -> &'static str {
         match self {
             Self::NoVpn => "no-vpn",

@@ -8,7 +8,7 @@ use std::fmt;
 pub const DAY_MINUTES: u16 = 1440;
 pub const WEEK_MINUTES: u16 = 7 * DAY_MINUTES;
 
-/// Counts from Monday, 00:00.
+/// Returns the minutes since Monday, 00:00.
 pub fn minute_of_week(local: jiff::civil::DateTime) -> u16 {
     local.weekday().to_monday_zero_offset() as u16 * DAY_MINUTES
         + local.hour() as u16 * 60
@@ -20,7 +20,7 @@ const DAY_NAMES: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "fri
 /// The target temperature, and its schedule.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ComfortSpec {
-    /// Target outside of the schedule, °C.
+    /// The target outside of the schedule.
     pub target_c: f64,
     /// Times with another target. Only spans of different [`ComfortSpan::rank`] overlap.
     pub schedule: Vec<ComfortSpan>,
@@ -31,10 +31,10 @@ pub struct ComfortSpec {
 pub struct ComfortSpan {
     /// The first minute of the span.
     pub from_minute: u16,
-    /// The first minute after the span. If it is the first one too, the span lasts all day.
+    /// The first minute after the span. If it equals `from_minute`, the span lasts all day.
     pub until_minute: u16,
     pub target_c: f64,
-    /// `None`: every day.
+    /// The days on which the span applies, or `None` for every day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub days: Option<Weekdays>,
 }
@@ -44,7 +44,7 @@ pub struct ComfortSpan {
 pub struct Weekdays(u8);
 
 impl Weekdays {
-    /// Monday is 0.
+    /// Returns the set of these days, where Monday is 0.
     pub fn of(days: impl IntoIterator<Item = u16>) -> Self {
         Self(days.into_iter().fold(0, |bits, day| bits | 1 << (day % 7)))
     }
@@ -55,6 +55,7 @@ impl Weekdays {
             let word = word.trim();
             DAY_NAMES.iter().position(|name| word.len() >= 2 && name.starts_with(word))
         };
+
         let mut bits = 0;
         for part in text.to_lowercase().split(',').map(str::trim) {
             let (first, last) = match (part, part.split_once('-')) {
@@ -63,12 +64,16 @@ impl Weekdays {
                 (_, Some((first, last))) => (day(first)?, day(last)?),
                 (_, None) => (day(part)?, day(part)?),
             };
-            bits |= (0..=(last + 7 - first) % 7).fold(0, |bits, later| bits | 1 << ((first + later) % 7));
+            // A range may pass the end of the week, as `fri-mon` does.
+            for offset in 0..=(last + 7 - first) % 7 {
+                bits |= 1 << ((first + offset) % 7);
+            }
         }
         Some(Self(bits))
     }
 
-    /// Monday is 0.
+    /// Whether the set contains a day, where Monday is 0.
+    #[deprecated = "has=>contains"]
     pub fn has(self, day: u16) -> bool {
         self.0 & 1 << (day % 7) != 0
     }
@@ -87,25 +92,27 @@ impl fmt::Display for Weekdays {
 }
 
 impl ComfortSpan {
-    /// Where spans overlap, the highest counts: hours of certain days, then hours of every day, then whole days.
+    /// Returns the span's precedence. Where spans overlap, the highest rank counts: hours of certain days, then hours
+    /// of every day, then whole days.
     pub fn rank(&self) -> (bool, bool) {
         (self.from_minute != self.until_minute, self.days.is_some())
     }
 
-    /// The minutes count from Monday, 00:00.
+    /// Whether the span covers a minute, counted from Monday, 00:00.
+    #[deprecated = "holds=>covers"]
     pub fn holds(&self, minute_of_week: u16) -> bool {
         let begun = minute_of_week + WEEK_MINUTES - self.from_minute;
         let length = (self.until_minute + DAY_MINUTES - self.from_minute - 1) % DAY_MINUTES + 1;
         begun % DAY_MINUTES < length && self.days.is_none_or(|days| days.has(begun / DAY_MINUTES))
     }
 
-    /// Whether both hold at some time, and neither comes before the other.
+    /// Whether both spans cover some minute, and neither takes precedence.
     pub fn clashes_with(&self, other: &Self) -> bool {
         self.rank() == other.rank()
             && (0..WEEK_MINUTES).any(|minute| self.holds(minute) && other.holds(minute))
     }
 
-    /// As home.yaml has it: `mon-fri 08:00-17:00`.
+    /// Returns the span as home.yaml has it: `mon-fri 08:00-17:00`.
     pub fn text(&self) -> String {
         let hours = span_text(Window { from: self.from_minute, to: self.until_minute });
         match self.days {
@@ -117,13 +124,13 @@ impl ComfortSpan {
 }
 
 impl ComfortSpec {
-    /// The target at a minute of the local week, °C.
+    /// Returns the target at a minute of the local week, in °C.
     pub fn target_at(&self, minute_of_week: u16) -> f64 {
-        let holding = self.schedule.iter().filter(|span| span.holds(minute_of_week));
-        holding.max_by_key(|span| span.rank()).map_or(self.target_c, |span| span.target_c)
+        let covering = self.schedule.iter().filter(|span| span.holds(minute_of_week));
+        covering.max_by_key(|span| span.rank()).map_or(self.target_c, |span| span.target_c)
     }
 
-    /// The minutes until the target changes next; `None`: it never does.
+    /// Returns the minutes until the target changes next, or `None` if it never does.
     pub fn next_step_in(&self, minute_of_week: u16) -> Option<u16> {
         let now_c = self.target_at(minute_of_week);
         (1..WEEK_MINUTES).find(|later| self.target_at((minute_of_week + later) % WEEK_MINUTES) != now_c)
@@ -164,6 +171,7 @@ mod tests {
         };
         let schedule = vec![span("sun", 23, 5, 15.0), span("", 22, 7, 17.0), span("weekend", 0, 0, 21.0)];
         let comfort = ComfortSpec { target_c: 20.0, schedule };
+
         let at = |day: u16, hour: u16| day * DAY_MINUTES + hour * 60;
         let moments = [at(4, 12), at(5, 3), at(5, 12), at(6, 3), at(6, 23), at(0, 4), at(0, 6), at(0, 12)];
         assert_eq!(moments.map(|at| comfort.target_at(at)), [20.0, 17.0, 21.0, 17.0, 15.0, 15.0, 17.0, 20.0]);

@@ -1,4 +1,4 @@
-//! The types of what a home.yaml declares. Those for making heat are in `heating`.
+//! The types of what a home.yaml declares. The types for making heat are in `heating`.
 
 use super::app_types::{AppSpec, WebSite};
 use super::comfort::ComfortSpec;
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+/// Everything that a home.yaml declares.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HomeSpec {
     /// `home:`
@@ -29,7 +30,7 @@ pub struct HomeSpec {
     pub router_forwards: bool,
     /// `radiators:`, and the members that it does not list.
     pub radiators: BTreeMap<RadiatorName, RadiatorSpec>,
-    /// Those members.
+    /// The members that `radiators:` does not list.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unlisted: BTreeSet<RadiatorName>,
     /// `placement:`
@@ -45,7 +46,7 @@ pub struct HomeSpec {
     pub silence: std::collections::BTreeSet<super::Reminder>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backup: HomeBackup,
-    /// `backup.up:`; empty: no limit.
+    /// `backup.up:`. It is empty if there is no limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backup_up: Vec<UploadLimit>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -77,7 +78,7 @@ pub struct BackupPlaceSpec {
     /// The only certificate that the server may show. Without it, the radiators' authorities decide.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<crate::fingerprint::Fingerprint>,
-    /// Another disk; see [`HomeSpec::disks_in_turn`].
+    /// The disk with which this disk takes turns; see [`HomeSpec::disks_in_turn`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub takes_turns_with: Option<HomeName>,
 }
@@ -90,12 +91,12 @@ impl BackupPlaceSpec {
 
     /// The key in a line of `ssh-keyscan`, of `known_hosts` or of a `.pub` file.
     pub fn host_key_in(line: &str) -> Option<String> {
-        let words = Vec::from_iter(line.split_whitespace());
+        let words: Vec<_> = line.split_whitespace().collect();
         words.windows(2).find(|pair| pair[1].starts_with("AAAA")).map(|pair| pair.join(" "))
     }
 }
 
-/// For fields that are not stored while they have their default.
+/// Whether a value is its type's default. Fields that are not stored while they have their default use this.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -117,7 +118,7 @@ pub struct AddressSpec {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RadiatorSpec {
     pub heats: Heats,
-    /// Electric power at full load, W.
+    /// The electric power at full load.
     pub power_w: f64,
     /// Without a sensor the heat demand is unknown.
     pub sensor: Option<SensorSpec>,
@@ -156,12 +157,12 @@ pub enum Heats {
 /// Source of a temperature, or of another value.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum SensorSpec {
-    /// Requests a URL and takes a field of its JSON. An empty `path`: the whole body is the number.
+    /// Requests a URL and takes a field of its JSON. If `path` is empty, the whole body is the number.
     Http {
         url: String,
         /// Dotted path to the number: `a.b.0.c`.
         path: String,
-        /// A reading older than this is ignored, s.
+        /// The age beyond which a reading is ignored.
         stale_s: u64,
         /// Sent as `Authorization: Bearer`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -174,28 +175,28 @@ pub enum SensorSpec {
     Command {
         /// Program and arguments, not a shell line.
         argv: Vec<String>,
-        /// A reading older than this is ignored, s.
+        /// The age beyond which a reading is ignored.
         stale_s: u64,
     },
     /// A file that contains the number; the file's modification time is the time of the reading.
     File {
         path: String,
-        /// A reading older than this is ignored, s.
+        /// The age beyond which a reading is ignored.
         stale_s: u64,
     },
     /// The messages of a topic at the home's broker.
     Mqtt {
         topic: String,
-        /// Dotted path into JSON; empty: the whole message, or the usual key of the value.
+        /// A dotted path into JSON. If it is empty, the whole message or the usual key of the value is used.
         path: String,
-        /// A reading older than this is ignored, s.
+        /// The age beyond which a reading is ignored.
         stale_s: u64,
     },
     /// An input of one of the kernel's hardware monitors.
     Hwmon {
-        /// Its `name`, such as `nct6775`.
+        /// The monitor's `name`, such as `nct6775`.
         chip: String,
-        /// A label such as `SYSTIN`, or `temp2`; empty: its first input.
+        /// A label such as `SYSTIN`, or `temp2`. If it is empty, the monitor's first input is used.
         input: String,
     },
     /// One of the kernel's thermal zones, by its `type`.
@@ -204,11 +205,11 @@ pub enum SensorSpec {
     Converted { sensor: Box<SensorSpec>, factor: f64, offset: f64 },
     /// A simulated room or tank with one heat capacity, heated by the radiator's measured power.
     Simulated {
-        /// Temperature at the start, °C.
+        /// The temperature at the start.
         start_c: f64,
-        /// Heat loss to outdoors, W/K.
+        /// The heat loss to outdoors.
         loss_w_per_k: f64,
-        /// Heat capacity, kJ/K.
+        /// The heat capacity.
         capacity_kj_per_k: f64,
         outdoor_c: f64,
         /// How many times faster than real time.
@@ -219,11 +220,11 @@ pub enum SensorSpec {
 /// Limits on moving services for heat.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct PlacementSpec {
-    /// A move must gain at least this much heat, W.
+    /// The least heat that a move must gain.
     pub move_gain_w: f64,
-    /// Shortest stay after a start or a move, s.
+    /// The shortest stay after a start or a move.
     pub minimum_stay_s: u64,
-    /// Most heat moves of one service in 24 hours.
+    /// The most moves for heat that one service makes in 24 hours.
     pub moves_per_day: u32,
 }
 
@@ -264,7 +265,7 @@ pub struct ServiceSpec {
     pub memory_max_bytes: Option<u64>,
     /// `cpus:`
     pub cpus_max: Option<f64>,
-    /// `stop_grace_period:`, s: how long a stop may take in a planned move.
+    /// `stop_grace_period:`: how long a stop may take in a planned move.
     pub stop_grace_s: u64,
     /// Whether a container that ended is started again: `restart:` is not `no`.
     pub restart: bool,
@@ -288,13 +289,13 @@ pub struct ServiceSpec {
     /// `disposable:`: paths in its containers whose files are in no volume, and may be lost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disposable: Vec<String>,
-    /// Whether it has a network of its own instead of the engine's default bridge. No key of home.yaml:
-    /// `separate_networks` sets it.
+    /// Whether the service has a network of its own instead of the engine's default bridge. This is not a key of
+    /// home.yaml: `separate_networks` sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_network: bool,
-    /// Set for an entry of `apps:`. Its containers are described here; of the fields above it has only `heat`, `place`,
-    /// `backup`, `lan`, `internet`, `disposable`, `hold_replies`, its one volume, its TCP ports, and the time that stopping all its
-    /// parts may take.
+    /// The app, for an entry of `apps:`. Its containers are described here. Of the fields above, an app has only
+    /// `heat`, `place`, `backup`, `lan`, `internet`, `disposable`, `hold_replies`, its one volume, its TCP ports, and
+    /// the time that stopping all its parts may take.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub app: Option<Box<AppSpec>>,
     /// `web:`
@@ -303,24 +304,24 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// Whether its radiator checks it from outside, or asks the engine for its health.
+    /// Whether the radiator checks the service from outside, or queries the engine for its health.
     pub fn is_probed(&self) -> bool {
         self.recipe.is_some() || self.healthcheck.as_ref().is_some_and(|health| !health.is_off())
     }
 
-    /// Whether it may reach its radiator and private addresses from a network of its own.
+    /// Whether the service may reach its radiator and private addresses from a network of its own.
     pub fn reaches_lan(&self) -> bool {
-        let searches_it = matches!(&self.recipe, Some(RecipeSpec::Yacy(yacy)) if yacy.network == "intranet");
-        self.lan.unwrap_or(searches_it)
+        let searches_lan = matches!(&self.recipe, Some(RecipeSpec::Yacy(yacy)) if yacy.network == "intranet");
+        self.lan.unwrap_or(searches_lan)
     }
 }
 
 /// Whether a service's work may be adjusted for its heat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HeatClass {
-    /// It always runs at full speed.
+    /// The service always runs at full speed.
     Steady,
-    /// It may be slowed down or sped up for its heat.
+    /// The service may be slowed down or sped up for its heat.
     Elastic,
 }
 
@@ -339,9 +340,9 @@ pub enum RecipeSpec {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VaultSpec {
-    /// Where friends reach this home: host, or host and port. Empty: the home's own address.
+    /// Where friends reach this home: host, or host and port. If it is empty, the home's own address is used.
     pub addresses: Vec<String>,
-    /// Space for each friend without terms of its own, bytes.
+    /// The space for each friend without terms of its own.
     pub lend_bytes: u64,
     pub friends: BTreeMap<HomeName, VaultTermsSpec>,
     /// The friends whose gateway this home is.
@@ -352,16 +353,16 @@ pub struct VaultSpec {
 /// Terms for the backups of one friend.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct VaultTermsSpec {
-    /// Space, bytes; `None`: as for any other friend.
+    /// The friend's space, or `None` if it gets as much as any other friend.
     pub lend_bytes: Option<u64>,
-    /// Upload limit, bytes a second; `None`: no limit.
+    /// The upload limit in bytes a second, if there is one.
     pub up_bytes_s: Option<u64>,
-    /// Upload limits by spans of the day, in its place.
+    /// Upload limits by spans of the day, in place of `up_bytes_s`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub up_by_hours: Vec<UploadLimit>,
-    /// Download limit, bytes a second; `None`: no limit.
+    /// The download limit in bytes a second, if there is one.
     pub down_bytes_s: Option<u64>,
-    /// When it may send backups; empty: at any time.
+    /// When the friend may send backups. If it is empty, the friend may do so at any time.
     pub hours: Vec<crate::backup::Window>,
 }
 
@@ -382,31 +383,33 @@ pub struct MailSpec {
     /// Accounts by local part.
     pub accounts: BTreeMap<String, MailAccountSpec>,
     pub message_max_bytes: u64,
-    /// A person's own certificate; `None`: one signed by the home's authority.
+    /// A person's own certificate. Without it, the home's authority signs one.
     #[serde(default)]
     pub certificate: Option<CertificateSpec>,
-    /// How often the probe sends a test message, s.
-    #[serde(default = "probe_every_default_s")]
+    /// The interval between the probe's test messages.
+    #[serde(default = "default_probe_interval_s")]
+    #[deprecated = "probe_every_s=>probe_interval_s"]
     pub probe_every_s: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub features: Box<MailFeatures>,
 }
 
-/// Default interval between the mail probe's messages, s.
+/// The default interval between the mail probe's messages.
+#[deprecated = "PROBE_EVERY_DEFAULT_S=>PROBE_INTERVAL_DEFAULT_S"]
 pub const PROBE_EVERY_DEFAULT_S: u64 = 3600;
 
-const fn probe_every_default_s() -> u64 {
+const fn default_probe_interval_s() -> u64 {
     PROBE_EVERY_DEFAULT_S
 }
 
 /// A certificate that a person provides.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateSpec {
-    /// The server's certificate and its issuers, PEM.
+    /// The server's certificate and its issuers, as PEM.
     pub chain_pem: String,
-    /// The sealed secret that contains the private key, PEM.
+    /// The sealed secret that contains the private key, as PEM.
     pub key: SecretName,
-    /// The file from which `apply` seals the key; `None`: a person has set the secret.
+    /// The file from which `apply` seals the key, or `None` if a person has set the secret.
     #[serde(skip)]
     pub key_file: Option<String>,
 }
@@ -466,23 +469,21 @@ pub struct MountSpec {
     pub subpath: Option<String>,
 }
 
-/// `healthcheck:`. An empty test and a 0 are not given: the image's own value counts, else Docker's default.
+/// `healthcheck:`. An empty test or a 0 means that the value is not given. The image's own value then counts, else
+/// Docker's default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthSpec {
     /// As Docker expects it: `["CMD", ...]`, `["CMD-SHELL", line]` or `["NONE"]`.
     pub test: Vec<String>,
-    /// ms
     pub interval_ms: u64,
-    /// ms
     pub timeout_ms: u64,
-    /// ms
     pub start_period_ms: u64,
     /// Failures in a row that make the service unhealthy.
     pub retries: u32,
 }
 
 impl HealthSpec {
-    /// The same with Docker's defaults for the numbers that are not given.
+    /// Returns this check with Docker's defaults for the numbers that are not given.
     pub fn with_defaults(&self) -> Self {
         let or_30_s = |given_ms: u64| if given_ms == 0 { 30_000 } else { given_ms };
         Self {
@@ -503,9 +504,9 @@ impl HealthSpec {
 /// `place:`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceSpec {
-    /// The only radiators it may run on; empty: all.
+    /// The only radiators that the service may run on. If it is empty, all are allowed.
     pub only: BTreeSet<RadiatorName>,
-    /// Radiators it may not run on.
+    /// The radiators that the service may not run on.
     pub never: BTreeSet<RadiatorName>,
 }
 
@@ -519,7 +520,7 @@ impl PlaceSpec {
 /// A volume, with defaults filled in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeSpec {
-    /// 0 if the volume is a folder without a size.
+    /// The volume's size, or 0 if it is a folder without a size.
     pub size_bytes: u64,
     /// Number of radiators that hold the data.
     pub replicas: u32,
@@ -528,7 +529,7 @@ pub struct VolumeSpec {
     /// Whether home.yaml has `replicas:`. Otherwise their number follows that of the radiators.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_replicas_given: bool,
-    /// The same for `durability:`.
+    /// Whether home.yaml has `durability:`. Otherwise a default applies.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_durability_given: bool,
     /// What to do while fewer than `durability` replicas are in sync.
@@ -564,37 +565,41 @@ pub enum VolumeDriver {
 }
 
 impl VolumeDriver {
-    /// Whether it is a plain folder. A folder has no size, no volume process and no resync.
+    /// Whether the volume is a plain folder. A folder has no size, no volume process and no resync.
     pub fn is_folder(&self) -> bool {
         !matches!(self, Self::Replicated)
     }
 }
 
 impl VolumeSpec {
-    /// Why a volume that has this driver and this size can't be declared so.
+    /// Returns why an existing volume with `current_driver` and `current_bytes` can't be changed to this declaration.
     pub fn change_refusal(
         &self,
         volume: &VolumeName,
-        has: &VolumeDriver,
-        has_bytes: u64,
+        current_driver: &VolumeDriver,
+        current_bytes: u64,
     ) -> Option<DeclarationRefusal> {
         let volume = volume.clone();
-        if self.driver != *has {
+        if self.driver != *current_driver {
             return Some(DeclarationRefusal::OtherDriver {
                 volume,
-                has: has.clone(),
+                has: current_driver.clone(),
                 wanted: self.driver.clone(),
             });
         }
+
         let wanted_bytes = self.size_bytes;
-        (wanted_bytes < has_bytes).then_some(DeclarationRefusal::Shrinks { volume, has_bytes, wanted_bytes })
+        if wanted_bytes < current_bytes {
+            return Some(DeclarationRefusal::Shrinks { volume, has_bytes: current_bytes, wanted_bytes });
+        }
+        None
     }
 }
 
 /// Port of a vault, to which friends' homes connect.
 pub const VAULT_PORT: u16 = 7746;
 
-/// As in Compose, s.
+/// The default of `stop_grace_period:`, which is the same as in Compose.
 pub const STOP_GRACE_DEFAULT_S: u64 = 10;
 
 impl ServiceSpec {

@@ -6,19 +6,20 @@ use crate::name::{HomeName, RadiatorName, ServiceName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The top-level keys.
+/// The top-level keys of home.yaml that are about heating.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HomeHeating {
     /// `mqtt:`
     pub mqtt: Option<MqttSpec>,
-    /// `outdoor:`, °C.
+    /// `outdoor:`, the sensor of the outdoor temperature in °C.
     pub outdoor: Option<SensorSpec>,
     /// `presence:`, whether anybody is at home.
     pub presence: Option<SensorSpec>,
     /// `energy:`
     pub energy: EnergySpec,
-    /// `filler:`, the first to get heat first. Elastic services that it does not name come before all of these.
+    /// `filler:`, in the order in which it is used for heat. Elastic services that it does not name come before all of
+    /// these.
     pub filler: Vec<FillerSpec>,
     /// `jobs.for:`
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -40,7 +41,8 @@ pub struct MqttSpec {
     pub tls: bool,
     pub user: Option<String>,
     pub password: Option<SecretName>,
-    /// The prefix of Home Assistant's discovery, as written; see [`State::assistant_prefix`](crate::State::assistant_prefix).
+    /// The prefix of Home Assistant's discovery, as written; see
+    /// [`State::assistant_prefix`](crate::State::assistant_prefix).
     pub home_assistant: Option<String>,
     /// `home_assistant: false`
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -60,12 +62,12 @@ pub struct EnergySpec {
     pub price: Option<PriceSpec>,
     /// What a kWh of one's own would earn if it were sold.
     pub feed_in: f64,
-    /// The power that the house sends to the grid, W; negative while it buys.
+    /// The sensor of the power that the house sends to the grid, in W. It is negative while the house buys.
     pub surplus: Option<SensorSpec>,
-    /// `surplus` has no `factor`, which says which way the meter counts.
+    /// Whether `surplus` lacks a `factor`, which says which way the meter counts.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub surplus_lacks_sign: bool,
-    /// Of bought power, g/kWh.
+    /// The CO₂ emissions of bought power.
     pub co2_g_per_kwh: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<HouseLimit>,
@@ -74,7 +76,7 @@ pub struct EnergySpec {
 /// `energy.limit:` and `energy.shed:`
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct HouseLimit {
-    /// The most that the house buys; without `energy.surplus`, the most that its radiators take, W.
+    /// The most that the house buys, or without `energy.surplus`, the most that its radiators take.
     pub limit_w: f64,
     /// Every radiator with an element. The first loses its element first.
     pub shed: Vec<RadiatorName>,
@@ -104,42 +106,43 @@ pub enum FillerSpec {
     Load,
 }
 
-/// The keys of a radiator.
+/// The keys of a radiator that are about heating.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RadiatorHeating {
-    /// There is no `power:`, so the radiator's watts are a guess.
+    /// Whether there is no `power:`, so that the radiator's watts are a guess.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_power_guessed: bool,
-    /// `idle:`, the machine's power without any work, W.
+    /// `idle:`, the machine's power without any work.
     pub idle_w: f64,
-    /// `limit:`, the most that the computer takes for heat, W.
+    /// `limit:`, the most that the computer takes for heat.
     pub limit_w: Option<f64>,
-    /// `quiet:`, lower limits for the computer in spans of the day, W.
+    /// `quiet:`, lower limits for the computer in spans of the day, in W.
     pub quiet: Vec<(Window, f64)>,
-    /// `socket:`, the most that computer and element take together, W.
+    /// `socket:`, the most that computer and element take together.
     pub socket_w: Option<f64>,
-    /// `fallback:`, the least heat without a temperature, W; `None`: a tenth of computer and element.
+    /// `fallback:`, the least heat without a temperature. The default is a tenth of computer and element.
     pub fallback_w: Option<f64>,
-    /// `case:`, the air in the computer's case, °C.
+    /// `case:`, the sensor of the air in the computer's case, in °C.
     pub case: Option<SensorSpec>,
-    /// `case_limit:`, at which the computer makes no more heat, °C; `None`: 35.
+    /// `case_limit:`, the temperature at which the computer makes no more heat. The default is 35 °C.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub case_limit_c: Option<f64>,
-    /// `meter:`, a plug that measures the computer, W.
+    /// `meter:`, a plug that measures the computer's power in W.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub meter: Option<SensorSpec>,
     /// `element:`
     pub element: Option<ElementSpec>,
-    /// `comfort.band`: how far price and sun may take a room from its target, K; `None`: 0.5.
+    /// `comfort.band`: how far price and sun may take a room from its target. The default is 0.5 K.
     pub band_k: Option<f64>,
-    /// `comfort.away`, °C; `None`: 16.
+    /// `comfort.away`. The default is 16 °C.
     pub away_c: Option<f64>,
-    /// `comfort.minimum` of a tank, °C; `None`: 45, or the target if that is less.
+    /// `comfort.minimum` of a tank. The default is 45 °C, or the target if that is less.
     pub minimum_c: Option<f64>,
-    /// `comfort.surplus`, a tank's target with power of one's own, °C; `None`: 60, or the target if that is more.
+    /// `comfort.surplus`, a tank's target with power of one's own. The default is 60 °C, or the target if that is more.
     pub surplus_c: Option<f64>,
-    /// `comfort.disinfect`: the longest time between two disinfections of a tank, s; `None`: by its size.
+    /// `comfort.disinfect`: the longest time between two disinfections of a tank. The default depends on its size.
+    #[deprecated = "disinfect_every_s=>disinfect_interval_s"]
     pub disinfect_every_s: Option<u64>,
     /// `air:`
     pub air: AirSpec,
@@ -152,7 +155,7 @@ pub struct RadiatorHeating {
 pub struct ElementSpec {
     pub power_w: f64,
     pub switch: SwitchSpec,
-    /// Neither does `on` start a timer in the plug, nor does `timer: true` say that the plug has one.
+    /// Whether the plug is not known to have a timer: `on` starts none, and there is no `timer: true`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_timer: bool,
     /// Where its plug reports its watts, or whether it is on.
@@ -171,16 +174,17 @@ pub enum SwitchSpec {
 }
 
 impl SwitchSpec {
-    /// A command, and a URL of the radiator itself, switch something else on every radiator.
+    /// Whether the switch is a command or a URL of the radiator itself, and so switches something else on every
+    /// radiator.
     pub fn is_local(&self) -> bool {
-        let is_own = |url: &String| {
+        let is_loopback = |url: &String| {
             let server = url.split('/').nth(2).unwrap_or_default();
             let host = server.rsplit('@').next().unwrap_or_default().to_ascii_lowercase();
-            ["localhost", "127.", "[::1]"].iter().any(|own| host.starts_with(own))
+            ["localhost", "127.", "[::1]"].iter().any(|prefix| host.starts_with(prefix))
         };
         match self {
             Self::Mqtt { .. } => false,
-            Self::Http { on, off, .. } => is_own(on) || is_own(off),
+            Self::Http { on, off, .. } => is_loopback(on) || is_loopback(off),
             Self::Command { .. } => true,
         }
     }
@@ -190,30 +194,31 @@ impl SwitchSpec {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AirSpec {
-    /// ppm
+    /// The sensor of CO₂, in ppm.
     pub co2: Option<SensorSpec>,
-    /// %
+    /// The sensor of humidity, in percent.
     pub humidity: Option<SensorSpec>,
-    /// True while it is open.
+    /// A sensor that is true while the window is open.
     pub window: Option<SensorSpec>,
-    /// True while somebody is in the room.
+    /// A sensor that is true while somebody is in the room.
     pub presence: Option<SensorSpec>,
     /// `air.mail`: what is mailed.
     pub mail: AirMailSpec,
 }
 
+/// The conditions in a room of which the household is notified.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AirMailSpec {
-    /// `co2:`, above this, ppm.
+    /// `co2:`, the level above which a message is sent.
     pub co2_ppm: Option<f64>,
-    /// `humidity:`, above this, %.
+    /// `humidity:`, the level above which a message is sent.
     pub humidity_percent: Option<f64>,
-    /// `window:`, open for longer than this, s.
+    /// `window:`, how long the window may be open before a message is sent.
     pub window_s: Option<u64>,
-    /// `presence:`, somebody is there in these spans of the day.
+    /// `presence:`, the spans of the day in which a message is sent if somebody is there.
     pub presence_hours: Vec<Window>,
-    /// `presence: [away]`, somebody is there while the home is away or on holiday.
+    /// `presence: [away]`, whether a message is sent if somebody is there while the home is away or on holiday.
     pub presence_away: bool,
 }
 
@@ -222,14 +227,14 @@ pub struct AirMailSpec {
 pub struct RoomSpec {
     pub loss_w_per_k: f64,
     pub capacity_kj_per_k: f64,
-    /// Area through which the sun heats it, m².
+    /// The area through which the sun heats the room.
     pub sun_m2: f64,
-    /// Heat of people and appliances, W.
+    /// The heat of people and appliances.
     pub gains_w: f64,
     /// `kwh:`, the heat of a year. The loss is then a first guess, which a simulation fits to its weather.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub year_kwh: Option<f64>,
 }
 
-/// No room is heated further, °C.
+/// The temperature above which no room is heated.
 pub const ROOM_MAX_C: f64 = 30.0;

@@ -18,6 +18,7 @@ pub enum MailSiteRole {
     Policy,
 }
 
+/// A name that the web server answers for a mail service.
 #[derive(Debug, Clone)]
 pub struct MailSite<'a> {
     pub service: &'a ServiceName,
@@ -27,36 +28,40 @@ pub struct MailSite<'a> {
 }
 
 impl HomeSpec {
-    /// A host name with calendars or webmail is also among [`HomeSpec::sites`], for its inner port. One that needs only a
-    /// certificate may be there as another service's site.
+    /// Returns the sites of all mail services. A host name with calendars or webmail is also among [`HomeSpec::sites`],
+    /// for its inner port. A host name that needs only a certificate may be there as another service's site.
     pub fn mail_sites(&self) -> Vec<MailSite<'_>> {
-        let mut all = Vec::new();
+        let mut sites = Vec::new();
         for (service, spec) in &self.services {
             let Some(RecipeSpec::Mail(settings)) = &spec.recipe else { continue };
-            let mut add = |name, role| all.push(MailSite { service, settings, name, role });
+            let mut add = |name, role| sites.push(MailSite { service, settings, name, role });
+
             if settings.features.acme || has_content(settings) {
                 add(settings.hostname.clone(), MailSiteRole::Host);
             }
-            for domain in settings.all_domains().filter(|_| settings.features.pages) {
-                add(format!("autoconfig.{domain}"), MailSiteRole::Autoconfig);
-                add(format!("autodiscover.{domain}"), MailSiteRole::Autodiscover);
-                add(format!("mta-sts.{domain}"), MailSiteRole::Policy);
+            if settings.features.pages {
+                for domain in settings.all_domains() {
+                    add(format!("autoconfig.{domain}"), MailSiteRole::Autoconfig);
+                    add(format!("autodiscover.{domain}"), MailSiteRole::Autodiscover);
+                    add(format!("mta-sts.{domain}"), MailSiteRole::Policy);
+                }
             }
         }
-        all
+        sites
     }
 
     /// Each name that the web server answers, once, with its service.
     pub fn web_names(&self) -> Vec<(&ServiceName, String)> {
-        let of_mail = self.mail_sites().into_iter().map(|site| (site.service, site.name));
-        let all = self.sites().map(|(service, site)| (service, site.name.clone())).chain(of_mail);
+        let mail_names = self.mail_sites().into_iter().map(|site| (site.service, site.name));
+        let all = self.sites().map(|(service, site)| (service, site.name.clone())).chain(mail_names);
         let mut seen = BTreeSet::new();
         all.filter(|(_, name)| seen.insert(name.clone())).collect()
     }
 }
 
 impl MailSpec {
-    /// The account that a login means: itself, or the part before the `@` of an address in one of the domains.
+    /// Returns the account that a login means: the login itself, or the part before the `@` of an address in one of the
+    /// domains.
     pub fn account_in<'a>(&self, login: &'a str) -> Option<&'a str> {
         match login.split_once('@') {
             Some((account, domain)) => self.all_domains().any(|own| own == domain).then_some(account),
@@ -65,6 +70,7 @@ impl MailSpec {
     }
 }
 
+/// Whether mail has anything to serve on the web: pages, calendars or webmail.
 pub fn has_content(settings: &MailSpec) -> bool {
     settings.features.pages || settings.features.calendars || settings.features.webmail
 }

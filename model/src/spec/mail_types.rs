@@ -1,4 +1,4 @@
-//! The settings of the recipe `mail` that make it a household's provider. Without them it only takes in, keeps and sends.
+//! The settings that make the recipe `mail` a household's provider. Without them it only receives, keeps and sends.
 
 use super::declaration::{SecretName, is_default};
 use crate::name::HomeName;
@@ -24,7 +24,7 @@ pub struct MailFeatures {
     /// The own quotas of accounts in home.yaml.
     #[serde(skip_serializing_if = "is_default")]
     pub quotas: BTreeMap<String, u64>,
-    /// The accounts in home.yaml that may have the mailbox of a removed one.
+    /// The accounts in home.yaml that may have the mailbox of a removed account.
     #[serde(skip_serializing_if = "is_default")]
     pub reopened: BTreeSet<String>,
     /// `search_index: false`.
@@ -44,7 +44,7 @@ pub struct MailFeatures {
     pub junk: JunkSpec,
     #[serde(skip_serializing_if = "is_default")]
     pub relays: Vec<RelaySpec>,
-    /// `None`: no record is written, and nothing is checked at night.
+    /// `dns:`. Without it no record is written, and nothing is checked at night.
     #[serde(skip_serializing_if = "is_default")]
     pub dns: Option<DnsSpec>,
     /// Whether the recipe `web` serves the pages for mail programs, MTA-STS and passwords.
@@ -57,16 +57,16 @@ pub struct MailFeatures {
     pub calendars: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub webmail: bool,
-    /// Friends whose homes take this one's mail in while it is off the net.
+    /// The friends whose homes take in this home's mail while it is offline.
     #[serde(skip_serializing_if = "is_default")]
     pub held_by: BTreeSet<HomeName>,
-    /// Friends for whom this home does so.
+    /// The friends whose mail this home takes in while they are offline.
     #[serde(skip_serializing_if = "is_default")]
     pub holds_for: BTreeSet<HomeName>,
     /// `auto_update: false`.
     #[serde(skip_serializing_if = "is_default")]
     pub auto_update_off: bool,
-    /// Recipients in other domains in an hour, for each account that has no limit of its own. 0: no limit.
+    /// The most recipients in other domains in an hour, for each account without a limit of its own. 0 means no limit.
     #[serde(skip_serializing_if = "is_default")]
     pub send_limit: Option<u32>,
     /// The own limits of accounts in home.yaml.
@@ -83,13 +83,13 @@ pub struct JunkSpec {
     pub block: BTreeSet<String>,
     /// Addresses, domains and networks. Only a network has a `/`.
     pub forwarders: BTreeSet<String>,
-    /// `None`: nothing expires.
+    /// How long messages stay in Junk, or `None` if they don't expire.
     pub junk_days: Option<u16>,
     pub trash_days: Option<u16>,
 }
 
 impl JunkSpec {
-    /// Each with its key in home.yaml.
+    /// Returns each list with its key in home.yaml.
     pub fn lists(&self) -> [(&'static str, &BTreeSet<String>); 3] {
         [
             ("allow_senders", &self.allow),
@@ -103,13 +103,13 @@ impl JunkSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RelaySpec {
     pub host: String,
-    /// TLS from the start on 465, STARTTLS on any other.
+    /// The relay's port. 465 uses TLS from the start, any other port STARTTLS.
     pub port: u16,
     pub login: Option<RelayLogin>,
     pub used_for: RelayUse,
-    /// What the SPF record needs for it, such as `include:spf.example.net`.
+    /// What the SPF record needs for the relay, such as `include:spf.example.net`.
     pub spf: Option<String>,
-    /// The root of its certificate, if Debian does not know it.
+    /// The root of the relay's certificate, if Debian does not know it.
     pub root_pem: Option<String>,
 }
 
@@ -119,6 +119,7 @@ pub struct RelayLogin {
     pub password: SecretName,
 }
 
+/// The recipients for which a relay is used.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RelayUse {
     All,
@@ -131,11 +132,11 @@ pub enum RelayUse {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DnsSpec {
-    /// `None`: a person writes the records.
+    /// The provider at which records are written, or `None` if a person writes them.
     pub provider: Option<DnsProviderSpec>,
-    /// The home's addresses in the internet; found out if there are none.
+    /// The home's addresses in the internet. If there are none, the home detects them.
     pub addresses: Vec<IpAddr>,
-    /// The resolver that the checks ask, `HOST` or `HOST:PORT`; `None`: the radiator's.
+    /// The resolver that the checks query, as `HOST` or `HOST:PORT`. The default is the radiator's resolver.
     pub resolver: Option<String>,
 }
 
@@ -148,7 +149,7 @@ pub struct DnsProviderSpec {
 }
 
 impl super::ServiceSpec {
-    /// The provider that its own `dns:` names.
+    /// Returns the provider that the service's own `dns:` names.
     pub fn dns_provider(&self) -> Option<&DnsProviderSpec> {
         match self.recipe.as_ref()? {
             super::RecipeSpec::Mail(mail) => mail.features.dns.as_ref()?.provider.as_ref(),
@@ -168,7 +169,7 @@ impl super::MailSpec {
 /// The mailbox to which the mail probe sends its test messages; no account may have this name.
 pub const PROBE_ACCOUNT: &str = "thermidor-probe";
 
-/// A domain as it is used; `None` if the text is not a valid domain.
+/// Returns the normal form of a domain, or `None` if the text is not a valid domain.
 pub fn mail_domain(given: &str) -> Option<String> {
     let given = given.trim().trim_end_matches('.').to_ascii_lowercase();
     (given.contains('.') && is_host(&given)).then_some(given)
@@ -176,20 +177,20 @@ pub fn mail_domain(given: &str) -> Option<String> {
 
 /// Whether a text is a host name in lower case.
 pub fn is_host(text: &str) -> bool {
-    let label = |l: &str| {
-        (1..=63).contains(&l.len())
-            && !l.starts_with('-')
-            && !l.ends_with('-')
-            && l.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+            && label.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
     };
-    text.len() <= 253 && text.split('.').all(label)
+    text.len() <= 253 && text.split('.').all(is_label)
 }
 
 /// Whether a mail account can have this name, the part of its address before the `@`.
 pub fn is_account_name(given: &str) -> bool {
-    let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-' | '_');
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '.' | '-' | '_');
     (1..=64).contains(&given.len())
-        && given.chars().all(good)
+        && given.chars().all(is_allowed)
         && given.starts_with(|c: char| c.is_ascii_alphanumeric())
         && !given.ends_with('.')
         && !given.contains("..")

@@ -49,7 +49,8 @@ impl VolumeSpec {
         self.replicas = replicas.max(self.durability);
     }
 
-    /// The durability that it is to get once so many replicas are in sync, if it has been left lower until then.
+    /// Returns the durability that the volume is to get once that many replicas are in sync, if it has been left lower
+    /// until then.
     pub fn awaited_durability(&self) -> Option<u32> {
         let usual = Self::default_durability(&self.driver, self.replicas);
         let is_awaited = self.on_degraded == OnDegraded::Stop && !self.is_durability_given;
@@ -60,7 +61,8 @@ impl VolumeSpec {
 impl HomeSpec {
     /// A radiator that has an entry under `radiators:`.
     pub fn listed_radiator(&self, name: &RadiatorName) -> Option<&RadiatorSpec> {
-        self.radiators.get(name).filter(|_| !self.unlisted.contains(name))
+        let radiator = self.radiators.get(name)?;
+        if self.unlisted.contains(name) { None } else { Some(radiator) }
     }
 
     /// Makes these members radiators, and drops the former members that home.yaml does not list.
@@ -84,8 +86,8 @@ impl HomeSpec {
         }
     }
 
-    /// Takes from a declaration that means the same today which of its values are written down, and so will not
-    /// follow the membership.
+    /// Copies from `other` which values are written in home.yaml, and so will not follow the membership. Both
+    /// declarations must mean the same for the present members.
     pub fn take_written_from(&mut self, other: &Self) {
         self.unlisted.clone_from(&other.unlisted);
         for (name, volume) in &mut self.volumes {
@@ -108,13 +110,14 @@ mod tests {
             (1, 2, |_| {}, (2, 2)),
             (3, 4, |_| {}, (3, 2)),
             (2, 1, |_| {}, (1, 1)),
-            (1, 2, |it| it.is_replicas_given = true, (1, 1)),
-            (1, 2, |it| it.is_durability_given = true, (2, 1)),
-            (2, 1, |it| it.is_durability_given = true, (2, 2)),
-            (1, 2, |it| it.on_degraded = OnDegraded::Stop, (2, 1)),
-            (2, 1, |it| it.on_degraded = OnDegraded::Stop, (2, 2)),
-            (1, 2, |it| it.driver = VolumeDriver::Local, (1, 1)),
+            (1, 2, |volume| volume.is_replicas_given = true, (1, 1)),
+            (1, 2, |volume| volume.is_durability_given = true, (2, 1)),
+            (2, 1, |volume| volume.is_durability_given = true, (2, 2)),
+            (1, 2, |volume| volume.on_degraded = OnDegraded::Stop, (2, 1)),
+            (2, 1, |volume| volume.on_degraded = OnDegraded::Stop, (2, 2)),
+            (1, 2, |volume| volume.driver = VolumeDriver::Local, (1, 1)),
         ];
+
         for (number, (before, now, edit, expected)) in cases.into_iter().enumerate() {
             let mut volume = crate::testing::volume_spec(1 << 30, before as u32);
             volume.is_replicas_given = false;

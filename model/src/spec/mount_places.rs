@@ -18,33 +18,53 @@ pub struct DisplacedMount {
 }
 
 impl AppSpec {
-    /// Moves contents to the places that they have among the `settled` ones. `whole` makes a path from home.yaml, or from
-    /// `~`, absolute.
+    /// Moves contents to the places that they have among the `settled` contents. `absolute` makes a path from
+    /// home.yaml, or from `~`, absolute.
     pub fn keep_places(
         &mut self,
         settled: &BTreeMap<String, Arrival>,
-        whole: &dyn Fn(&str) -> String,
+        absolute: &dyn Fn(&str) -> String,
     ) -> Result<(), DisplacedMount> {
-        let whole = |path: &str| clean(&whole(path));
+        let places = self.kept_places(settled, absolute)?;
+        self.move_contents(&places);
+        Ok(())
+    }
+
+    /// Returns the place that each content from a path has to have, by the place that it has now.
+    fn kept_places(
+        &self,
+        settled: &BTreeMap<String, Arrival>,
+        absolute: &dyn Fn(&str) -> String,
+    ) -> Result<BTreeMap<String, String>, DisplacedMount> {
+        let absolute = |path: &str| clean(&absolute(path));
         let arrival_at =
-            |at: &str| settled.iter().rfind(|(folder, _)| is_within(at, folder)).map(|(_, it)| *it);
-        let folder = whole(&self.folder);
-        let home = whole("~");
+            |at: &str| settled.iter().rfind(|(folder, _)| is_within(at, folder)).map(|(_, arrival)| *arrival);
+        let folder = absolute(&self.folder);
+        let home = absolute("~");
+
         let mut places: BTreeMap<String, String> = BTreeMap::new();
         // A folder sorts before what it contains.
         for (at, content) in &self.contents {
             let Origin::Path(path) = &content.origin else { continue };
             let mut possible =
-                std::iter::once(at.clone()).chain(possible_places(&whole(path), &folder, &home));
-            let had = possible.find_map(|place| arrival_at(&place).map(|arrival| (place, arrival)));
+                std::iter::once(at.clone()).chain(possible_places(&absolute(path), &folder, &home));
+            let former = possible.find_map(|place| arrival_at(&place).map(|arrival| (place, arrival)));
+
+            // A content that lies in no other content keeps its former place.
             let Some((outer, rest)) = places.keys().find_map(|outer| Some((outer, below(outer, at)?))) else {
-                places.insert(at.clone(), had.map_or_else(|| at.clone(), |(place, _)| place));
+                let place = match former {
+                    Some((place, _)) => place,
+                    None => at.clone(),
+                };
+                places.insert(at.clone(), place);
                 continue;
             };
+
+            // An inner content has to follow the outer one. Only read-only settings may change their place for that.
             let place = format!("{}/{rest}", places[outer]);
             let is_setting =
                 |arrival| content.read_only && matches!(arrival, Arrival::File | Arrival::SettingsFolder);
-            if had.is_some_and(|(former, arrival)| former != place && !is_setting(arrival)) {
+            if former.is_some_and(|(former_place, arrival)| former_place != place && !is_setting(arrival)) {
                 return Err(DisplacedMount {
                     outer: self.contents[outer].source_text(outer),
                     inner: path.clone(),
@@ -52,6 +72,11 @@ impl AppSpec {
             }
             places.insert(at.clone(), place);
         }
+        Ok(places)
+    }
+
+    /// Moves contents and their mounts from the keys of `places` to its values.
+    fn move_contents(&mut self, places: &BTreeMap<String, String>) {
         let moved = |at: &String| places.get(at).unwrap_or(at).clone();
         let contents = std::mem::take(&mut self.contents);
         self.contents = contents.into_iter().map(|(at, content)| (moved(&at), content)).collect();
@@ -60,7 +85,8 @@ impl AppSpec {
                 *at = moved(at);
             }
         }
-        // These may lie below a content without being one.
+
+        // The mounts of on-demand parts may lie below a content without being a content themselves.
         for mount in self.on_demand.values_mut().flat_map(|part| &mut part.mounts) {
             let MountSource::Volume { at, .. } = &mut mount.source else { continue };
             let place = places.iter().find_map(|(from, to)| Some(format!("{to}/{}", below(from, at)?)));
@@ -68,11 +94,11 @@ impl AppSpec {
                 *at = clean(&place);
             }
         }
-        Ok(())
     }
 }
 
-/// Every place that a path gets by one way of writing it, or a mount around it. All three are absolute.
+/// Returns every place that a path gets by some way of writing it, or by a mount around it. All three arguments are
+/// absolute paths.
 fn possible_places(path: &str, folder: &str, home: &str) -> Vec<String> {
     let mut roots = vec![(folder.to_owned(), "folder".to_owned()), (home.to_owned(), place_of_rooted("~"))];
     let mut outer = folder.to_owned();
@@ -80,6 +106,7 @@ fn possible_places(path: &str, folder: &str, home: &str) -> Vec<String> {
         outer = parent(&outer);
         roots.push((outer.clone(), format!("outside/{steps}")));
     }
+
     let relative = roots.iter().filter_map(|(root, at)| Some(clean(&format!("{at}/{}", below(root, path)?))));
     relative.chain([place_of_rooted(path)]).collect()
 }

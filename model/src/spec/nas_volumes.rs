@@ -8,36 +8,41 @@ use std::collections::BTreeMap;
 pub const NAS_TYPES: &[&str] = &["nfs", "nfs4", "cifs", "smb3"];
 
 impl AppSpec {
-    /// Mounts such volumes as if the file had their `driver_opts:`, unless the app already keeps data for them. `shares` has
-    /// the options by the volume's name. `former` supplies them on a machine that lacks the volume. Returns the new ones.
+    /// Mounts the volumes that are shares of a NAS as if the file had their `driver_opts:`, unless the app already
+    /// keeps data for them. Returns the names of the newly adopted volumes.
+    ///
+    /// `shares` has the options by the volume's name. `former` supplies them on a machine that lacks the volume.
     pub fn adopt_nas_volumes(
         &mut self,
         shares: &BTreeMap<String, BTreeMap<String, String>>,
         former: Option<&Self>,
         settled: &BTreeMap<String, Arrival>,
     ) -> Vec<String> {
-        let mut new = Vec::new();
+        let mut adopted = Vec::new();
         for (place, content) in self.contents.clone() {
             let Origin::DockerVolume(volume) = content.origin else { continue };
             let has_subpath = self.contents.keys().any(|other| *other != place && is_within(other, &place));
             if has_subpath || settled.contains_key(&place) {
                 continue;
             }
-            // No key of a Compose file has a space.
+
+            // No key of a Compose file has a space, so this name can't clash with one.
             let name = format!("{volume} (external)");
             let known = former.and_then(|former| former.remote_options(&name));
             let Some(options) = shares.get(&volume).or(known) else { continue };
-            for mount in
-                self.parts.values_mut().chain(self.on_demand.values_mut()).flat_map(|it| &mut it.mounts)
-            {
+
+            let parts = self.parts.values_mut().chain(self.on_demand.values_mut());
+            for mount in parts.flat_map(|part| &mut part.mounts) {
                 if matches!(&mount.source, MountSource::Volume { at, .. } if *at == place) {
                     mount.source = MountSource::Remote { name: name.clone(), options: options.clone() };
                 }
             }
             self.contents.remove(&place);
-            new.extend(known.is_none().then_some(volume));
+            if known.is_none() {
+                adopted.push(volume);
+            }
         }
-        new
+        adopted
     }
 
     fn remote_options(&self, wanted: &str) -> Option<&BTreeMap<String, String>> {

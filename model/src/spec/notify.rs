@@ -1,4 +1,4 @@
-//! How the household hears of problems, and which reminders it does not want.
+//! How the household is notified of problems, and which reminders it does not want.
 
 use super::{EnvValue, SecretName};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ pub const PAGE_NTFY_SECRET: &str = "page/ntfy";
 /// `notify:`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifySpec {
-    /// Empty without `smtp`.
+    /// The recipients of mail. It is empty without `smtp`.
     pub to: Vec<String>,
     /// The sender; by default the SMTP user if that is a mail address, else `thermidor@` and the SMTP host,
     /// or `HOME.home.arpa` in place of an IP address.
@@ -21,10 +21,10 @@ pub struct NotifySpec {
     /// A topic of ntfy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ntfy: Option<NotifyUrl>,
-    /// It gets each message as JSON.
+    /// A URL that gets each message as JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhook: Option<NotifyUrl>,
-    /// It is fetched every minute while the services run.
+    /// A URL that is fetched every minute while the services run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<NotifyUrl>,
 }
@@ -44,7 +44,7 @@ pub struct SmtpSpec {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotifyUrl {
-    /// Many services have their key in it, so it may be a secret.
+    /// The URL may be a secret, because many services have their key in it.
     pub url: EnvValue,
     /// Sent as a bearer token.
     pub token: Option<SecretName>,
@@ -68,17 +68,18 @@ impl NotifySpec {
         self.smtp.is_some() || self.ntfy.is_some() || self.webhook.is_some()
     }
 
-    /// The secrets that it needs, each with its path in home.yaml.
+    /// Returns the secrets that the channels need, each with its path in home.yaml.
     pub fn secrets(&self) -> Vec<(String, &SecretName)> {
         let password = self.smtp.iter().filter_map(|smtp| smtp.password.as_ref());
-        let mut all: Vec<_> = password.map(|secret| ("notify.smtp.password".to_owned(), secret)).collect();
+        let mut secrets: Vec<_> =
+            password.map(|secret| ("notify.smtp.password".to_owned(), secret)).collect();
         for (key, NotifyUrl { url, token }) in self.urls() {
             if let EnvValue::Secret(secret) = url {
-                all.push((format!("notify.{key}"), secret));
+                secrets.push((format!("notify.{key}"), secret));
             }
-            all.extend(token.iter().map(|secret| (format!("notify.{key}.token"), secret)));
+            secrets.extend(token.iter().map(|secret| (format!("notify.{key}.token"), secret)));
         }
-        all
+        secrets
     }
 }
 
@@ -114,7 +115,8 @@ impl Reminder {
         Self::Dns,
     ];
 
-    /// Its name in `silence:`.
+    /// Returns the reminder's name in `silence:`.
+    #[deprecated = "word=>as_str"]
     pub fn word(self) -> &'static str {
         match self {
             Self::Backup => "backup",

@@ -12,11 +12,11 @@ pub struct PageSpec {
     /// `page: false`
     pub is_closed: bool,
     pub port: u16,
-    /// Further host names at which it answers.
+    /// Further host names at which the page is served.
     pub names: BTreeSet<String>,
-    /// The lowest and the highest target that the family may set, °C.
+    /// The lowest and the highest target that the family may set.
     pub family_range_c: (f64, f64),
-    /// What it calls radiators, services and apps, by their names.
+    /// What the page calls radiators, services and apps, by their names.
     pub titles: BTreeMap<String, String>,
 }
 

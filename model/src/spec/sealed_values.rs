@@ -1,6 +1,6 @@
-//! The values of a declaration that may hold a password: variables, the texts into which a `.env` usually puts them, and the
-//! URLs and commands of sensors, plugs and notifications.
-//! The state has a placeholder for each, and their table as a secret, so a witness can't read them.
+//! The values of a declaration that may hold a password: variables, the texts into which a `.env` usually puts them,
+//! and the URLs and commands of sensors, plugs and notifications. The state has a placeholder for each, and their table
+//! as a secret, so a witness can't read them.
 
 use super::used_variables::{OF_HOME, UsedVariable, UsedVariables, names_a_secret};
 use super::{BuildSpec, EnvValue, HealthSpec, HomeSpec, MountSource, Origin, PartSpec, ServiceSpec};
@@ -11,10 +11,10 @@ use url::Url;
 /// The secret that has the [`SealedValues`] of the declaration.
 pub const VALUES_SECRET: &str = "thermidor/declared-values";
 
-/// The secret that has the files from which it was read.
+/// The secret that has the files from which the declaration was read.
 pub const SOURCES_SECRET: &str = "thermidor/declared-sources";
 
-/// Only `apply` sets these secrets.
+/// Whether a secret belongs to the declaration, so that only `apply` sets it.
 pub fn is_declarations_secret(name: &str) -> bool {
     [VALUES_SECRET, SOURCES_SECRET].contains(&name)
 }
@@ -22,7 +22,7 @@ pub fn is_declarations_secret(name: &str) -> bool {
 /// No variable or argument can contain NUL, so a placeholder is never taken for a value.
 const PLACEHOLDER_START: &str = "\0sealed:";
 
-/// A shorter value may be part of any name by chance.
+/// The length of the shortest password that is warned of. A shorter value may be part of any name by chance.
 const PASSWORD_MIN_BYTES: usize = 6;
 
 fn placeholder(start: &str, owner: &str, value: &str, key: &[u8; 32]) -> String {
@@ -34,7 +34,7 @@ fn is_placeholder(text: &str) -> bool {
     text.starts_with(PLACEHOLDER_START)
 }
 
-/// A URL that leads to the same server as this one, which may be sealed.
+/// Returns a URL that leads to the same server as `url`, which may be sealed.
 pub(crate) fn with_same_server(url: &str) -> &str {
     match url.split_once(' ') {
         Some((_, server)) if is_placeholder(url) => server,
@@ -65,7 +65,8 @@ impl SealedValues {
 
         for setting in spec.private_settings().into_iter().filter(|setting| is_clear(setting.value)) {
             let mut placeholder = placeholder(PLACEHOLDER_START, &setting.place, setting.value, key);
-            // The server says whether a plug is local, prices are wholesale, or a channel leads to the home itself.
+            // The server stays readable, because it shows whether a plug is local, prices are wholesale, or a channel
+            // leads to the home itself.
             if setting.may_be_url
                 && let Ok(url) = Url::parse(setting.value)
                 && ["http", "https"].contains(&url.scheme())
@@ -112,15 +113,17 @@ impl SealedValues {
         self.0.is_empty()
     }
 
-    /// The text of home.yaml as it was applied, if this table has it.
+    /// Puts back the text of home.yaml as it was applied, if this table has it.
     pub fn open_text(&self, text: &mut String) {
-        let placeholder = text.lines().next().filter(|_| is_sealed_text(text));
-        if let Some(clear) = placeholder.and_then(|line| self.0.get(line)) {
+        if !is_sealed_text(text) {
+            return;
+        }
+        if let Some(clear) = text.lines().next().and_then(|placeholder| self.0.get(placeholder)) {
             text.clone_from(clear);
         }
     }
 
-    /// A value as it was declared, whether or not it is sealed.
+    /// Returns a value as it was declared, whether or not it is sealed.
     pub fn open_value(&self, stored: &str) -> Result<String, UnknownPlaceholder> {
         if !is_placeholder(stored) {
             return Ok(stored.to_owned());
@@ -137,7 +140,7 @@ impl SealedValues {
         }
     }
 
-    /// A service as it was declared.
+    /// Returns a service as it was declared.
     pub fn open(&self, sealed: &ServiceSpec) -> Result<ServiceSpec, UnknownPlaceholder> {
         let mut service = sealed.clone();
         for (_, value) in service.private_values().into_iter().filter(|(_, value)| is_placeholder(value)) {
@@ -148,21 +151,24 @@ impl SealedValues {
 }
 
 impl HomeSpec {
-    /// For a witness that compares two declarations: takes each value that is still sealed to be the one that `new` has
-    /// in its place. Returns whether there was any.
+    /// Assumes that each value that is still sealed is the value that `new` has in its place, so that a witness can
+    /// compare two declarations. Returns whether there was any such value.
     pub fn assume_values_of(&mut self, new: &Self) -> bool {
         let mut has_assumed = false;
         for (name, service) in &mut self.services {
             let mut theirs = new.services.get(name).map(ServiceSpec::values).unwrap_or_default();
-            for (place, value) in service.private_values().into_iter().filter(|(_, it)| is_placeholder(it)) {
-                *value = theirs.remove(&place).filter(|it| !it.is_empty()).unwrap_or_else(|| "***".into());
+            for (place, value) in
+                service.private_values().into_iter().filter(|(_, value)| is_placeholder(value))
+            {
+                *value =
+                    theirs.remove(&place).filter(|value| !value.is_empty()).unwrap_or_else(|| "***".into());
                 has_assumed = true;
             }
         }
 
         let mut new = new.clone();
-        let mut theirs =
-            BTreeMap::from_iter(new.private_settings().into_iter().map(|it| (it.place, it.value)));
+        let mut theirs: BTreeMap<_, _> =
+            new.private_settings().into_iter().map(|setting| (setting.place, setting.value)).collect();
         for setting in self.private_settings().into_iter().filter(|setting| is_placeholder(setting.value)) {
             *setting.value = theirs.remove(&setting.place).map_or_else(|| "***".into(), std::mem::take);
             has_assumed = true;
@@ -170,7 +176,7 @@ impl HomeSpec {
         has_assumed
     }
 
-    /// Whether it has a value that [`SealedValues::take`] would seal.
+    /// Whether the declaration has a value that [`SealedValues::take`] would seal.
     pub fn has_clear_values(&self) -> bool {
         !SealedValues::take(&mut self.clone(), &[0; 32]).is_empty()
     }
@@ -179,14 +185,18 @@ impl HomeSpec {
     pub fn unsealed_passwords(&self, variables: &UsedVariables) -> Vec<String> {
         let mut sealed = self.clone();
         SealedValues::take(&mut sealed, &[0; 32]);
-        let has = |stored: &str, value: &str| stored.contains(json_of(&value).trim_matches('"'));
+        let contains_value = |stored: &str, value: &str| stored.contains(json_of(&value).trim_matches('"'));
+
         let mut warnings = Vec::new();
         for (owner, used) in variables {
-            let stored = sealed.services.get(owner.as_str()).map_or_else(|| json_of(&sealed), json_of);
+            let stored = match sealed.services.get(owner.as_str()) {
+                Some(service) => json_of(service),
+                None => json_of(&sealed),
+            };
             let whose = if owner == OF_HOME { "home.yaml" } else { owner };
             let is_readable = |(name, used): &(&String, &UsedVariable)| {
                 let UsedVariable::Set(value) = used else { return false };
-                names_a_secret(name) && value.len() >= PASSWORD_MIN_BYTES && has(&stored, value)
+                names_a_secret(name) && value.len() >= PASSWORD_MIN_BYTES && contains_value(&stored, value)
             };
             warnings.extend(used.iter().filter(is_readable).map(|(name, _)| {
                 format!(
@@ -206,30 +216,31 @@ fn json_of(value: &impl Serialize) -> String {
 /// Where a value is in its service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValuePlace {
-    /// Its key, after the name of its part: `db.environment`.
+    /// The value's key, after the name of its part: `db.environment`.
     pub key: String,
-    /// Its name in a mapping, or its position in a list.
+    /// The value's name in a mapping, or its position in a list.
     pub name: String,
-    /// Whether it is a word of a command.
+    /// Whether the value is a word of a command.
     pub is_word: bool,
 }
 
+/// A collector of the values of a service that may hold a password.
 #[derive(Default)]
 struct PrivateValues<'s>(Vec<(ValuePlace, &'s mut String)>);
 
 impl<'s> PrivateValues<'s> {
-    fn named(&mut self, key: &str, values: impl IntoIterator<Item = (&'s String, &'s mut String)>) {
+    fn add_named(&mut self, key: &str, values: impl IntoIterator<Item = (&'s String, &'s mut String)>) {
         let place = |name: &String| ValuePlace { key: key.to_owned(), name: name.clone(), is_word: false };
         self.0.extend(values.into_iter().map(|(name, value)| (place(name), value)));
     }
 
-    fn words(&mut self, key: &str, words: impl IntoIterator<Item = &'s mut String>) {
-        let place = |at: usize| ValuePlace { key: key.to_owned(), name: at.to_string(), is_word: true };
-        self.0.extend(words.into_iter().enumerate().map(|(at, word)| (place(at), word)));
+    fn add_words(&mut self, key: &str, words: impl IntoIterator<Item = &'s mut String>) {
+        let place = |index: usize| ValuePlace { key: key.to_owned(), name: index.to_string(), is_word: true };
+        self.0.extend(words.into_iter().enumerate().map(|(index, word)| (place(index), word)));
     }
 
-    /// What services and parts have alike. `prefix` is empty, or the part's name and a dot.
-    fn of_container(
+    /// Adds the values that services and parts have alike. `prefix` is empty, or the part's name and a dot.
+    fn add_container(
         &mut self,
         prefix: &str,
         environment: &'s mut BTreeMap<String, EnvValue>,
@@ -238,32 +249,35 @@ impl<'s> PrivateValues<'s> {
         build: &'s mut Option<BuildSpec>,
     ) {
         let variables = environment.iter_mut().filter_map(|(name, value)| Some((name, plain(value)?)));
-        self.named(&format!("{prefix}environment"), variables);
-        self.words(&format!("{prefix}command"), command.iter_mut().flatten());
-        self.words(&format!("{prefix}entrypoint"), entrypoint.iter_mut().flatten());
+        self.add_named(&format!("{prefix}environment"), variables);
+        self.add_words(&format!("{prefix}command"), command.iter_mut().flatten());
+        self.add_words(&format!("{prefix}entrypoint"), entrypoint.iter_mut().flatten());
+
         // The first word says whether there is a test, which the home's decisions need.
         let test = health.iter_mut().flat_map(|health| health.test.iter_mut().skip(1));
-        self.words(&format!("{prefix}healthcheck"), test);
-        self.named(&format!("{prefix}build.args"), build.iter_mut().flat_map(|build| &mut build.args));
+        self.add_words(&format!("{prefix}healthcheck"), test);
+        self.add_named(&format!("{prefix}build.args"), build.iter_mut().flat_map(|build| &mut build.args));
     }
 
-    fn of_part(&mut self, name: &str, part: &'s mut PartSpec) {
+    fn add_part(&mut self, name: &str, part: &'s mut PartSpec) {
         let commands = [&mut part.command, &mut part.entrypoint];
         let prefix = format!("{name}.");
-        self.of_container(&prefix, &mut part.environment, commands, &mut part.healthcheck, &mut part.build);
-        self.named(&format!("{name}.labels"), &mut part.options.labels);
+        self.add_container(&prefix, &mut part.environment, commands, &mut part.healthcheck, &mut part.build);
+        self.add_named(&format!("{name}.labels"), &mut part.options.labels);
         let log_options = part.options.logging.iter_mut().flat_map(|logging| &mut logging.options);
-        self.named(&format!("{name}.logging"), log_options);
+        self.add_named(&format!("{name}.logging"), log_options);
+
         for (key, hooks) in [("post_start", &mut part.post_start), ("pre_stop", &mut part.pre_stop)] {
             for (at, hook) in hooks.iter_mut().enumerate() {
-                self.words(&format!("{name}.{key}.{at}.command"), &mut hook.command);
-                self.named(&format!("{name}.{key}.{at}.environment"), &mut hook.environment);
+                self.add_words(&format!("{name}.{key}.{at}.command"), &mut hook.command);
+                self.add_named(&format!("{name}.{key}.{at}.environment"), &mut hook.environment);
             }
         }
+
         for mount in &mut part.mounts {
             if let MountSource::Remote { name: volume, options } = &mut mount.source {
                 let options = options.iter_mut().filter(|(option, _)| *option != "type");
-                self.named(&format!("{name}.volumes.{volume}"), options);
+                self.add_named(&format!("{name}.volumes.{volume}"), options);
             }
         }
     }
@@ -280,14 +294,16 @@ impl ServiceSpec {
     fn private_values(&mut self) -> Vec<(ValuePlace, &mut String)> {
         let mut all = PrivateValues::default();
         let commands = [&mut self.command, &mut self.entrypoint];
-        all.of_container("", &mut self.environment, commands, &mut self.healthcheck, &mut self.build);
+        all.add_container("", &mut self.environment, commands, &mut self.healthcheck, &mut self.build);
         if let Some(app) = self.app.as_deref_mut() {
-            app.parts.iter_mut().chain(&mut app.on_demand).for_each(|(name, part)| all.of_part(name, part));
+            for (name, part) in app.parts.iter_mut().chain(&mut app.on_demand) {
+                all.add_part(name, part);
+            }
             let texts = app.contents.iter_mut().filter_map(|(at, content)| match &mut content.origin {
                 Origin::Text(text) => Some((at, plain(text)?)),
                 _ => None,
             });
-            all.named("contents", texts);
+            all.add_named("contents", texts);
         }
         all.0
     }
@@ -298,13 +314,14 @@ impl ServiceSpec {
         copy.private_values().into_iter().map(|(place, value)| (place, std::mem::take(value))).collect()
     }
 
-    /// Whether its declaration may hold a password beside those of `secret:`.
+    /// Whether the service's declaration may hold a password beside those of `secret:`.
     pub fn has_variables(&self) -> bool {
         self.values().values().any(|value| !value.is_empty())
     }
 }
 
-/// Such a text's first line. It ends with a hash, and is the placeholder of the whole text.
+/// The beginning of a sealed home.yaml's first line. That line ends with a hash, and is the placeholder of the whole
+/// text.
 pub(super) const SEALED_TEXT_START: &str =
     "# The variables of this file are sealed; only a radiator can print them. ";
 

@@ -8,70 +8,84 @@ use std::collections::{BTreeMap, BTreeSet};
 impl HomeSpec {
     /// The secrets by name, each with the paths that refer to it, such as `notify.smtp.password`.
     pub fn secrets(&self) -> BTreeMap<&str, Vec<String>> {
-        let of_services = self.services.iter().flat_map(|(name, service)| {
-            let at = move |(key, secret)| (format!("services.{name}.{key}"), secret);
-            of_service(service).into_iter().map(at)
-        });
-        let of_apps = self.services.iter().flat_map(|(name, service)| {
-            let secrets: BTreeSet<&SecretName> = service.app.iter().flat_map(|app| app.secrets()).collect();
-            secrets.into_iter().map(move |secret| (format!("apps.{name}.environment"), secret))
-        });
-        let of_notify = self.notify.iter().flat_map(|notify| notify.secrets());
-        let of_sensors = self.sensors().into_iter().flat_map(|(path, sensor)| {
-            of_sensor(sensor).into_iter().map(move |(key, secret)| (format!("{path}.{key}"), secret))
-        });
-        let mut used: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for (path, secret) in
-            of_services.chain(of_apps).chain(of_notify).chain(of_sensors).chain(of_heating(self))
-        {
-            used.entry(&secret.0).or_default().push(path);
+        let mut references = Vec::new();
+        for (name, service) in &self.services {
+            for (key, secret) in service_secrets(service) {
+                references.push((format!("services.{name}.{key}"), secret));
+            }
         }
-        for (name, secret) in
-            self.backup_places.iter().filter_map(|(name, it)| Some((name, it.password.as_ref()?)))
-        {
-            used.entry(&secret.0).or_default().push(format!("backup_places.{name}.password"));
+        for (name, service) in &self.services {
+            let secrets: BTreeSet<&SecretName> = service.app.iter().flat_map(|app| app.secrets()).collect();
+            references.extend(secrets.into_iter().map(|secret| (format!("apps.{name}.environment"), secret)));
+        }
+
+        references.extend(self.notify.iter().flat_map(|notify| notify.secrets()));
+        for (path, sensor) in self.sensors() {
+            for (key, secret) in sensor_secrets(sensor) {
+                references.push((format!("{path}.{key}"), secret));
+            }
+        }
+        references.extend(heating_secrets(self));
+
+        for (name, place) in &self.backup_places {
+            if let Some(secret) = &place.password {
+                references.push((format!("backup_places.{name}.password"), secret));
+            }
         }
         for (host, login) in &self.registries {
-            used.entry(&login.password.0).or_default().push(format!("registries.{host}.password"));
+            references.push((format!("registries.{host}.password"), &login.password));
+        }
+
+        let mut used: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for (path, secret) in references {
+            used.entry(&secret.0).or_default().push(path);
         }
         used
     }
 
-    /// For each secret that is referred to and not among the `known` ones: where, and what to do.
+    /// Returns a problem for each secret that is referred to and is not among the `known` secrets.
     pub fn missing_secrets(&self, known: &BTreeSet<&str>) -> Vec<Problem> {
         let missing = self.secrets().into_iter().filter(|(name, _)| !known.contains(name));
-        let words = |(name, paths): (&str, Vec<String>)| {
-            let meant = nearest(name, known.iter().copied());
-            let meant = meant.map_or_else(String::new, |near| format!(" (did you mean `secret:{near}`?)"));
-            let text = format!("`{}`: there is no secret {name}{meant}", paths.join("`, `"));
-            let users = paths.iter().filter_map(|path| match Vec::from_iter(path.split('.'))[..] {
-                ["apps" | "services", service, ..] => {
-                    Some(ProblemSubject::Service { name: service.to_owned() })
-                }
-                _ => None,
-            });
-            Problem::new(ProblemCode::SecretMissing, text)
-                .affecting(users)
-                .about(ProblemSubject::Secret { name: name.to_owned() })
-                .advise(": ", format!("run `thermidor secret set {name}`"))
-        };
-        missing.map(words).collect()
+        missing.map(|(name, paths)| missing_secret_problem(name, &paths, known)).collect()
     }
 
-    /// What to say about a secret to which nothing refers.
+    /// Returns a warning if nothing refers to this secret.
     pub fn unused_secret(&self, name: &str) -> Option<String> {
         let used = self.secrets();
         if used.contains_key(name) {
             return None;
         }
-        let meant = nearest(name, used.into_keys());
-        let meant = meant.map_or_else(String::new, |near| format!("; did you mean {near}?"));
+        let meant = match nearest(name, used.into_keys()) {
+            Some(near) => format!("; did you mean {near}?"),
+            None => String::new(),
+        };
         Some(format!("nothing in home.yaml refers to `secret:{name}`{meant}"))
     }
 }
 
+/// Returns the problem of a missing secret, to which home.yaml refers at `paths`.
+fn missing_secret_problem(name: &str, paths: &[String], known: &BTreeSet<&str>) -> Problem {
+    let meant = match nearest(name, known.iter().copied()) {
+        Some(near) => format!(" (did you mean `secret:{near}`?)"),
+        None => String::new(),
+    };
+    let text = format!("`{}`: there is no secret {name}{meant}", paths.join("`, `"));
+
+    let users = paths.iter().filter_map(|path| {
+        let keys: Vec<_> = path.split('.').collect();
+        match keys[..] {
+            ["apps" | "services", service, ..] => Some(ProblemSubject::Service { name: service.to_owned() }),
+            _ => None,
+        }
+    });
+    Problem::new(ProblemCode::SecretMissing, text)
+        .affecting(users)
+        .about(ProblemSubject::Secret { name: name.to_owned() })
+        .advise(": ", format!("run `thermidor secret set {name}`"))
+}
+
 /// The secrets among named values, each with its path below `key`.
-fn of_values<'a>(key: &str, values: &'a BTreeMap<String, EnvValue>) -> Vec<(String, &'a SecretName)> {
+fn secrets_among<'a>(key: &str, values: &'a BTreeMap<String, EnvValue>) -> Vec<(String, &'a SecretName)> {
     let secrets = values.iter().filter_map(|(name, value)| match value {
         EnvValue::Secret(secret) => Some((format!("{key}.{name}"), secret)),
         EnvValue::Plain(_) => None,
@@ -79,8 +93,8 @@ fn of_values<'a>(key: &str, values: &'a BTreeMap<String, EnvValue>) -> Vec<(Stri
     secrets.collect()
 }
 
-fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
-    let mut used = of_values("environment", &service.environment);
+fn service_secrets(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
+    let mut used = secrets_among("environment", &service.environment);
     match &service.recipe {
         Some(RecipeSpec::Mail(mail)) => {
             for (name, account) in &mail.accounts {
@@ -96,21 +110,23 @@ fn of_service(service: &ServiceSpec) -> Vec<(String, &SecretName)> {
         }
         Some(RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs) | None => {}
     }
-    let of_provider = service.dns_provider().into_iter().flat_map(|provider| &provider.secrets);
-    used.extend(of_provider.map(|(key, secret)| (format!("settings.dns.{key}"), secret)));
+
+    let provider_secrets = service.dns_provider().into_iter().flat_map(|provider| &provider.secrets);
+    used.extend(provider_secrets.map(|(key, secret)| (format!("settings.dns.{key}"), secret)));
     used
 }
 
-fn of_sensor(sensor: &SensorSpec) -> Vec<(String, &SecretName)> {
+fn sensor_secrets(sensor: &SensorSpec) -> Vec<(String, &SecretName)> {
     let SensorSpec::Http { token, headers, .. } = sensor.source() else { return Vec::new() };
-    let of_headers = of_values("http.headers", headers);
-    token.iter().map(|secret| ("http.token".to_string(), secret)).chain(of_headers).collect()
+    let header_secrets = secrets_among("http.headers", headers);
+    token.iter().map(|secret| ("http.token".to_string(), secret)).chain(header_secrets).collect()
 }
 
-/// Those of the broker, of filler and of elements.
-fn of_heating(spec: &HomeSpec) -> Vec<(String, &SecretName)> {
+/// Returns the secrets of the broker, of filler and of elements.
+fn heating_secrets(spec: &HomeSpec) -> Vec<(String, &SecretName)> {
     let password = spec.heating.mqtt.iter().filter_map(|mqtt| mqtt.password.as_ref());
     let mut used: Vec<_> = password.map(|secret| ("mqtt.password".to_string(), secret)).collect();
+
     for filler in &spec.heating.filler {
         if let FillerSpec::Boinc { project, key } = filler {
             used.extend([
@@ -119,9 +135,10 @@ fn of_heating(spec: &HomeSpec) -> Vec<(String, &SecretName)> {
             ]);
         }
         if let FillerSpec::Worker(worker) = filler {
-            used.extend(of_values(&format!("filler.{}.environment", worker.name), &worker.environment));
+            used.extend(secrets_among(&format!("filler.{}.environment", worker.name), &worker.environment));
         }
     }
+
     for (name, radiator) in &spec.radiators {
         let switch = radiator.heating.element.as_ref().map(|element| &element.switch);
         if let Some(SwitchSpec::Http { token: Some(token), .. }) = switch {

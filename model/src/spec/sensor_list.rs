@@ -10,12 +10,13 @@ impl HomeSpec {
             Some(PriceSpec::Read { from, .. }) => Some(from),
             Some(PriceSpec::Fixed { .. }) | None => None,
         };
-        let mut all = vec![
+        let mut sensors = vec![
             ("outdoor".to_string(), home.outdoor.as_ref()),
             ("presence".to_string(), home.presence.as_ref()),
             ("energy.price".to_string(), price),
             ("energy.surplus".to_string(), home.energy.surplus.as_ref()),
         ];
+
         for (name, radiator) in &self.radiators {
             let air = &radiator.heating.air;
             let own = [
@@ -27,10 +28,11 @@ impl HomeSpec {
                 ("air.window", &air.window),
                 ("air.presence", &air.presence),
             ];
-            all.extend(own.map(|(key, sensor)| (format!("radiators.{name}.{key}"), sensor.as_ref())));
-            all.push((format!("radiators.{name}.element.reports"), radiator.heating.plug_reports()));
+            sensors.extend(own.map(|(key, sensor)| (format!("radiators.{name}.{key}"), sensor.as_ref())));
+            sensors.push((format!("radiators.{name}.element.reports"), radiator.heating.plug_reports()));
         }
-        all.into_iter().filter_map(|(path, sensor)| Some((path, sensor?))).collect()
+
+        sensors.into_iter().filter_map(|(path, sensor)| Some((path, sensor?))).collect()
     }
 }
 
@@ -41,7 +43,7 @@ impl RadiatorHeating {
 }
 
 impl SensorSpec {
-    /// For how long its reading counts, s; `None`: the kernel or a simulation is read at every step.
+    /// Returns for how long a reading counts, or `None` if the kernel or a simulation is read at every step.
     pub fn stale_s(&self) -> Option<u64> {
         match self.source() {
             Self::Http { stale_s, .. }

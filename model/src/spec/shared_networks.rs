@@ -5,25 +5,20 @@ use crate::spec::{AppNetwork, AppSpec, Attachment, HomeSpec, MountSource, PartNe
 use std::net::Ipv4Addr;
 
 impl HomeSpec {
-    /// The app as it joins its shared networks: with their common settings, with the names that Compose gives to
-    /// containers, and with the label without which Traefik would pick any network of a part.
+    /// Returns the app as it joins its shared networks: with their common settings, with the names that Compose gives
+    /// to containers, and with the label without which Traefik would pick any network of a part.
     pub fn on_shared_networks(&self, app: &AppSpec) -> AppSpec {
         let mut app = app.clone();
         for (key, network) in &mut app.networks {
             let Some(name) = network.shared.clone() else { continue };
-            let is_of_proxy = self.parts_on(&name).any(|(part, _)| {
-                part.mounts.iter().any(|mount| mount.source == MountSource::EngineSocket)
-                    || part
-                        .image
-                        .as_ref()
-                        .is_some_and(|image| image.split([':', '@', '/']).any(|word| word == "traefik"))
-            });
+            let has_proxy = self.parts_on(&name).any(|(part, _)| may_be_proxy(part));
+
             for (part_name, part) in &mut app.parts {
                 let PartNetwork::Joined(joined) = &mut part.network else { continue };
                 let Some(attachment) = joined.get_mut(key) else { continue };
                 attachment.names.insert(format!("{}-{part_name}-1", app.project));
                 let labels = &mut part.options.labels;
-                if is_of_proxy && labels.keys().any(|label| label.starts_with("traefik.")) {
+                if has_proxy && labels.keys().any(|label| label.starts_with("traefik.")) {
                     labels.entry(TRAEFIK_NETWORK.into()).or_insert_with(|| name.clone());
                 }
             }
@@ -32,15 +27,15 @@ impl HomeSpec {
         app
     }
 
-    /// The project that an app's containers are labelled with. Traefik takes like-named parts of one project for replicas,
-    /// so apps that have the same project get none.
+    /// Returns the project that an app's containers are labelled with. Traefik takes like-named parts of one project
+    /// for replicas, so apps that have the same project get none.
     pub fn unique_project(&self, app: &AppSpec) -> Option<String> {
         let apps = self.services.values().filter_map(|service| service.app.as_deref());
-        (apps.filter(|it| !it.is_folder && it.project == app.project).count() == 1)
-            .then(|| app.project.clone())
+        let users = apps.filter(|other| !other.is_folder && other.project == app.project).count();
+        (users == 1).then(|| app.project.clone())
     }
 
-    /// Each app on a shared network, with its key and its settings for it.
+    /// Returns each app on a shared network, with the app's key and settings for that network.
     fn apps_on<'a>(
         &'a self,
         name: &'a str,
@@ -62,18 +57,29 @@ impl HomeSpec {
         })
     }
 
-    /// The settings of the app that has any.
+    /// Returns the settings of a shared network, which are those of the app that declares any.
     fn shared_network(&self, name: &str) -> AppNetwork {
         let plain = AppNetwork { shared: Some(name.to_owned()), ..AppNetwork::default() };
         let declared = self.apps_on(name).map(|(.., network)| network).find(|network| **network != plain);
         let mut network = declared.cloned().unwrap_or(plain);
-        // Apps start in any order, so the engine must not hand out an address that another one has fixed.
-        let fixed: Vec<Ipv4Addr> = self.parts_on(name).filter_map(|(_, it)| it.ipv4_address).collect();
-        for subnet in network.subnets.iter_mut().filter(|it| it.ip_range.is_none() && !fixed.is_empty()) {
-            subnet.ip_range = range_without(&subnet.subnet, &fixed);
+
+        // Apps start in any order, so the engine must not hand out an address that another app has fixed.
+        let fixed: Vec<Ipv4Addr> =
+            self.parts_on(name).filter_map(|(_, attachment)| attachment.ipv4_address).collect();
+        if !fixed.is_empty() {
+            for subnet in network.subnets.iter_mut().filter(|subnet| subnet.ip_range.is_none()) {
+                subnet.ip_range = range_without(&subnet.subnet, &fixed);
+            }
         }
         network
     }
+}
+
+/// Whether a part may be Traefik, because it has the engine's socket or its image is called so.
+fn may_be_proxy(part: &PartSpec) -> bool {
+    let is_traefik = |image: &str| image.split([':', '@', '/']).any(|word| word == "traefik");
+    part.mounts.iter().any(|mount| mount.source == MountSource::EngineSocket)
+        || part.image.as_deref().is_some_and(is_traefik)
 }
 
 /// The largest block of an IPv4 subnet that has none of these addresses.
@@ -82,6 +88,7 @@ fn range_without(subnet: &str, fixed: &[Ipv4Addr]) -> Option<String> {
     let address = address.parse::<Ipv4Addr>().ok()?.to_bits();
     let prefix = prefix.parse::<u32>().ok()?;
     let first = address & !u32::MAX.checked_shr(prefix)?;
+
     (prefix + 1..=30).find_map(|length| {
         let shift = 32 - length;
         let mut blocks = (0..1u32 << (length - prefix)).map(|number| first + (number << shift));

@@ -29,9 +29,12 @@ impl PartSpec {
 }
 
 impl AppNetwork {
-    /// What the name of its bridge is derived from.
+    /// Returns the text from which the name of the network's bridge is derived.
     pub fn bridge_key(&self, app: &ServiceName, key: &str) -> String {
-        self.shared.as_ref().map_or_else(|| format!("{app}/{key}"), |name| format!("/{name}"))
+        match &self.shared {
+            Some(name) => format!("/{name}"),
+            None => format!("{app}/{key}"),
+        }
     }
 }
 
@@ -46,17 +49,17 @@ impl AppSpec {
 }
 
 impl HomeSpec {
-    /// Who has each bond. A shared folder has its own.
+    /// Returns each bond with the apps that have it. A shared folder counts as a member of its own bond.
     pub fn bonds(&self) -> BTreeMap<Bond<'_>, BTreeSet<&ServiceName>> {
-        let mut all = BTreeMap::<Bond<'_>, BTreeSet<&ServiceName>>::new();
+        let mut bonds = BTreeMap::<Bond<'_>, BTreeSet<&ServiceName>>::new();
         for (name, service) in &self.services {
             let Some(app) = service.app.as_deref() else { continue };
             let folders = app.shared_folders().into_iter().chain(app.is_folder.then_some(name));
             for bond in folders.map(Bond::Folder).chain(app.shared_networks().map(Bond::Network)) {
-                all.entry(bond).or_default().insert(name);
+                bonds.entry(bond).or_default().insert(name);
             }
         }
-        all
+        bonds
     }
 
     /// The apps that belong on one radiator, because they share something directly or through others.
@@ -72,7 +75,7 @@ impl HomeSpec {
         groups
     }
 
-    /// Empty if the app shares nothing.
+    /// Returns the group of an app, which is empty if the app shares nothing.
     pub fn group_of(&self, app: &ServiceName) -> BTreeSet<&ServiceName> {
         self.groups().into_iter().find(|group| group.contains(app)).unwrap_or_default()
     }

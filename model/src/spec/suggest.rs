@@ -1,4 +1,4 @@
-//! The nearest known word to a mistyped one, and words for the commands that a hint suggests.
+//! Finds the nearest known word to a mistyped word, and quotes words for the commands that a hint suggests.
 
 use crate::problem::{Problem, ProblemCode};
 use std::borrow::Cow;
@@ -8,23 +8,24 @@ use strsim::osa_distance;
 pub fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let given = given.to_lowercase();
     let length = given.chars().count();
-    let reach = (length / 3).clamp(1, 3);
+    let distance_max = (length / 3).clamp(1, 3);
     candidates
         .into_iter()
-        // The distance is never less than this, and would take long to compute for a whole text.
-        .filter(|c| c.chars().count().abs_diff(length) <= reach)
-        .map(|c| (osa_distance(&given, c), c))
-        .filter(|(d, _)| *d <= reach)
+        // The distance is at least the difference in length, and would take long to compute for a whole text.
+        .filter(|candidate| candidate.chars().count().abs_diff(length) <= distance_max)
+        .map(|candidate| (osa_distance(&given, candidate), candidate))
+        .filter(|(distance, _)| *distance <= distance_max)
         .min()
-        .map(|(_, c)| c)
+        .map(|(_, candidate)| candidate)
 }
 
-/// The same without the name itself, which may be known in another role, such as a service that is being removed.
+/// Like [`nearest`], but never returns `given` itself, which may be known in another role, such as a service that is
+/// being removed.
 pub fn near_name<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     nearest(given, known.into_iter().filter(|name| *name != given))
 }
 
-/// What to do about a name that no radiator, service or volume (the `kind`) has.
+/// Returns the hint for a name that no radiator, service or volume (the `kind`) has.
 pub fn unknown_name_hint<'a>(kind: &str, given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let list = format!("`thermidor {kind} ls` lists all {kind}s");
     match near_name(given, known) {
@@ -33,13 +34,14 @@ pub fn unknown_name_hint<'a>(kind: &str, given: &str, known: impl IntoIterator<I
     }
 }
 
-/// The refusal of such a name, with the hint.
+/// Returns the refusal of an unknown name, with its [hint](unknown_name_hint).
 pub fn unknown_name<'a>(kind: &str, given: &str, known: impl IntoIterator<Item = &'a str>) -> Problem {
     let problem = Problem::new(ProblemCode::UnknownName, format!("there is no {kind} {given}"));
     problem.advise(": ", unknown_name_hint(kind, given, known))
 }
 
-/// A word as it is typed in a shell.
+/// Quotes a word as it has to be typed in a shell.
+#[deprecated = "shell_word=>shell_quote"]
 pub fn shell_word(word: &str) -> Cow<'_, str> {
     shlex::Quoter::new().allow_nul(true).quote(word).expect("only a zero byte is ever refused")
 }

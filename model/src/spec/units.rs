@@ -6,23 +6,25 @@ use crate::backup::Window;
 pub const TEMPERATURE_UNITS: &[(&str, f64, f64)] =
     &[("C", 1.0, 0.0), ("F", 1.0 / 1.8, -32.0 / 1.8), ("K", 1.0, -273.15), ("mC", 0.001, 0.0)];
 
-/// What to do about a meter of which it is not known which way it counts.
+/// The hint for a meter of which it is not known which way it counts.
 pub const METER_SIGN_HINT: &str = "add `factor: -1` if it is positive while the house buys, else `factor: 1`";
 
-/// What to do about prices that lack what the household pays on top.
+/// The hint for prices that lack what the household pays on top.
 pub const SURCHARGE_HINT: &str = "add the fees of your bill in euros a kWh, as in `add: 0.18`, and its tax as in `factor: 1.19`; or `add: 0` if there are none";
 
-/// Reads `1h30m`, `500ms`, `10s`; ms. `None` if it is not a duration with units.
+/// Parses `1h30m`, `500ms` or `10s` into milliseconds. Returns `None` if the text is not a duration with units.
 pub fn duration_ms(text: &str) -> Option<u64> {
     let mut rest = text.trim();
     if rest.is_empty() {
         return None;
     }
+
     let mut total_us = 0f64;
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let number: f64 = rest[..digits].parse().ok()?;
         rest = &rest[digits..];
+
         let letters = rest.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(rest.len());
         let unit_us = match &rest[..letters] {
             "us" => 1.0,
@@ -35,12 +37,13 @@ pub fn duration_ms(text: &str) -> Option<u64> {
         total_us += number * unit_us;
         rest = &rest[letters..];
     }
+
     let ms = (total_us / 1e3).round();
     // The limit of about a century keeps the conversion exact.
     (ms.is_finite() && ms < 3.2e12).then_some(ms as u64)
 }
 
-/// Reads `50g`, `512m`, `1gb`, `1.5G`, `1024`; bytes, in powers of 1024.
+/// Parses `50g`, `512m`, `1gb`, `1.5G` or `1024` into bytes. The units are powers of 1024.
 pub fn size_bytes(text: &str) -> Option<u64> {
     let text = text.trim().to_ascii_lowercase();
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
@@ -53,34 +56,39 @@ pub fn size_bytes(text: &str) -> Option<u64> {
         "t" | "tb" | "tib" => 40,
         _ => return None,
     };
+
     let bytes = number * (1u64 << shift) as f64;
     (bytes.is_finite() && bytes < (1u64 << 60) as f64).then_some(bytes.round() as u64)
 }
 
-/// Bytes for people: `50 GiB`, `512 MiB`, `1000 bytes`.
+/// Formats bytes for people: `50 GiB`, `512 MiB`, `1000 bytes`.
 pub fn size_text(bytes: u64) -> String {
     for (shift, unit) in [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")] {
-        let one = 1u64 << shift;
-        if bytes >= one {
-            let tenths = (bytes as f64 / one as f64 * 10.0).round() / 10.0;
-            return format!("{tenths} {unit}");
+        let unit_bytes = 1u64 << shift;
+        if bytes >= unit_bytes {
+            let rounded = (bytes as f64 / unit_bytes as f64 * 10.0).round() / 10.0;
+            return format!("{rounded} {unit}");
         }
     }
     format!("{bytes} bytes")
 }
 
-/// The same without rounding: different sizes have different texts.
+/// Like [`size_text`], but without rounding, so that different sizes have different texts.
 pub fn exact_size_text(bytes: u64) -> String {
     let text = size_text(bytes);
     if size_bytes(&text) == Some(bytes) {
         return text;
     }
+
     let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
     let exact = units.into_iter().find(|(shift, _)| bytes > 0 && bytes.is_multiple_of(1 << shift));
-    exact.map_or_else(|| format!("{bytes} bytes"), |(shift, unit)| format!("{} {unit}", bytes >> shift))
+    match exact {
+        Some((shift, unit)) => format!("{} {unit}", bytes >> shift),
+        None => format!("{bytes} bytes"),
+    }
 }
 
-/// Reads `22:00-06:00`; minutes of the day.
+/// Parses `22:00-06:00` into two minutes of the day.
 pub fn span_minutes(text: &str) -> Option<(u16, u16)> {
     let (from, until) = text.split_once('-')?;
     Some((clock_minutes(from)?, clock_minutes(until)?))
@@ -88,10 +96,12 @@ pub fn span_minutes(text: &str) -> Option<(u16, u16)> {
 
 fn clock_minutes(text: &str) -> Option<u16> {
     let (hours, minutes) = text.trim().split_once(':')?;
-    let number = |t: &str, max: u16| {
-        let sound = (1..=2).contains(&t.len()) && t.bytes().all(|b| b.is_ascii_digit());
-        t.parse::<u16>().ok().filter(|n| sound && *n <= max)
+    let number = |digits: &str, max: u16| {
+        let is_well_formed = (1..=2).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
+        let value = digits.parse::<u16>().ok()?;
+        (is_well_formed && value <= max).then_some(value)
     };
+
     let hours = number(hours, 24)?;
     let minutes = number(minutes, 59)?;
     match (hours, minutes) {
@@ -101,17 +111,17 @@ fn clock_minutes(text: &str) -> Option<u16> {
     }
 }
 
-/// Minutes of the day as `22:00`.
+/// Formats a minute of the day as `22:00`.
 pub fn clock_text(minute: u16) -> String {
     format!("{:02}:{:02}", minute / 60, minute % 60)
 }
 
-/// A span of the day as `22:00-06:00`.
+/// Formats a span of the day as `22:00-06:00`.
 pub fn span_text(span: Window) -> String {
     format!("{}-{}", clock_text(span.from), clock_text(span.to))
 }
 
-/// Milliseconds in one unit, rounded down: `90 s`, `5 min`, `30 h`.
+/// Formats milliseconds in one unit, rounded down: `90 s`, `5 min`, `30 h`.
 pub fn rounded_duration(ms: u64) -> String {
     match ms / 1000 {
         s if s < 120 => format!("{s} s"),
@@ -120,13 +130,13 @@ pub fn rounded_duration(ms: u64) -> String {
     }
 }
 
-/// Milliseconds for people: `1h30m`, `500ms`.
+/// Formats milliseconds for people: `1h30m`, `500ms`.
 pub fn duration_text(ms: u64) -> String {
-    let h = ms / 3_600_000;
-    let m = ms / 60_000 % 60;
-    let s = ms / 1000 % 60;
+    let hours = ms / 3_600_000;
+    let minutes = ms / 60_000 % 60;
+    let seconds = ms / 1000 % 60;
     let rest = ms % 1000;
-    let parts: String = [(h, "h"), (m, "m"), (s, "s"), (rest, "ms")]
+    let parts: String = [(hours, "h"), (minutes, "m"), (seconds, "s"), (rest, "ms")]
         .iter()
         .filter(|(n, _)| *n > 0)
         .map(|(n, unit)| format!("{n}{unit}"))
@@ -179,6 +189,7 @@ mod tests {
         for (text, bytes) in cases {
             assert_eq!(size_bytes(text), bytes, "{text}");
         }
+
         assert_eq!(size_text(50 << 30), "50 GiB");
         assert_eq!(size_text(1000), "1000 bytes");
         assert_eq!(size_text(1060 << 30), "1 TiB");

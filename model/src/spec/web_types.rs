@@ -7,23 +7,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The web server's port for plain HTTP, in its container.
 pub const WEB_HTTP: u16 = 80;
-/// Its port for HTTPS: over TCP, and over UDP for HTTP/3.
+/// The web server's port for HTTPS: over TCP, and over UDP for HTTP/3.
 pub const WEB_HTTPS: u16 = 443;
-/// Mountpoint of its volume.
+
+/// Where the web server mounts its volume.
 pub const WEB_DATA: &str = "/srv/web";
 
-/// No public authority signs names below these.
+/// No public authority signs names below these domains.
 pub const LAN_DOMAINS: [&str; 4] = ["home.arpa", "internal", "lan", "local"];
 
-/// The sites are not here but with the services that they show: `ServiceSpec::web`.
+/// The web server's settings. The sites are not here but with the services that they show, in `ServiceSpec::web`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WebSpec {
     /// The contact of the ACME account.
     pub email: Option<String>,
-    /// The URL of an ACME directory; `None`: Let's Encrypt.
+    /// The URL of an ACME directory. The default is Let's Encrypt.
     pub acme: Option<String>,
-    /// The certificates that are trusted for the connection to that directory, PEM.
+    /// The certificates that are trusted for the connection to the ACME directory, as PEM.
     pub acme_root_pem: Option<String>,
     /// The sites that the home signs although they are not below [`LAN_DOMAINS`].
     pub home_names: BTreeSet<String>,
@@ -57,10 +58,11 @@ pub fn is_lan_name(name: &str) -> bool {
     LAN_DOMAINS.iter().any(|domain| name.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.')))
 }
 
-/// Inner ports lie from here up: above Linux' ports for outgoing connections.
+/// The lowest inner port, which is above Linux' ports for outgoing connections.
 pub const INNER_PORT_FIRST: u16 = 61_000;
 
-/// Each published port, with its part if it is an app's.
+/// Returns each published port of a service, with its part if the service is an app.
+#[deprecated = "published=>published_ports"]
 pub fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
     let tcp = |port: &PortSpec| AppPort { published: port.published, target: port.target, udp: false };
     match &service.app {
@@ -70,7 +72,7 @@ pub fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
 }
 
 impl WebSite {
-    /// Its name and path. No two sites have the same.
+    /// Returns the site's name and path. No two sites have the same address.
     pub fn address(&self) -> String {
         format!("{}{}", self.name, self.path)
     }
@@ -88,12 +90,12 @@ impl HomeSpec {
     /// Whether a service's published ports answer IPv6 clients from outside the house.
     pub fn is_open_to_internet(&self, name: &ServiceName) -> bool {
         let Some(service) = self.services.get(name) else { return false };
-        let is_meant_for_it = match &service.recipe {
+        let is_public_recipe = match &service.recipe {
             Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_)) => true,
             Some(RecipeSpec::Web(_)) => self.has_public_site(),
             _ => false,
         };
-        is_meant_for_it || service.internet
+        is_public_recipe || service.internet
     }
 
     /// Whether any site answers the internet.
@@ -107,22 +109,23 @@ impl HomeSpec {
         self.services.iter().flat_map(|(name, service)| service.web.iter().map(move |site| (name, site)))
     }
 
-    /// Sets the inner ports. A site keeps the one that it has in `old`; a new one gets the first free one from the hash
-    /// of its address on, or 0 if there is none. The ingress and the web server learn a change at different moments, so a
-    /// port must not pass from one site to another.
+    /// Sets the inner ports. A site keeps the port that it has in `old`. A new site gets the first free port from the
+    /// hash of its address on, or 0 if there is none. The ingress and the web server learn of a change at different
+    /// moments, so a port must not pass from one site to another.
     pub fn keep_inner_ports(&mut self, old: Option<&HomeSpec>) {
         let mut taken: BTreeSet<u16> =
             self.services.values().flat_map(published).map(|(_, port)| port.published).collect();
-        let had =
+        let old_ports =
             old.into_iter().flat_map(|old| old.sites()).map(|(_, site)| (site.address(), site.inner_port));
-        let had: BTreeMap<String, u16> = had.filter(|(_, port)| !taken.contains(port)).collect();
-        taken.extend(had.values());
+        let old_ports: BTreeMap<String, u16> = old_ports.filter(|(_, port)| !taken.contains(port)).collect();
+        taken.extend(old_ports.values());
+
         for site in self.services.values_mut().flat_map(|service| &mut service.web) {
             let [high, low, ..] = *blake3::hash(site.address().as_bytes()).as_bytes();
             let first = INNER_PORT_FIRST + u16::from_be_bytes([high, low]) % (u16::MAX - INNER_PORT_FIRST);
             let free =
                 || (first..=u16::MAX).chain(INNER_PORT_FIRST..first).find(|port| !taken.contains(port));
-            site.inner_port = had.get(&site.address()).copied().or_else(free).unwrap_or(0);
+            site.inner_port = old_ports.get(&site.address()).copied().or_else(free).unwrap_or(0);
             taken.insert(site.inner_port);
         }
     }

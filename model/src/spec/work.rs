@@ -9,28 +9,30 @@ use std::collections::BTreeMap;
 pub const JOBS_PORT: u16 = 7747;
 pub const JOBS_DATA: &str = "/srv/jobs";
 
-/// YaCy's own defaults.
+/// The networks that YaCy knows. The first is its own default.
 pub const YACY_NETWORKS: [&str; 3] = ["freeworld", "webportal", "intranet"];
+/// YaCy's own default for its heap.
 const YACY_HEAP_MIB: u64 = 600;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct YacySpec {
     /// One of [`YACY_NETWORKS`].
     pub network: String,
-    /// Java heap, MiB.
+    /// The size of the Java heap.
     pub heap_mib: u64,
-    /// The sealed secret that contains the administrator's password; `None`: nobody can log in.
+    /// The sealed secret that contains the administrator's password. Without it nobody can log in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<SecretName>,
     /// Whether home.yaml names the default of `network` and of `heap`, which then holds like any other value.
     #[serde(default, skip_serializing_if = "is_default")]
     pub names_defaults: [bool; 2],
-    /// It listens on the port that is published for 8090. Earlier versions route to 8090, and have started it so.
+    /// Whether YaCy listens on the port that is published for 8090. Earlier versions route to 8090, and have started it
+    /// so.
     #[serde(default, skip_serializing_if = "is_default")]
     pub follows_port: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sites: Vec<CrawledSite>,
-    /// `contribute:`, with the most pages that it loads in a minute.
+    /// `contribute:`, with the most pages that YaCy loads in a minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contributes: Option<u32>,
 }
@@ -50,7 +52,8 @@ impl Default for YacySpec {
 }
 
 impl YacySpec {
-    /// `None`: what YaCy has stored holds. A new one starts in `webportal`, or in `freeworld` if it contributes.
+    /// Returns the network that home.yaml names. If it is `None`, what YaCy has stored holds, and a new YaCy starts in
+    /// `webportal`, or in `freeworld` if it contributes.
     pub fn declared_network(&self) -> Option<&str> {
         (self.names_defaults[0] || self.network != YACY_NETWORKS[0]).then_some(&self.network)
     }
@@ -63,13 +66,15 @@ impl YacySpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrawledSite {
     pub url: String,
-    /// How many links it follows from there.
+    /// How many links deep the crawler goes from `url`.
     pub depth: u32,
+    #[deprecated = "every_ms=>interval_ms"]
     pub every_ms: u64,
 }
 
 impl CrawledSite {
-    /// The URL that a person means: `example.org` is `https://example.org`. YaCy would read `|` as the start of another.
+    /// Returns the URL that a person means: `example.org` is `https://example.org`. It escapes `|`, which YaCy would
+    /// read as the start of another URL.
     pub fn url_of(given: &str) -> Option<String> {
         let url = if given.contains("://") { given.to_owned() } else { format!("https://{given}") };
         let is_plain = !url.contains(|letter: char| letter.is_whitespace() || letter.is_control());
@@ -79,10 +84,12 @@ impl CrawledSite {
     }
 }
 
-/// Whether it is a host with at most a port.
+/// Whether `authority` is a host, with or without a port.
 fn is_address(authority: &str) -> bool {
-    let (host, port) =
-        authority.rsplit_once(':').filter(|_| !authority.ends_with(']')).unwrap_or((authority, "443"));
+    let (host, port) = match authority.rsplit_once(':') {
+        Some(host_and_port) if !authority.ends_with(']') => host_and_port,
+        _ => (authority, "443"),
+    };
     let is_host = match host.strip_circumfix('[', ']') {
         Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
         None => {
@@ -100,22 +107,22 @@ pub struct WorkerSpec {
     pub image: String,
     pub command: Option<Vec<String>>,
     pub environment: BTreeMap<String, EnvValue>,
-    /// Where a folder of that radiator is mounted.
+    /// Where a folder of the radiator is mounted in the container.
     pub data: Option<String>,
 }
 
 /// What a friend's jobs may use.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct LendingTerms {
-    /// Of the whole home.
+    /// The energy that the jobs may use in the whole home.
     pub kwh_a_month: f64,
-    /// Of each radiator.
+    /// The memory that the jobs may use on each radiator.
     pub memory_bytes: u64,
     pub disk_bytes: u64,
 }
 
 impl HomeSpec {
-    /// If there are several, the first counts.
+    /// Returns the service with the recipe `jobs`. If there are several, the first counts.
     pub fn jobs_service(&self) -> Option<(&ServiceName, &ServiceSpec)> {
         self.services.iter().find(|(_, service)| service.recipe == Some(RecipeSpec::Jobs))
     }
