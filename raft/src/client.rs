@@ -3,7 +3,7 @@
 
 use crate::identity::{Identity, IdentityError};
 use crate::members_file;
-use crate::propose::{Attempt, LOOK_AGAIN, ProposeError, attempt_from, encode_proposal};
+use crate::propose::{Attempt, LEADER_RETRY_DELAY, ProposeError, attempt_from, encode_proposal};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
 use crate::rpc::dispatch::LEADER;
@@ -25,11 +25,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 /// How long the last known leader has to answer before all other members are asked too.
-const LEADER_FIRST: Duration = Duration::from_millis(100);
+const LEADER_HEAD_START: Duration = Duration::from_millis(100);
 /// A member that applied a proposal this recently is not asked again whether it leads.
-const LEADER_FRESH: Duration = Duration::from_millis(300);
+const LEADER_CONFIRMATION_TTL: Duration = Duration::from_millis(300);
 /// How long a member has to answer whether it leads.
-const WHO_LEADS_MAX: Duration = Duration::from_millis(600);
+const LEADER_QUERY_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Why a client can't be opened, or a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +52,7 @@ pub enum ClientError {
 impl From<RequestError> for ClientError {
     fn from(error: RequestError) -> Self {
         match error {
-            RequestError::NotSent(why) | RequestError::Lost(why) => Self::NoAnswer(why),
+            RequestError::NotSent(reason) | RequestError::Lost(reason) => Self::NoAnswer(reason),
             e => Self::Failed(e.to_string()),
         }
     }
@@ -62,10 +62,10 @@ impl From<RequestError> for ClientError {
 pub struct HomeClient {
     identity: Arc<Identity>,
     pool: Arc<ConnectionPool>,
-    /// The last member that answered as leader; 0: none yet.
+    /// The last member that answered as leader, or 0 if none has yet.
     leader: AtomicU64,
     /// When that member last applied a proposal of this client.
-    led: Mutex<Option<Instant>>,
+    last_applied_at: Mutex<Option<Instant>>,
 }
 
 impl HomeClient {
@@ -76,11 +76,12 @@ impl HomeClient {
         Self::of(Arc::new(identity), data)
     }
 
-    /// The same for a caller that has loaded the identity and already follows its files.
+    /// Like [`Self::open`], for a caller that has loaded the identity and already follows its files.
+    #[deprecated = "of=>with_identity"]
     pub fn of(identity: Arc<Identity>, data: &Path) -> Result<Self, ClientError> {
         identity.addresses().set(members_file::read(data).map_err(ClientError::Members)?);
         let pool = ConnectionPool::new(&identity)?;
-        Ok(Self { identity, pool, leader: AtomicU64::new(0), led: Mutex::default() })
+        Ok(Self { identity, pool, leader: AtomicU64::new(0), last_applied_at: Mutex::default() })
     }
 
     pub fn identity(&self) -> &Identity {
@@ -110,8 +111,8 @@ impl HomeClient {
         Some(self.leader.load(Ordering::Relaxed)).filter(|id| *id != 0)
     }
 
-    fn others(&self, first: Option<NodeId>) -> Vec<NodeId> {
-        self.pool.addresses.all().into_keys().filter(|id| Some(*id) != first).collect()
+    fn members_except(&self, excluded: Option<NodeId>) -> Vec<NodeId> {
+        self.pool.addresses.all().into_keys().filter(|id| Some(*id) != excluded).collect()
     }
 
     /// Sends a request to the leader's handler: first to the last known leader, and after 100 ms without an answer to
@@ -123,68 +124,74 @@ impl HomeClient {
         deadline: Instant,
     ) -> Result<Bytes, ClientError> {
         let verb = format!("lead/{kind}");
-        let mut last = RequestError::NotSent("no member is known".into());
+        let mut last_error = RequestError::NotSent("no member is known".into());
+
         while Instant::now() < deadline {
-            match self.ask_round(&verb, &body, deadline).await {
-                Ok((from, answer)) => {
+            match self.request_round(&verb, &body, deadline).await {
+                Ok((from, response)) => {
                     self.leader.store(from, Ordering::Relaxed);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 // The deadline may cut the last round short, which must not hide what a member has answered.
-                Err(_) if last.is_answer() => {}
-                Err(e) => last = e,
+                Err(_) if last_error.is_error_response() => {}
+                Err(e) => last_error = e,
             }
-            sleep_until(deadline.min(Instant::now() + LOOK_AGAIN)).await;
+            sleep_until(deadline.min(Instant::now() + LEADER_RETRY_DELAY)).await;
         }
-        Err(match last {
-            e if e.is_answer() => ClientError::Failed(e.to_string()),
-            e => ClientError::NoLeader(e.to_string()),
-        })
+
+        if last_error.is_error_response() {
+            Err(ClientError::Failed(last_error.to_string()))
+        } else {
+            Err(ClientError::NoLeader(last_error.to_string()))
+        }
     }
 
-    /// Asks all members once; the first answer counts. A failure does not end the round, since a deposed leader may
-    /// fail while the new one answers. It is returned if no other member answers.
-    async fn ask_round(
+    /// Sends the request to all members once; the first response counts. A failure does not end the round, since a
+    /// deposed leader may fail while the new one responds. The failure is returned if no other member responds.
+    async fn request_round(
         &self,
         verb: &str,
         body: &Bytes,
         deadline: Instant,
     ) -> Result<(NodeId, Bytes), RequestError> {
-        let ask = |id: NodeId| async move {
+        let send_to = |id: NodeId| async move {
             (id, self.pool.call_hedged(id, Lane::App, verb, body.clone(), deadline).await)
         };
         let first = self.leader();
-        let mut asked: FuturesUnordered<_> = first.into_iter().map(ask).collect();
-        let mut others = Some(self.others(first)).filter(|others| !others.is_empty());
+        let mut in_flight: FuturesUnordered<_> = first.into_iter().map(send_to).collect();
+        let mut others = Some(self.members_except(first)).filter(|others| !others.is_empty());
         if first.is_none() {
-            asked.extend(others.take().into_iter().flatten().map(ask));
+            in_flight.extend(others.take().into_iter().flatten().map(send_to));
         }
+
         // However little time is left, the others are asked too: the known leader may be switched off.
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let widen = Instant::now() + slowness::stretched(LEADER_FIRST).min(time_left / 2);
-        let mut why = RequestError::NotSent("no member is known".into());
+        let ask_others_at = Instant::now() + slowness::stretched(LEADER_HEAD_START).min(time_left / 2);
+        let mut last_error = RequestError::NotSent("no member is known".into());
+
         loop {
             tokio::select! {
-                answer = asked.next(), if !asked.is_empty() => {
-                    let Some((id, answer)) = answer else { continue };
-                    match answer {
+                response = in_flight.next(), if !in_flight.is_empty() => {
+                    let Some((id, response)) = response else { continue };
+                    match response {
                         Ok(bytes) => return Ok((id, bytes)),
-                        Err(e) if e.is_answer() || !why.is_answer() => why = e,
+                        Err(e) if e.is_error_response() || !last_error.is_error_response() => last_error = e,
                         Err(_) => {}
                     }
-                    asked.extend(others.take().into_iter().flatten().map(ask));
+                    in_flight.extend(others.take().into_iter().flatten().map(send_to));
                 }
-                () = sleep_until(widen), if others.is_some() => {
-                    asked.extend(others.take().into_iter().flatten().map(ask));
+                () = sleep_until(ask_others_at), if others.is_some() => {
+                    in_flight.extend(others.take().into_iter().flatten().map(send_to));
                 }
-                else => return Err(why),
+                else => return Err(last_error),
             }
         }
     }
 
-    /// Asks a member of any version. `None`: it runs 0.2.0 or an earlier release, or refuses this member.
+    /// Asks a member of any version for its upgrade status. Returns `None` if the member runs 0.2.0 or an earlier
+    /// release, or refuses this member.
     pub async fn standing(&self, member: NodeId, deadline: Instant) -> Result<Option<Standing>, ClientError> {
-        Ok(trial::ask(&self.pool, member, deadline).await?)
+        Ok(trial::query_standing(&self.pool, member, deadline).await?)
     }
 
     /// Sends a step of an upgrade to a member of any version. That needs no leader.
@@ -198,48 +205,51 @@ impl HomeClient {
     }
 
     /// Whether the last known leader applied a proposal so recently that it need not be asked whether it leads.
-    fn leads_surely(&self) -> bool {
-        let led = *self.led.lock();
-        led.is_some_and(|at| at.elapsed() < LEADER_FRESH)
+    fn is_leader_confirmed(&self) -> bool {
+        let last_applied_at = *self.last_applied_at.lock();
+        last_applied_at.is_some_and(|at| at.elapsed() < LEADER_CONFIRMATION_TTL)
     }
 
     /// Proposes a command. The leader is found first, by a request without effect, unless it has just applied another
     /// proposal. The command is then sent once, and again only if it was certainly not applied.
     pub async fn propose(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
         let bytes = encode_proposal(command)?;
-        let mut last = String::from("no member is known");
-        let mut sure = self.leads_surely();
+        let mut last_error = String::from("no member is known");
+        let mut is_confirmed = self.is_leader_confirmed();
+
         while Instant::now() < deadline {
-            let leader = match self.leader().filter(|_| sure) {
-                Some(leader) => leader,
-                None => {
-                    let until = deadline.min(Instant::now() + slowness::stretched(WHO_LEADS_MAX));
-                    match self.ask_round(LEADER, &Bytes::new(), until).await {
+            let leader = match self.leader() {
+                Some(leader) if is_confirmed => leader,
+                _ => {
+                    let until = deadline.min(Instant::now() + slowness::stretched(LEADER_QUERY_TIMEOUT));
+                    match self.request_round(LEADER, &Bytes::new(), until).await {
                         Ok((leader, _)) => leader,
                         Err(e) => {
-                            last = e.to_string();
-                            sleep_until(deadline.min(Instant::now() + LOOK_AGAIN)).await;
+                            last_error = e.to_string();
+                            sleep_until(deadline.min(Instant::now() + LEADER_RETRY_DELAY)).await;
                             continue;
                         }
                     }
                 }
             };
+
             self.leader.store(leader, Ordering::Relaxed);
-            let answer = self.pool.call(leader, Lane::App, "home/propose", bytes.clone(), deadline).await;
-            let attempt = attempt_from(answer);
-            *self.led.lock() = matches!(attempt, Attempt::Over(Ok(_))).then(Instant::now);
+            let response = self.pool.call(leader, Lane::App, "home/propose", bytes.clone(), deadline).await;
+            let attempt = attempt_from(response);
+            *self.last_applied_at.lock() = matches!(attempt, Attempt::Finished(Ok(_))).then(Instant::now);
+
             match attempt {
-                Attempt::Over(result) => return result,
-                Attempt::Elsewhere(next, why) => {
-                    last = why;
-                    sure = next.is_some();
+                Attempt::Finished(result) => return result,
+                Attempt::Retry(next, reason) => {
+                    last_error = reason;
+                    is_confirmed = next.is_some();
                     if let Some(next) = next {
                         self.leader.store(next, Ordering::Relaxed);
                     }
-                    sleep_until(deadline.min(Instant::now() + LOOK_AGAIN)).await;
+                    sleep_until(deadline.min(Instant::now() + LEADER_RETRY_DELAY)).await;
                 }
             }
         }
-        Err(ProposeError::NoLeader(last))
+        Err(ProposeError::NoLeader(last_error))
     }
 }

@@ -29,14 +29,14 @@ impl From<CodecError> for io::Error {
 }
 
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
-    // Room for a usual entry or proposal.
+    // This is enough for a usual entry or proposal.
     let mut bytes = Vec::with_capacity(1024);
     bytes.push(VERSION);
     serde_json::to_writer(&mut bytes, value)?;
     Ok(bytes)
 }
 
-/// Reads a record. One of a newer version is refused.
+/// Decodes a record. A record of a newer version is refused.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     match bytes.split_first() {
         None => Err(CodecError::Empty),
@@ -54,6 +54,7 @@ mod tests {
     fn a_newer_version_is_refused_and_a_damaged_one_too() {
         let mut bytes = encode("salon").unwrap();
         assert_eq!(decode::<String>(&bytes).unwrap(), "salon");
+
         bytes[0] = VERSION + 1;
         assert!(matches!(decode::<String>(&bytes), Err(CodecError::Newer(2))));
         bytes[0] = 0;
@@ -69,8 +70,8 @@ mod tests {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             let number = f64::from_bits(seed);
             if number.is_finite() {
-                let back: f64 = decode(&encode(&number).unwrap()).unwrap();
-                assert_eq!(back.to_bits(), number.to_bits());
+                let decoded: f64 = decode(&encode(&number).unwrap()).unwrap();
+                assert_eq!(decoded.to_bits(), number.to_bits());
             }
         }
     }

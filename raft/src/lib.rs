@@ -1,5 +1,38 @@
 //! The home's consensus: one Raft group of the household's radiators, secured by the home's own certificate
 //! authority. See DESIGN.md beside this crate's Cargo.toml.
+//!
+//! - [`Node`] is a running member. The daemon reads the state and proposes commands through it.
+//! - [`HomeClient`] reaches the home from processes that must work without the local daemon.
+//! - [`membership`] makes a data folder a member's: [`init`], [`join`], [`rescue`] and [`recover`].
+//! - [`identity`] has the certificates and keys, and [`storage`] has the log and the snapshot.
+//! - [`version`] leads a home from one version of the program to the next.
+//!
+//! ```no_run
+//! use std::collections::BTreeMap;
+//! use std::time::Duration;
+//! use thermidor_model::Command;
+//! use thermidor_raft::{Node, StartOptions};
+//! use tokio::time::Instant;
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! // `init` or `join` has prepared the data folder.
+//! let options = StartOptions {
+//!     data: "/var/lib/thermidor".into(),
+//!     listen: "192.168.1.10:7470".parse()?,
+//!     advertise: None,
+//!     handlers: BTreeMap::new(),
+//!     snapshot_interval: None,
+//! };
+//! let node = Node::start(options).await?;
+//!
+//! let deadline = Instant::now() + Duration::from_secs(5);
+//! let outcome = node.propose_once(Command::On { node: node.id() }, deadline).await?;
+//! println!("{outcome:?}; the home has {} members", node.state().borrow().members.len());
+//!
+//! node.shutdown().await;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

@@ -18,13 +18,13 @@ use tokio_util::sync::CancellationToken;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Members {
     members: BTreeMap<NodeId, SocketAddr>,
-    /// BLAKE3 of members' public keys, hex.
+    /// The BLAKE3 hashes of the members' public keys, in hex.
     #[serde(default)]
     keys: BTreeMap<NodeId, String>,
-    /// The number that the next member gets; 0: this member has not received the state yet.
+    /// The number that the next member gets, or 0 if this member has not received the state yet.
     #[serde(default)]
     next_node: NodeId,
-    /// The authority's certificate, PEM; empty: use the one in the identity.
+    /// The authority's certificate, as PEM. If it is empty, the one in the identity is used.
     #[serde(default)]
     authority_pem: String,
     /// This member's name. It stays when the member has left, for the day that the machine joins again.
@@ -53,24 +53,21 @@ pub fn last_known_members(data: &Path) -> io::Result<Vec<NodeId>> {
     Ok(read(data)?.into_keys().collect())
 }
 
-/// The name that this machine has or had in its home; `None`: only an earlier version has run here.
+/// Returns the name that this machine has or had in its home, or `None` if only an earlier version has run here.
 pub fn last_known_name(data: &Path) -> io::Result<Option<RadiatorName>> {
     Ok(Members::read(data)?.and_then(|file| file.own_name))
 }
 
 /// The members to trust, as last known.
-pub(crate) fn known(data: &Path, authority_pem: &str) -> io::Result<TrustedKeys> {
+pub(crate) fn trusted_keys(data: &Path, authority_pem: &str) -> io::Result<TrustedKeys> {
     let Some(file) = Members::read(data)? else {
         return Ok(TrustedKeys { authority_pem: authority_pem.to_string(), ..TrustedKeys::default() });
     };
+
     let members = file.members.into_keys().filter(|id| *id < file.next_node).collect();
-    let stored = Some(file.authority_pem).filter(|pem| !pem.is_empty());
-    Ok(TrustedKeys {
-        authority_pem: stored.unwrap_or_else(|| authority_pem.to_string()),
-        next_node: file.next_node,
-        members,
-        keys: file.keys,
-    })
+    let authority_pem =
+        if file.authority_pem.is_empty() { authority_pem.to_string() } else { file.authority_pem };
+    Ok(TrustedKeys { authority_pem, next_node: file.next_node, members, keys: file.keys })
 }
 
 /// Writes what a joining machine was sent about the other members.
@@ -95,47 +92,52 @@ fn addresses(state: &State, before: &BTreeMap<NodeId, SocketAddr>) -> BTreeMap<N
 pub(crate) fn follow(
     data: PathBuf,
     me: NodeId,
-    addresses_shared: Addresses,
+    shared_addresses: Addresses,
     credentials: Arc<Credentials>,
     mut state: watch::Receiver<Arc<State>>,
     stop: CancellationToken,
 ) {
     // A file that can't be read has ended the start before this.
     let mut own_name = last_known_name(&data).ok().flatten();
-    let keep = async move {
+    let keep_updated = async move {
         let mut written = None;
         loop {
             let state_now = state.borrow_and_update().clone();
-            if let Some(known) = TrustedKeys::of(&state_now)
-                && let Err(e) = credentials.set_trusted(known)
+            if let Some(trusted) = TrustedKeys::of(&state_now)
+                && let Err(e) = credentials.set_trusted(trusted)
             {
                 tracing::error!(error = %e, "the certificate of the home's authority is invalid");
             }
+
             own_name = state_now.members.get(&me).map(|member| member.name.clone()).or(own_name);
-            let now = Members {
+            let current = Members {
                 own_name: own_name.clone(),
-                members: addresses(&state_now, &addresses_shared.all()),
+                members: addresses(&state_now, &shared_addresses.all()),
                 keys: state_now.keys.members.clone(),
                 next_node: if state_now.authority_pem.is_empty() { 0 } else { state_now.next_node },
                 authority_pem: state_now.authority_pem.clone(),
             };
-            if written.as_ref() != Some(&now) && !state_now.members.is_empty() {
-                addresses_shared.set(now.members.clone());
-                let place = path(&data);
-                let file = now.clone();
-                let write = move || durable_file::write_atomic(&place, &codec::encode(&file)?);
-                let ended = tokio::task::spawn_blocking(write).await;
-                match ended.map_err(io::Error::other).and_then(|result| result) {
-                    Ok(()) => written = Some(now),
+            if written.as_ref() != Some(&current) && !state_now.members.is_empty() {
+                shared_addresses.set(current.members.clone());
+                match write_in_background(&data, current.clone()).await {
+                    Ok(()) => written = Some(current),
                     Err(e) => {
                         tracing::warn!(error = %e, "can't write members.json; trying again at the next change")
                     }
                 }
             }
+
             if state.changed().await.is_err() {
                 return;
             }
         }
     };
-    tokio::spawn(stop.run_until_cancelled_owned(keep));
+    tokio::spawn(stop.run_until_cancelled_owned(keep_updated));
+}
+
+/// Writes the file on a thread that may block.
+async fn write_in_background(data: &Path, members: Members) -> io::Result<()> {
+    let file = path(data);
+    let write = move || durable_file::write_atomic(&file, &codec::encode(&members)?);
+    tokio::task::spawn_blocking(write).await.map_err(io::Error::other)?
 }

@@ -18,27 +18,27 @@ use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// Pause between two attempts to find the leader.
-pub(crate) const LOOK_AGAIN: Duration = Duration::from_millis(25);
+/// The delay between two attempts to find the leader.
+pub(crate) const LEADER_RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// Why a proposal has no outcome.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Certainly not applied: no leader accepted it before the deadline.
+    /// The proposal was certainly not applied: no leader accepted it before the deadline.
     #[error("this radiator can't reach a leader of the home ({0})")]
     NoLeader(String),
-    /// Certainly not applied: it can't be stored exactly, or the leader refused it.
+    /// The proposal was certainly not applied: it can't be stored exactly, or the leader refused it.
     #[error("the proposal was refused: {0}")]
     Refused(String),
-    /// Perhaps applied. It is not sent again automatically: check the state before you do.
+    /// The proposal may have been applied. It is not sent again automatically: check the state before you do.
     #[error("not confirmed: {0}")]
     Unknown(String),
-    /// Certainly not applied.
+    /// The proposal was certainly not applied.
     #[error("this member is shutting down")]
     Stopped,
 }
 
-/// A leader's answer to a proposal, as it is sent.
+/// A leader's response to a proposal, as it is sent.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Applied(Outcome),
@@ -48,9 +48,9 @@ pub(crate) enum Reply {
 /// The result of one attempt.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Attempt {
-    Over(Result<Outcome, ProposeError>),
-    /// Certainly not applied. With the member to ask next, if known, and the reason.
-    Elsewhere(Option<NodeId>, String),
+    Finished(Result<Outcome, ProposeError>),
+    /// The proposal was certainly not applied. This carries the member to ask next, if it is known, and the reason.
+    Retry(Option<NodeId>, String),
 }
 
 /// Checks that the proposal decodes to an equal value, since it is applied as it is in the log.
@@ -62,28 +62,26 @@ fn encode_proposal_at(at_ms: UnixMs, command: Command) -> Result<Bytes, ProposeE
     let proposal = Proposal { at_ms, command };
     let refused = |e: codec::CodecError| ProposeError::Refused(e.to_string());
     let bytes = codec::encode(&proposal).map_err(refused)?;
-    let back: Proposal = codec::decode(&bytes).map_err(refused)?;
-    if back != proposal {
+    let decoded: Proposal = codec::decode(&bytes).map_err(refused)?;
+    if decoded != proposal {
         return Err(ProposeError::Refused("it contains a value that can't be stored exactly".into()));
     }
     Ok(Bytes::from(bytes))
 }
 
 /// The result of an attempt over a connection.
-pub(crate) fn attempt_from(answer: Result<Bytes, RequestError>) -> Attempt {
-    match answer {
+pub(crate) fn attempt_from(response: Result<Bytes, RequestError>) -> Attempt {
+    match response {
         Ok(bytes) => match codec::decode::<Reply>(&bytes) {
-            Ok(Reply::Applied(outcome)) => Attempt::Over(Ok(outcome)),
-            Ok(Reply::Unknown(why)) => Attempt::Over(Err(ProposeError::Unknown(why))),
-            Err(e) => Attempt::Over(Err(ProposeError::Unknown(e.to_string()))),
+            Ok(Reply::Applied(outcome)) => Attempt::Finished(Ok(outcome)),
+            Ok(Reply::Unknown(reason)) => Attempt::Finished(Err(ProposeError::Unknown(reason))),
+            Err(e) => Attempt::Finished(Err(ProposeError::Unknown(e.to_string()))),
         },
-        Err(RequestError::NotLeader(leader)) => {
-            Attempt::Elsewhere(leader, "it is no longer the leader".into())
-        }
-        Err(RequestError::NotSent(why)) => Attempt::Elsewhere(None, why),
-        Err(RequestError::Lost(why)) => Attempt::Over(Err(ProposeError::Unknown(why))),
+        Err(RequestError::NotLeader(leader)) => Attempt::Retry(leader, "it is no longer the leader".into()),
+        Err(RequestError::NotSent(reason)) => Attempt::Retry(None, reason),
+        Err(RequestError::Lost(reason)) => Attempt::Finished(Err(ProposeError::Unknown(reason))),
         Err(e @ (RequestError::Failed(_) | RequestError::Refused(_) | RequestError::Expelled)) => {
-            Attempt::Over(Err(ProposeError::Refused(e.to_string())))
+            Attempt::Finished(Err(ProposeError::Refused(e.to_string())))
         }
     }
 }
@@ -106,45 +104,48 @@ impl Node {
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
         let bytes = encode_proposal_at(at_ms, command)?;
+
         let mut leadership = self.leadership();
         let mut hint = None;
         let mut guesses = self.guesses();
-        let mut last = String::from("no leader is known");
+        let mut last_error = String::from("no leader is known");
         while Instant::now() < deadline {
             if self.is_stopped() {
                 return Err(ProposeError::Stopped);
             }
+
             let known = leadership.borrow_and_update().leader;
             let attempt = match hint.take().or(known).or_else(|| guesses.next()) {
-                None => Attempt::Elsewhere(None, last.clone()),
+                None => Attempt::Retry(None, last_error.clone()),
                 Some(leader) if leader == self.id() => self.propose_here(&bytes, deadline).await,
                 Some(leader) => attempt_from(
                     self.pool().call(leader, Lane::App, "home/propose", bytes.clone(), deadline).await,
                 ),
             };
+
             match attempt {
-                Attempt::Over(result) => return result,
-                Attempt::Elsewhere(leader, why) => {
-                    last = why;
+                Attempt::Finished(result) => return result,
+                Attempt::Retry(leader, reason) => {
+                    last_error = reason;
                     if leader.is_some() && leader != known {
                         hint = leader;
                     }
-                    let pause = deadline.min(Instant::now() + LOOK_AGAIN);
-                    // Whether the leader changed or the pause ended: try again.
-                    drop(timeout_at(pause, leadership.changed()).await);
+                    let retry_at = deadline.min(Instant::now() + LEADER_RETRY_DELAY);
+                    // The next attempt follows when the leader changes or the delay ends.
+                    drop(timeout_at(retry_at, leadership.changed()).await);
                 }
             }
         }
-        Err(ProposeError::NoLeader(last))
+        Err(ProposeError::NoLeader(last_error))
     }
 
-    /// The same for a person's command: if an answer is lost it is sent again, and it is still applied only once. The
-    /// result is [`ProposeError::Unknown`] only if no answer arrives before the deadline.
+    /// Like [`Self::propose`], for a person's command: if a response is lost, the command is sent again, and still
+    /// applied only once. The result is [`ProposeError::Unknown`] only if no response arrives before the deadline.
     pub async fn propose_once(&self, command: Command, deadline: Instant) -> Result<Outcome, ProposeError> {
         self.propose_once_at(unix_ms(), command, deadline).await
     }
 
-    /// The same with another time than that of this machine's clock.
+    /// Like [`Self::propose_once`], with another time than that of this machine's clock.
     pub async fn propose_once_at(
         &self,
         at_ms: UnixMs,
@@ -155,6 +156,7 @@ impl Node {
         if self.identity().own.role == Role::Witness && !may_propose(self.id(), &command) {
             return Ok(refused_to_witness());
         }
+
         let command = Command::Once { number: rand::random(), command: Box::new(command) };
         let mut unknown = None;
         loop {
@@ -162,10 +164,10 @@ impl Node {
                 (Ok(outcome), _) => return Ok(outcome),
                 (Err(e @ ProposeError::Unknown(_)), _) if Instant::now() < deadline => {
                     unknown = Some(e);
-                    sleep_until(deadline.min(Instant::now() + LOOK_AGAIN)).await;
+                    sleep_until(deadline.min(Instant::now() + LEADER_RETRY_DELAY)).await;
                 }
                 // Even if the last attempt was certainly not applied, an earlier one may have been.
-                (Err(last), before) => return Err(before.unwrap_or(last)),
+                (Err(last_error), earlier_error) => return Err(earlier_error.unwrap_or(last_error)),
             }
         }
     }
@@ -178,12 +180,13 @@ impl Node {
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
         match self.propose_here(&encode_proposal(command)?, deadline).await {
-            Attempt::Over(result) => result,
-            Attempt::Elsewhere(_, why) => Err(ProposeError::NoLeader(why)),
+            Attempt::Finished(result) => result,
+            Attempt::Retry(_, reason) => Err(ProposeError::NoLeader(reason)),
         }
     }
 
-    /// The other members in turn, for a member that does not know the leader yet: each of them may know it.
+    /// Returns the other members in an endless cycle, for a member that does not know the leader yet. Each of them may
+    /// know it.
     pub(crate) fn guesses(&self) -> impl Iterator<Item = NodeId> + Send + use<> {
         let others =
             self.pool().addresses.all().into_keys().filter(|id| *id != self.id()).collect::<Vec<_>>();
@@ -193,23 +196,25 @@ impl Node {
     /// Proposes on this member, which must lead.
     pub(crate) async fn propose_here(&self, encoded: &[u8], deadline: Instant) -> Attempt {
         if !self.has_begun() {
-            return Attempt::Elsewhere(None, ON_TRIAL.into());
+            return Attempt::Retry(None, ON_TRIAL.into());
         }
+
         let proposal = match Logged::of(encoded, self.version()) {
             Ok(proposal) => proposal,
-            Err(e) => return Attempt::Over(Err(ProposeError::Refused(e.to_string()))),
+            Err(e) => return Attempt::Finished(Err(ProposeError::Refused(e.to_string()))),
         };
 
-        let unknown = |why: String| Attempt::Over(Err(ProposeError::Unknown(why)));
-        let Ok(_under_way) = timeout_at(deadline, self.proposal_lock().read()).await else {
-            return Attempt::Elsewhere(None, "leadership is being transferred".into());
+        let unknown = |reason: String| Attempt::Finished(Err(ProposeError::Unknown(reason)));
+        let Ok(_proposal_guard) = timeout_at(deadline, self.proposal_lock().read()).await else {
+            return Attempt::Retry(None, "leadership is being transferred".into());
         };
-        // Pinned where it is made: this future has several KiB, which each move would copy.
+
+        // The future is pinned where it is made, because it has several KiB, which each move would copy.
         let writing = pin!(self.raft().client_write(proposal));
         match timeout_at(deadline, writing).await {
-            Ok(Ok(response)) => Attempt::Over(Ok(response.data)),
+            Ok(Ok(response)) => Attempt::Finished(Ok(response.data)),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                Attempt::Elsewhere(to.leader_id, "it is no longer the leader".into())
+                Attempt::Retry(to.leader_id, "it is no longer the leader".into())
             }
             Ok(Err(e)) => unknown(e.to_string()),
             Err(_) => unknown("a majority did not answer in time".into()),
@@ -229,12 +234,13 @@ impl Node {
             let proposing = pin!(self.propose_here(&bytes, deadline));
             proposing.await
         } else {
-            Attempt::Over(Ok(refused_to_witness()))
+            Attempt::Finished(Ok(refused_to_witness()))
         };
+
         let reply = match attempt {
-            Attempt::Over(Ok(outcome)) => Reply::Applied(outcome),
-            Attempt::Over(Err(e)) => Reply::Unknown(e.to_string()),
-            Attempt::Elsewhere(leader, _) => return Err(RequestError::NotLeader(leader)),
+            Attempt::Finished(Ok(outcome)) => Reply::Applied(outcome),
+            Attempt::Finished(Err(e)) => Reply::Unknown(e.to_string()),
+            Attempt::Retry(leader, _) => return Err(RequestError::NotLeader(leader)),
         };
         encode(&reply)
     }
@@ -258,11 +264,12 @@ mod tests {
     fn only_commands_that_surely_were_not_applied_are_retried() {
         let again = [RequestError::NotSent("cut".into()), RequestError::NotLeader(Some(2))];
         for error in again {
-            assert!(matches!(attempt_from(Err(error)), Attempt::Elsewhere(..)));
+            assert!(matches!(attempt_from(Err(error)), Attempt::Retry(..)));
         }
+
         let lost = attempt_from(Err(RequestError::Lost("cut".into())));
-        assert_eq!(lost, Attempt::Over(Err(ProposeError::Unknown("cut".into()))));
+        assert_eq!(lost, Attempt::Finished(Err(ProposeError::Unknown("cut".into()))));
         let garbage = attempt_from(Ok(Bytes::from_static(b"?")));
-        assert!(matches!(garbage, Attempt::Over(Err(ProposeError::Unknown(_)))));
+        assert!(matches!(garbage, Attempt::Finished(Err(ProposeError::Unknown(_)))));
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The events since the last long pause.
+/// The events since the last long gap.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Run {
     pub(crate) length: u32,
@@ -11,9 +11,9 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// With one more event, which begins a new run after a pause of more than `pause_max`.
-    pub(crate) fn extended(self, now: Instant, pause_max: Duration) -> Self {
-        let before = if self.last.is_some_and(|last| now <= last + pause_max) { self.length } else { 0 };
+    /// Returns the run with one more event. After a gap of more than `gap_max`, the event begins a new run.
+    pub(crate) fn extended(self, now: Instant, gap_max: Duration) -> Self {
+        let before = if self.last.is_some_and(|last| now <= last + gap_max) { self.length } else { 0 };
         Self { length: before.saturating_add(1), last: Some(now) }
     }
 }

@@ -33,20 +33,20 @@ impl MemberKey {
         self.0.serialize_pem()
     }
 
-    /// BLAKE3 of the public key, hex: by this the state identifies the member.
+    /// Returns the BLAKE3 hash of the public key, in hex. The state identifies the member by it.
     pub(crate) fn hash(&self) -> String {
         hash_of_key(&self.0.subject_public_key_info())
     }
 
-    /// A certificate signing request; proves that we have the key. The names in it are ignored.
+    /// Returns a certificate signing request, which proves that we have the key. The names in it are ignored.
     pub(crate) fn request(&self) -> Result<String, IdentityError> {
         Ok(CertificateParams::new(vec![SERVER_NAME.to_string()])?.serialize_request(&self.0)?.pem()?)
     }
 }
 
-/// Valid from 1970 to 2170: a radiator without a battery-backed clock boots in 1970, and which members are accepted is
-/// decided by the home's state, not by dates.
-fn validity(params: &mut CertificateParams) {
+/// Makes a certificate valid from 1970 to 2170. A radiator without a battery-backed clock boots in 1970, and the home's
+/// state decides which members are accepted, not dates.
+fn set_validity(params: &mut CertificateParams) {
     params.not_before = date_time_ymd(1970, 1, 1);
     params.not_after = date_time_ymd(2170, 1, 1);
 }
@@ -54,23 +54,26 @@ fn validity(params: &mut CertificateParams) {
 impl Authority {
     pub fn generate(home: &HomeName) -> Result<Self, IdentityError> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+
         let mut params = CertificateParams::new(Vec::<String>::new())?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.distinguished_name.push(DnType::CommonName, format!("Thermidor home {home}"));
-        validity(&mut params);
+        set_validity(&mut params);
+
         let pem = params.self_signed(&key)?.pem();
         let key_pem = key.serialize_pem();
         Ok(Self { pem, key_pem, issuer: Issuer::new(params, key) })
     }
 
-    /// Reads an authority's certificate and key; an error if they do not belong together.
+    /// Reads an authority's certificate and key. Fails if they do not belong together.
     pub fn load(pem: &str, key_pem: &str) -> Result<Self, IdentityError> {
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes())
             .map_err(|e| IdentityError::Damaged("authority.pem", e.to_string()))?;
         if key_of(&certificate).as_ref() != Some(&MemberKey::from_pem(key_pem)?.hash()) {
             return Err(IdentityError::Damaged("authority.key", "it belongs to another authority".into()));
         }
+
         let issuer = Issuer::from_ca_cert_pem(pem, KeyPair::from_pem(key_pem)?)?;
         Ok(Self { pem: pem.to_string(), key_pem: key_pem.to_string(), issuer })
     }
@@ -79,7 +82,7 @@ impl Authority {
         &self.pem
     }
 
-    /// Its private key, PEM. A secret.
+    /// Returns the authority's private key as PEM, which must be kept secret.
     pub(crate) fn key_pem(&self) -> &str {
         &self.key_pem
     }
@@ -121,7 +124,8 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        validity(&mut params);
+        set_validity(&mut params);
+
         Ok(params.signed_by(key, &self.issuer)?.pem())
     }
 }

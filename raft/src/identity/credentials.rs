@@ -23,19 +23,22 @@ use tokio::sync::watch;
 /// The members that a process trusts, from the state that it last read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct TrustedKeys {
-    /// The authority's certificate, PEM.
+    /// The authority's certificate, as PEM.
     pub(crate) authority_pem: String,
-    /// The number that the next member gets; 0: this process has not seen the state yet.
+    /// The number that the next member gets, or 0 if this process has not seen the state yet.
     pub(crate) next_node: NodeId,
     pub(crate) members: BTreeSet<NodeId>,
-    /// BLAKE3 of members' public keys, hex.
+    /// The BLAKE3 hashes of the members' public keys, in hex.
     pub(crate) keys: BTreeMap<NodeId, String>,
 }
 
 impl TrustedKeys {
-    /// From a state; `None` if that is still empty.
+    /// Returns the members that a state trusts, or `None` if the state is still empty.
     pub(crate) fn of(state: &State) -> Option<Self> {
-        (!state.authority_pem.is_empty()).then(|| Self {
+        if state.authority_pem.is_empty() {
+            return None;
+        }
+        Some(Self {
             authority_pem: state.authority_pem.clone(),
             next_node: state.next_node,
             members: state.members.keys().copied().collect(),
@@ -50,18 +53,18 @@ pub(crate) struct PeerCertificate {
     pub(crate) member: NodeId,
     pub(crate) generation: u64,
     pub(crate) key: String,
-    /// Fingerprint of the authority that signed it; `None` if that was not the home's at the handshake.
+    /// The fingerprint of the authority that signed it, or `None` if the home's authority at the handshake did not.
     pub(crate) under: Option<String>,
 }
 
 /// The trusted members, with the authority's verifier.
 struct TrustStore {
-    known: TrustedKeys,
+    trusted: TrustedKeys,
     fingerprint: String,
     authority: Arc<WebPkiServerVerifier>,
 }
 
-/// Shared by all TLS settings of one process; see the module's comment.
+/// The own certificate and the trusted members, which all TLS settings of one process share.
 pub struct Credentials {
     own: RwLock<Arc<CertifiedKey>>,
     trust_store: RwLock<Arc<TrustStore>>,
@@ -78,23 +81,23 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-fn refused() -> Error {
+fn certificate_refused() -> Error {
     Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)
 }
 
-fn trust_store(known: TrustedKeys) -> Result<Arc<TrustStore>, IdentityError> {
-    let authority = CertificateDer::from_pem_slice(known.authority_pem.as_bytes())
+fn trust_store(trusted: TrustedKeys) -> Result<Arc<TrustStore>, IdentityError> {
+    let authority = CertificateDer::from_pem_slice(trusted.authority_pem.as_bytes())
         .map_err(|e| IdentityError::Damaged("the authority", e.to_string()))?;
     let fingerprint = fingerprint_of(&authority);
     let authority = tls::verifier_under(authority)?;
-    Ok(Arc::new(TrustStore { known, fingerprint, authority }))
+    Ok(Arc::new(TrustStore { trusted, fingerprint, authority }))
 }
 
 impl Credentials {
-    pub(crate) fn new(own: Arc<CertifiedKey>, known: TrustedKeys) -> Result<Arc<Self>, IdentityError> {
+    pub(crate) fn new(own: Arc<CertifiedKey>, trusted: TrustedKeys) -> Result<Arc<Self>, IdentityError> {
         Ok(Arc::new(Self {
             own: RwLock::new(own),
-            trust_store: RwLock::new(trust_store(known)?),
+            trust_store: RwLock::new(trust_store(trusted)?),
             vouched: Mutex::default(),
             newcomer: watch::Sender::new(None),
             changed: watch::Sender::new(()),
@@ -115,14 +118,15 @@ impl Credentials {
     }
 
     /// Replaces the trusted members and the authority.
-    pub(crate) fn set_trusted(&self, known: TrustedKeys) -> Result<(), IdentityError> {
-        if self.trust_store().known == known {
+    pub(crate) fn set_trusted(&self, trusted: TrustedKeys) -> Result<(), IdentityError> {
+        if self.trust_store().trusted == trusted {
             return Ok(());
         }
-        let next = trust_store(known)?;
+
+        let next = trust_store(trusted)?;
         *self.trust_store.write() = next.clone();
         // The log has a new member some entries before its key, and only that member may be able to send the rest.
-        self.vouched.lock().retain(|node, _| !next.known.keys.contains_key(node));
+        self.vouched.lock().retain(|node, _| !next.trusted.keys.contains_key(node));
         self.changed.send_replace(());
         Ok(())
     }
@@ -132,9 +136,9 @@ impl Credentials {
         self.trust_store().fingerprint.clone()
     }
 
-    /// The hash of the key by which a member is recognised; `None`: the state does not have it yet.
+    /// Returns the hash of the key by which a member is recognised, or `None` if the state does not have it yet.
     pub(crate) fn key_of_member(&self, node: NodeId) -> Option<String> {
-        self.trust_store().known.keys.get(&node).cloned()
+        self.trust_store().trusted.keys.get(&node).cloned()
     }
 
     /// Trusts a new member's key, for which a known member has vouched.
@@ -145,7 +149,7 @@ impl Credentials {
     /// Whether a known member has vouched for that key.
     pub(crate) fn is_vouched(&self, node: NodeId, key: &str) -> bool {
         let vouched = self.vouched.lock();
-        vouched.get(&node).is_some_and(|known| known == key)
+        vouched.get(&node).is_some_and(|trusted| trusted == key)
     }
 
     /// Refused certificates of members that may have joined while this one was away.
@@ -157,38 +161,42 @@ impl Credentials {
     pub(crate) fn read(&self, certificate: &CertificateDer<'_>) -> Option<PeerCertificate> {
         let (member, generation) = peer_of(certificate)?;
         let trust_store = self.trust_store();
-        let under = verify_signer(&trust_store, certificate, UnixTime::now()).is_ok();
-        let under = under.then(|| trust_store.fingerprint.clone());
+        let is_signed = verify_signer(&trust_store, certificate, UnixTime::now()).is_ok();
+        let under = is_signed.then(|| trust_store.fingerprint.clone());
         Some(PeerCertificate { member, generation, key: key_of(certificate)?, under })
     }
 
-    /// Whether to accept a certificate. With `gone_too`, members that have left are accepted too, so that they can be
-    /// answered that they have.
+    /// Checks whether to accept a certificate. With `accept_former_members`, members that have left are accepted too,
+    /// so that they can be informed that they have left.
     pub(crate) fn check_certificate(
         &self,
         certificate: &CertificateDer<'_>,
         now: UnixTime,
-        gone_too: bool,
+        accept_former_members: bool,
     ) -> Result<(), Error> {
-        let (node, _) = peer_of(certificate).ok_or_else(refused)?;
-        let key = key_of(certificate).ok_or_else(refused)?;
+        let (node, _) = peer_of(certificate).ok_or_else(certificate_refused)?;
+        let key = key_of(certificate).ok_or_else(certificate_refused)?;
         let trust_store = self.trust_store();
-        let known = &trust_store.known;
-        if let Some(pinned) = known.keys.get(&node) {
-            return if *pinned == key { Ok(()) } else { Err(refused()) };
+        let trusted = &trust_store.trusted;
+
+        // A member whose key is in the state is recognised by that key alone.
+        if let Some(pinned) = trusted.keys.get(&node) {
+            return if *pinned == key { Ok(()) } else { Err(certificate_refused()) };
         }
-        let never_given = node >= known.next_node;
-        if !never_given && !gone_too && !known.members.contains(&node) {
-            return Err(refused());
+
+        let is_number_unassigned = node >= trusted.next_node;
+        if !is_number_unassigned && !accept_former_members && !trusted.members.contains(&node) {
+            return Err(certificate_refused());
         }
         if self.is_vouched(node, &key) {
             return Ok(());
         }
-        let judged = verify_signer(&trust_store, certificate, now);
-        if judged.is_err() && never_given {
+
+        let verified = verify_signer(&trust_store, certificate, now);
+        if verified.is_err() && is_number_unassigned {
             self.newcomer.send_replace(Some((node, key)));
         }
-        judged
+        verified
     }
 
     /// Waits until a certificate that was accepted would no longer be.
@@ -206,12 +214,12 @@ impl Credentials {
     }
 }
 
-/// Whether the trusted authority signed the certificate.
+/// Checks that the trusted authority signed the certificate.
 fn verify_signer(
     trust_store: &TrustStore,
     certificate: &CertificateDer<'_>,
     now: UnixTime,
 ) -> Result<(), Error> {
-    let name = ServerName::try_from(SERVER_NAME).map_err(|_| refused())?;
+    let name = ServerName::try_from(SERVER_NAME).map_err(|_| certificate_refused())?;
     trust_store.authority.verify_server_cert(certificate, &[], &name, &[], now).map(drop)
 }

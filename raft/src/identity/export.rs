@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 /// printed.
 #[derive(Clone)]
 pub struct ExportedKeys {
-    /// The private key of the authority whose certificate is in the state, PEM.
+    /// The private key of the authority whose certificate is in the state, as PEM.
     pub authority_key_pem: Zeroizing<String>,
     /// All home keys, by their numbers: secrets may still be sealed under an earlier one.
     pub home_keys: BTreeMap<u64, Zeroizing<[u8; 32]>>,
@@ -39,12 +39,14 @@ impl ExportedKeys {
             .iter()
             .map(|(number, key)| Ok((*number, HomeKey::from_bytes(&key[..])?)))
             .collect::<Result<_, IdentityError>>()?;
-        let sealed = state.secrets.values().map(|sealed| sealed.key);
-        for number in sealed.chain([state.keys.number, state.keys.sealed_under]) {
+
+        let sealing_keys = state.secrets.values().map(|sealed| sealed.key);
+        for number in sealing_keys.chain([state.keys.number, state.keys.sealed_under]) {
             if !keys.contains_key(&number) {
                 return Err(IdentityError::NotYet(number));
             }
         }
+
         let hash = keys.get(&state.keys.number).map(HomeKey::hash);
         if !state.keys.home_key_hash.is_empty() && hash.as_ref() != Some(&state.keys.home_key_hash) {
             return Err(IdentityError::Damaged("home.key", "it belongs to another home".into()));
@@ -55,19 +57,20 @@ impl ExportedKeys {
 }
 
 impl Identity {
-    /// The home's keys, for an export with this state. An error on a witness, which has none, and on a radiator that
-    /// does not have the current ones yet.
+    /// Returns the home's keys, for an export with this state. Fails on a witness, which has no keys, and on a radiator
+    /// that does not have the current ones yet.
     pub fn export_keys(&self, state: &State) -> Result<ExportedKeys, IdentityError> {
         let authority = self.authority()?;
         let key = |(number, key): (&u64, &HomeKey)| (*number, Zeroizing::new(*key.as_bytes()));
-        let kept = ExportedKeys {
+        let exported = ExportedKeys {
             authority_key_pem: Zeroizing::new(authority.key_pem().to_owned()),
             home_keys: self.home_keys.iter().map(key).collect(),
         };
+
         if self.own.keys != state.keys.number {
             return Err(IdentityError::NotYet(state.keys.number));
         }
-        kept.check(state)?;
-        Ok(kept)
+        exported.check(state)?;
+        Ok(exported)
     }
 }

@@ -42,7 +42,7 @@ impl HomeKey {
         Ok(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, &self.0).map_err(|_| IdentityError::Random)?))
     }
 
-    /// Secret bytes for a purpose: the same on every radiator until the home key is replaced.
+    /// Derives secret bytes for a purpose. They are the same on every radiator until the home key is replaced.
     pub fn derive(&self, purpose: &str) -> [u8; 32] {
         let mut key = blake3::derive_key("thermidor home key, version 1: what is derived from it", &self.0);
         let bytes = *blake3::keyed_hash(&key, purpose.as_bytes()).as_bytes();
@@ -54,6 +54,7 @@ impl HomeKey {
     pub fn seal(&self, name: &str, secret: &[u8]) -> Result<Sealed, IdentityError> {
         let mut nonce = [0; NONCE_LEN];
         SystemRandom::new().fill(&mut nonce).map_err(|_| IdentityError::Random)?;
+
         let mut bytes = secret.to_vec();
         self.cipher()?
             .seal_in_place_append_tag(

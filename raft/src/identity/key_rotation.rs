@@ -7,8 +7,8 @@
 //! thief has none of those keys, so the home refuses the thief from the first step on.
 
 use crate::identity::{
-    self, Authority, HomeKey, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of, key_of_request,
-    prepared_dir,
+    self, Authority, HomeKey, Identity, IdentityError, IdentityParts, LocalMember, MemberKey, identity_dir,
+    key_of_request, prepared_dir,
 };
 use crate::node::{Node, decode, encode};
 use crate::propose::ProposeError;
@@ -22,15 +22,15 @@ use thermidor_model::state::{Role, State};
 use thermidor_model::{Command, NodeId, Outcome};
 use tokio::time::{Instant, timeout};
 
-/// Pause between two attempts at a step.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The delay between two attempts at a step.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long one member has to send this member's part of the keys.
-const FETCH_MAX: Duration = Duration::from_secs(2);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the home has to agree on a step before it is tried again.
-const AGREE_MAX: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long secrets stay sealed under the old key after two radiators have the new one. A service that starts on
 /// another radiator in this time would otherwise have to wait for its secrets.
-const WAIT_FOR_ALL: Duration = Duration::from_secs(5);
+const RESEAL_DELAY: Duration = Duration::from_secs(5);
 
 /// Why the keys were not replaced.
 #[derive(Debug, thiserror::Error)]
@@ -64,7 +64,7 @@ enum StepError {
 #[derive(Serialize, Deserialize)]
 struct KeyRequest {
     number: u64,
-    /// Carries its own public key.
+    /// A certificate signing request with the member's own public key.
     request_pem: String,
 }
 
@@ -85,51 +85,60 @@ impl Node {
         if identity.own.role == Role::Witness {
             return Err(RotationError::Witness);
         }
-        let _alone = self.0.rekeying.lock().await;
+
+        let _key_rotation_guard = self.0.key_rotation_lock.lock().await;
         let state = self.state().borrow();
         let number = state.keys.number + 1;
+
         // An earlier attempt may have been agreed on without an answer to us, so prepared keys are proposed again.
-        let before = self.ready().await.filter(|ready| {
-            ready.own.keys == number && ready.generation == identity.generation && ready.home_key.is_some()
+        let prepared_earlier = self.prepared_identity().await.filter(|prepared| {
+            prepared.own.keys == number
+                && prepared.generation == identity.generation
+                && prepared.home_key.is_some()
         });
-        let ready = match before {
-            Some(ready) => ready,
-            None => self.make_keys(&identity, number).await?,
+        let prepared = match prepared_earlier {
+            Some(prepared) => prepared,
+            None => self.generate_keys(&identity, number).await?,
         };
-        let Some(home_key) = &ready.home_key else { return Err(RotationError::Witness) };
+
+        let Some(home_key) = &prepared.home_key else { return Err(RotationError::Witness) };
         let command = Command::ChangeKeys {
             number_was: state.keys.number,
-            authority_pem: ready.authority_pem.clone(),
+            authority_pem: prepared.authority_pem.clone(),
             home_key_hash: home_key.hash(),
         };
         match self.propose_once(command, deadline).await? {
-            Outcome::Refused(why) => Err(RotationError::Refused(why.to_string())),
+            Outcome::Refused(reason) => Err(RotationError::Refused(reason.to_string())),
             _ => Ok(number),
         }
     }
 
     /// Creates a new authority and home key on this disk.
-    async fn make_keys(&self, identity: &Identity, number: u64) -> Result<Identity, RotationError> {
-        let unready = |e: StepError| RotationError::Ready(e.to_string());
-        let key = self.member_key().await.map_err(unready)?;
+    async fn generate_keys(&self, identity: &Identity, number: u64) -> Result<Identity, RotationError> {
+        let not_prepared = |e: StepError| RotationError::Ready(e.to_string());
+        let key = self.member_key().await.map_err(not_prepared)?;
+
         let authority = Authority::generate(&identity.own.home)?;
         let mut home_keys = identity.home_keys.clone();
         home_keys.insert(number, HomeKey::generate()?);
-        let parts = Parts {
+        let parts = IdentityParts {
             own: LocalMember { keys: number, ..identity.own.clone() },
             certificate_pem: authority.issue(&key, &identity.own.home, self.id(), identity.generation)?,
             authority_pem: authority.pem().to_string(),
             authority_key_pem: Some(authority.key_pem().to_string()),
             home_keys,
         };
-        self.make_ready(parts, &key).await.map_err(unready)?;
-        self.ready().await.ok_or_else(|| RotationError::Ready("the stored files can't be read".into()))
+
+        self.store_prepared(parts, &key).await.map_err(not_prepared)?;
+        self.prepared_identity()
+            .await
+            .ok_or_else(|| RotationError::Ready("the stored files can't be read".into()))
     }
 
-    /// The prepared identity, if there is one.
-    async fn ready(&self) -> Option<Identity> {
+    /// Returns the prepared identity, if there is one.
+    async fn prepared_identity(&self) -> Option<Identity> {
         let data = self.0.data.clone();
-        tokio::task::spawn_blocking(move || Identity::ready(&data)).await.ok().flatten()
+        tokio::task::spawn_blocking(move || Identity::load_prepared(&data)).await.ok().flatten()
     }
 
     /// Stores this member's public key in the state.
@@ -140,20 +149,21 @@ impl Node {
 
     /// Reads this member's own key.
     async fn member_key(&self) -> Result<MemberKey, StepError> {
-        let file = dir_of(&self.0.data).join("member.key");
+        let file = identity_dir(&self.0.data).join("member.key");
         let read = tokio::task::spawn_blocking(move || std::fs::read_to_string(file));
-        let pem = read.await.map_err(std::io::Error::other).and_then(|read| read);
-        Ok(MemberKey::from_pem(&pem.map_err(|e| StepError::Failed(format!("member.key: {e}")))?)?)
+        let pem = read.await.map_err(std::io::Error::other).flatten();
+        let pem = pem.map_err(|e| StepError::Failed(format!("member.key: {e}")))?;
+        Ok(MemberKey::from_pem(&pem)?)
     }
 
     /// Stores an identity beside the current one.
-    async fn make_ready(&self, parts: Parts, key: &MemberKey) -> Result<(), StepError> {
-        let place = prepared_dir(&self.0.data);
+    async fn store_prepared(&self, parts: IdentityParts, key: &MemberKey) -> Result<(), StepError> {
+        let dir = prepared_dir(&self.0.data);
         let key_pem = key.pem();
         let storing = tokio::task::spawn_blocking(move || {
-            durable_file::remove_dir_if_there(&place)
+            durable_file::remove_dir_if_there(&dir)
                 .map_err(|e| IdentityError::Io("identity.next".into(), e))?;
-            parts.store(&key_pem, &place)
+            parts.store(&key_pem, &dir)
         });
         Ok(storing.await.map_err(|e| StepError::Failed(e.to_string()))??)
     }
@@ -163,14 +173,14 @@ impl Node {
 pub(crate) async fn store_own_key(node: Node) {
     let mut state = node.state();
     loop {
-        let missing = {
+        let is_missing = {
             let state = state.borrow_and_update();
             state.members.contains_key(&node.id()) && !state.keys.members.contains_key(&node.id())
         };
-        if missing {
-            let outcome = node.pin_key(Instant::now() + AGREE_MAX).await;
+        if is_missing {
+            let outcome = node.pin_key(Instant::now() + PROPOSE_TIMEOUT).await;
             tracing::info!(?outcome, "sent this member's key to the home");
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         } else if state.changed().await.is_err() {
             return;
         }
@@ -180,20 +190,20 @@ pub(crate) async fn store_own_key(node: Node) {
 /// Does this member's part in each key rotation, until the member stops.
 pub(crate) async fn follow(node: Node) {
     let mut state = node.state();
-    // The number of the newest keys, and since when two radiators have them.
+    // This holds the number of the newest keys, and since when two radiators have them.
     let mut safe_since = None;
     loop {
-        let now = state.borrow_and_update();
-        node.pool().keep_only(|id| id >= now.next_node || now.members.contains_key(&id));
-        let settled = match step(&node, &now, &mut safe_since).await {
-            Ok(settled) => settled,
+        let current = state.borrow_and_update();
+        node.pool().keep_only(|id| id >= current.next_node || current.members.contains_key(&id));
+        let is_settled = match step(&node, &current, &mut safe_since).await {
+            Ok(is_settled) => is_settled,
             Err(e) => {
-                tracing::debug!(error = %e, number = now.keys.number, "a step of the key rotation failed; trying again");
+                tracing::debug!(error = %e, number = current.keys.number, "a step of the key rotation failed; trying again");
                 false
             }
         };
-        let pause = if settled { Duration::MAX } else { AGAIN };
-        if let Ok(Err(_)) = timeout(pause, state.changed()).await {
+        let delay = if is_settled { Duration::MAX } else { RETRY_DELAY };
+        if let Ok(Err(_)) = timeout(delay, state.changed()).await {
             return;
         }
     }
@@ -210,29 +220,35 @@ async fn step(
     if number == 0 || !state.members.contains_key(&me) {
         return Ok(true);
     }
+
     if node.identity().own.keys != number {
-        obtain(node, state).await?;
+        obtain_keys(node, state).await?;
     }
+
+    // The home must learn that this member has the keys.
     if !state.keys.holders.contains(&me) {
         let holds = Command::HoldsKeys { node: me, number };
-        node.propose(holds, Instant::now() + AGREE_MAX).await?;
+        node.propose(holds, Instant::now() + PROPOSE_TIMEOUT).await?;
         return Ok(false);
     }
+
     if !state.keys.is_rotating_keys() || node.identity().own.role == Role::Witness {
         return Ok(true);
     }
     if !state.keys_are_safe() {
         return Ok(false);
     }
+
+    // The secrets are sealed again once all radiators have the keys, or after a delay.
     let since = match *safe_since {
-        Some((of, since)) if of == number => since,
+        Some((safe_number, since)) if safe_number == number => since,
         _ => Instant::now(),
     };
     *safe_since = Some((number, since));
-    if state.without_keys().is_empty() || since.elapsed() > WAIT_FOR_ALL {
+    if state.without_keys().is_empty() || since.elapsed() > RESEAL_DELAY {
         // Members wait for different times, so that normally only one does it.
         let before_me = state.keys.holders.iter().take_while(|id| **id != me).count();
-        tokio::time::sleep(AGAIN * u32::try_from(before_me).unwrap_or(1)).await;
+        tokio::time::sleep(RETRY_DELAY * u32::try_from(before_me).unwrap_or(1)).await;
         let fresh = node.state().borrow();
         if fresh.keys.number == number && fresh.keys.is_rotating_keys() {
             reseal(node, &fresh).await?;
@@ -242,19 +258,21 @@ async fn step(
 }
 
 /// Gets this member's part of the keys that the state names, from its own disk or from another member, and uses it.
-async fn obtain(node: &Node, state: &State) -> Result<(), StepError> {
-    let _alone = node.0.rekeying.lock().await;
+async fn obtain_keys(node: &Node, state: &State) -> Result<(), StepError> {
+    let _key_rotation_guard = node.0.key_rotation_lock.lock().await;
     let number = state.keys.number;
     let fits = |own: &LocalMember, authority_pem: &str, home_key: Option<&HomeKey>| {
-        let key = home_key.is_none_or(|key| key.hash() == state.keys.home_key_hash);
+        let is_agreed_key = home_key.is_none_or(|key| key.hash() == state.keys.home_key_hash);
         let has_key = home_key.is_some() || own.role == Role::Witness;
-        own.keys == number && authority_pem == state.authority_pem && key && has_key
+        own.keys == number && authority_pem == state.authority_pem && is_agreed_key && has_key
     };
-    let ready = node.ready().await;
-    let ready = ready.is_some_and(|i| fits(&i.own, &i.authority_pem, i.home_key.as_ref()));
-    if !ready {
+
+    let prepared = node.prepared_identity().await;
+    let is_prepared = prepared
+        .is_some_and(|prepared| fits(&prepared.own, &prepared.authority_pem, prepared.home_key.as_ref()));
+    if !is_prepared {
         let key = node.member_key().await?;
-        let share = fetch(node, state, &key).await?;
+        let share = fetch_share(node, state, &key).await?;
         let own = LocalMember { keys: number, ..node.identity().own.clone() };
         if !fits(&own, &share.authority_pem, share.home_keys.get(&number)) {
             return Err(StepError::Failed(
@@ -264,17 +282,19 @@ async fn obtain(node: &Node, state: &State) -> Result<(), StepError> {
         if let Some(key_pem) = &share.authority_key_pem {
             Authority::load(&share.authority_pem, key_pem)?;
         }
+
         let mut home_keys = node.identity().home_keys.clone();
         home_keys.extend(share.home_keys);
-        let parts = Parts {
+        let parts = IdentityParts {
             own,
             certificate_pem: share.certificate_pem,
             authority_pem: share.authority_pem,
             authority_key_pem: share.authority_key_pem,
             home_keys,
         };
-        node.make_ready(parts, &key).await?;
+        node.store_prepared(parts, &key).await?;
     }
+
     let data = node.0.data.clone();
     let adopting = tokio::task::spawn_blocking(move || identity::adopt(&data)).await;
     node.rekey(adopting.map_err(|e| StepError::Failed(e.to_string()))??);
@@ -283,28 +303,30 @@ async fn obtain(node: &Node, state: &State) -> Result<(), StepError> {
 }
 
 /// Fetches this member's part from another radiator; the ones that are known to have the keys are asked first.
-async fn fetch(node: &Node, state: &State, key: &MemberKey) -> Result<Share, StepError> {
+async fn fetch_share(node: &Node, state: &State, key: &MemberKey) -> Result<Share, StepError> {
     let body = encode(&KeyRequest { number: state.keys.number, request_pem: key.request()? })?;
     let radiators = state.members.iter().filter(|(id, m)| m.role == Role::Radiator && **id != node.id());
-    let mut ask: Vec<NodeId> = radiators.map(|(id, _)| *id).collect();
-    ask.sort_by_key(|id| !state.keys.holders.contains(id));
-    let mut last = StepError::Failed("no other radiator has the new keys".into());
-    for id in ask {
-        let deadline = Instant::now() + FETCH_MAX;
+    let mut candidates: Vec<NodeId> = radiators.map(|(id, _)| *id).collect();
+    candidates.sort_by_key(|id| !state.keys.holders.contains(id));
+
+    let mut last_error = StepError::Failed("no other radiator has the new keys".into());
+    for id in candidates {
+        let deadline = Instant::now() + FETCH_TIMEOUT;
         match node.pool().call(id, Lane::App, "home/keys", body.clone(), deadline).await {
             Ok(bytes) => return Ok(decode(&bytes)?),
-            Err(e) => last = e.into(),
+            Err(e) => last_error = e.into(),
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Sends a member its part of the keys. The member has proven its identity by its own key.
 pub(crate) fn send_keys(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes, RequestError> {
-    let failed = |why: &dyn std::fmt::Display| RequestError::Failed(why.to_string());
+    let failed = |reason: &dyn std::fmt::Display| RequestError::Failed(reason.to_string());
     let KeyRequest { number, request_pem } = decode(body)?;
     let identity = node.identity();
     let state = node.state().borrow();
+
     let Some(member) = state.members.get(&from) else { return Err(failed(&"not a member of this home")) };
     if identity.own.keys != number || state.keys.number != number {
         return Err(RequestError::Failed(format!("this member does not have keys number {number}")));
@@ -313,17 +335,19 @@ pub(crate) fn send_keys(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes,
     if state.keys.members.get(&from) != Some(&key) {
         return Err(RequestError::Failed(format!("the request has another key than {}", member.name)));
     }
+
     let authority = identity.authority().map_err(|e| failed(&e))?;
     let certificate_pem = authority
         .issue_for(&request_pem, &identity.own.home, from, identity.generation)
         .map_err(|e| failed(&e))?;
-    let radiator = member.role == Role::Radiator;
+
+    let is_radiator = member.role == Role::Radiator;
     tracing::info!(member = from, number, "sent a member its part of the home's new keys");
     encode(&Share {
         certificate_pem,
         authority_pem: authority.pem().to_string(),
-        authority_key_pem: radiator.then(|| authority.key_pem().to_string()),
-        home_keys: if radiator { identity.home_keys.clone() } else { BTreeMap::new() },
+        authority_key_pem: is_radiator.then(|| authority.key_pem().to_string()),
+        home_keys: if is_radiator { identity.home_keys.clone() } else { BTreeMap::new() },
     })
 }
 
@@ -332,6 +356,7 @@ async fn reseal(node: &Node, state: &State) -> Result<(), StepError> {
     let identity = node.identity();
     let number = state.keys.number;
     let mut secrets = state.secrets.clone();
+
     for (name, sealed) in &mut secrets {
         match identity.open(name, sealed) {
             Ok(value) => *sealed = identity.seal(number, name, &value)?,
@@ -341,9 +366,10 @@ async fn reseal(node: &Node, state: &State) -> Result<(), StepError> {
             Err(e) => return Err(e.into()),
         }
     }
+
     let command = Command::Reseal { number, secrets_was: state.secrets.clone(), secrets };
-    match node.propose(command, Instant::now() + AGREE_MAX).await? {
-        Outcome::Refused(why) => Err(StepError::Failed(why.to_string())),
+    match node.propose(command, Instant::now() + PROPOSE_TIMEOUT).await? {
+        Outcome::Refused(reason) => Err(StepError::Failed(reason.to_string())),
         _ => Ok(()),
     }
 }

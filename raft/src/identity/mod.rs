@@ -50,27 +50,28 @@ pub struct LocalMember {
     pub node: NodeId,
     pub home: HomeName,
     pub role: Role,
-    /// The IP address at which other members reach it.
+    /// The IP address at which other members reach this one.
     pub advertise_ip: IpAddr,
     pub timing: Timing,
-    /// Which of the home's keys it has: a number that grows with each key rotation.
+    /// The number of the home's keys that this member has. It grows with each key rotation.
     #[serde(default)]
     pub keys: u64,
 }
 
+/// A member's certificate and keys, as they are read from its data folder.
 pub struct Identity {
     pub own: LocalMember,
-    /// The home's generation when its certificate was issued.
+    /// The home's generation when this member's certificate was issued.
     pub generation: u64,
     /// The version of this process, which it shows to other members.
     pub version: Version,
-    /// The authority's certificate, PEM.
+    /// The authority's certificate, as PEM.
     pub authority_pem: String,
     /// The home key; a witness has none.
     pub home_key: Option<HomeKey>,
     /// Every home key that this member has, by its number.
     pub(crate) home_keys: BTreeMap<u64, HomeKey>,
-    /// BLAKE3 of this member's public key, hex.
+    /// The BLAKE3 hash of this member's public key, in hex.
     pub(crate) member_key: String,
     authority_key: Option<String>,
     certified: Arc<CertifiedKey>,
@@ -80,23 +81,23 @@ pub struct Identity {
 
 /// The parts of an identity, as they are stored and sent to a joining machine.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Parts {
+pub(crate) struct IdentityParts {
     pub(crate) own: LocalMember,
     pub(crate) certificate_pem: String,
     pub(crate) authority_pem: String,
     pub(crate) authority_key_pem: Option<String>,
-    /// By their numbers; a witness has none.
+    /// The home keys by their numbers. A witness has none.
     #[serde(default)]
     pub(crate) home_keys: BTreeMap<u64, HomeKey>,
 }
 
-pub(crate) fn dir_of(data: &Path) -> PathBuf {
+pub(crate) fn identity_dir(data: &Path) -> PathBuf {
     data.join("identity")
 }
 
 /// The file of the current home key, or of an earlier one, under which secrets may still be sealed.
-fn home_key_file(number: u64, present: u64) -> String {
-    if number == present { "home.key".into() } else { format!("home-{number}.key") }
+fn home_key_file(number: u64, current: u64) -> String {
+    if number == current { "home.key".into() } else { format!("home-{number}.key") }
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> IdentityError {
@@ -104,12 +105,13 @@ fn io_error(path: &Path) -> impl FnOnce(io::Error) -> IdentityError {
     move |e| IdentityError::Io(text, e)
 }
 
-impl Parts {
+impl IdentityParts {
     /// Writes everything into a new folder and then renames that, so that an identity is never incomplete.
-    pub(crate) fn store(&self, member_key_pem: &str, place: &Path) -> Result<(), IdentityError> {
-        let building = place.with_extension("new");
+    pub(crate) fn store(&self, member_key_pem: &str, dir: &Path) -> Result<(), IdentityError> {
+        let building = dir.with_extension("new");
         durable_file::remove_dir_if_there(&building).map_err(io_error(&building))?;
         durable_file::make_dir(&building).map_err(io_error(&building))?;
+
         let write = |name: &str, bytes: &[u8]| {
             let path = building.join(name);
             durable_file::write_atomic(&path, bytes).map_err(io_error(&path))
@@ -125,8 +127,9 @@ impl Parts {
         for (number, key) in &self.home_keys {
             write(&home_key_file(*number, self.own.keys), key.as_bytes())?;
         }
-        std::fs::rename(&building, place).map_err(io_error(place))?;
-        let parent = place.parent().unwrap_or(Path::new("."));
+
+        std::fs::rename(&building, dir).map_err(io_error(dir))?;
+        let parent = dir.parent().unwrap_or(Path::new("."));
         durable_file::sync_dir(parent).map_err(io_error(parent))
     }
 }
@@ -134,12 +137,12 @@ impl Parts {
 impl Identity {
     /// Whether a data folder belongs to a member already.
     pub fn exists(data: &Path) -> bool {
-        dir_of(data).exists()
+        identity_dir(data).exists()
     }
 
     /// Reads the identity of a data folder.
     pub fn load(data: &Path) -> Result<Self, IdentityError> {
-        Self::read(data, &dir_of(data)).map_err(|e| match e {
+        Self::read(data, &identity_dir(data)).map_err(|e| match e {
             IdentityError::Io(_, cause) if cause.kind() == io::ErrorKind::NotFound => {
                 IdentityError::Missing(data.to_path_buf())
             }
@@ -147,44 +150,47 @@ impl Identity {
         })
     }
 
-    /// The identity that is prepared to replace this one, if it is complete.
-    pub(crate) fn ready(data: &Path) -> Option<Self> {
+    /// Returns the identity that is prepared to replace the current one, if it is complete.
+    pub(crate) fn load_prepared(data: &Path) -> Option<Self> {
         Self::read(data, &prepared_dir(data)).ok()
     }
 
     fn read(data: &Path, dir: &Path) -> Result<Self, IdentityError> {
-        let bytes = |name: &str| std::fs::read(dir.join(name)).map_err(io_error(&dir.join(name)));
-        let optional =
+        let read_file = |name: &str| std::fs::read(dir.join(name)).map_err(io_error(&dir.join(name)));
+        let read_optional =
             |name: &str| durable_file::read_if_there(&dir.join(name)).map_err(io_error(&dir.join(name)));
         let text = |bytes: Vec<u8>, what| {
             String::from_utf8(bytes).map_err(|e| IdentityError::Damaged(what, e.to_string()))
         };
+
         let own: LocalMember =
-            codec::decode(&bytes("own")?).map_err(|e| IdentityError::Damaged("own", e.to_string()))?;
-        let authority_pem = text(bytes("authority.pem")?, "authority.pem")?;
-        let authority_key = optional("authority.key")?.map(|b| text(b, "authority.key")).transpose()?;
+            codec::decode(&read_file("own")?).map_err(|e| IdentityError::Damaged("own", e.to_string()))?;
+        let authority_pem = text(read_file("authority.pem")?, "authority.pem")?;
+        let authority_key = read_optional("authority.key")?.map(|b| text(b, "authority.key")).transpose()?;
         let mut home_keys = BTreeMap::new();
         for number in 0..=own.keys {
-            if let Some(key) = optional(&home_key_file(number, own.keys))? {
+            if let Some(key) = read_optional(&home_key_file(number, own.keys))? {
                 home_keys.insert(number, HomeKey::from_bytes(&key)?);
             }
         }
-        let pem = |what: &'static str, bytes: &[u8]| {
+
+        let parse_certificate = |what: &'static str, bytes: &[u8]| {
             CertificateDer::from_pem_slice(bytes).map_err(|e| IdentityError::Damaged(what, e.to_string()))
         };
-        let member = pem("member.pem", &bytes("member.pem")?)?;
-        let authority = pem("authority.pem", authority_pem.as_bytes())?;
+        let member = parse_certificate("member.pem", &read_file("member.pem")?)?;
+        let authority = parse_certificate("authority.pem", authority_pem.as_bytes())?;
         let (_, generation) = peer_of(&member)
             .ok_or_else(|| IdentityError::Damaged("member.pem", "the certificate names no member".into()))?;
-        let key_bytes = bytes("member.key")?;
+        let key_bytes = read_file("member.key")?;
         let key = PrivatePkcs8KeyDer::from_pem_slice(&key_bytes)
             .map_err(|e| IdentityError::Damaged("member.key", e.to_string()))?;
         let certified = thermidor_tls::certified_key(vec![member, authority], PrivateKeyDer::Pkcs8(key))?;
-        let known = TrustedKeys { authority_pem: authority_pem.clone(), ..TrustedKeys::default() };
+
+        let trusted = TrustedKeys { authority_pem: authority_pem.clone(), ..TrustedKeys::default() };
         Ok(Self {
             home_key: home_keys.get(&own.keys).cloned(),
             member_key: MemberKey::from_pem(&text(key_bytes, "member.key")?)?.hash(),
-            credentials: Credentials::new(certified.clone(), known)?,
+            credentials: Credentials::new(certified.clone(), trusted)?,
             addresses: Addresses::default(),
             own,
             generation,
@@ -211,11 +217,11 @@ impl Identity {
         self.authority_key.is_some()
     }
 
-    /// TLS settings for accepting connections. If `unknown_too` is false, clients must show a certificate of the home.
-    /// Otherwise a certificate is optional, and the caller must check who sent each request (a joining machine has
-    /// none).
-    pub fn server_config(&self, unknown_too: bool) -> Result<Arc<ServerConfig>, IdentityError> {
-        tls::server(&self.credentials, unknown_too)
+    /// TLS settings for accepting connections. If `accept_strangers` is false, clients must show a certificate of the
+    /// home. Otherwise a certificate is optional, and the caller must check who sent each request (a joining machine
+    /// has none).
+    pub fn server_config(&self, accept_strangers: bool) -> Result<Arc<ServerConfig>, IdentityError> {
+        tls::server(&self.credentials, accept_strangers)
     }
 
     /// TLS settings for connecting: shows our certificate and trusts only members of the home.
@@ -233,13 +239,13 @@ impl Identity {
         &self.addresses
     }
 
-    /// This identity with the credentials of `before`, which existing TLS settings share: they show the new certificate
-    /// from now on.
-    pub(crate) fn with_credentials_of(mut self, before: &Self) -> Self {
-        before.credentials.set_own(self.certified.clone());
-        self.credentials = before.credentials.clone();
-        self.addresses = before.addresses.clone();
-        self.version = before.version;
+    /// Returns this identity with the credentials of `previous`. Existing TLS settings share those, so they show the
+    /// new certificate from now on.
+    pub(crate) fn with_credentials_of(mut self, previous: &Self) -> Self {
+        previous.credentials.set_own(self.certified.clone());
+        self.credentials = previous.credentials.clone();
+        self.addresses = previous.addresses.clone();
+        self.version = previous.version;
         self
     }
 
@@ -259,12 +265,12 @@ impl Identity {
         self.key_of_number(sealed.key)?.open(name, sealed)
     }
 
-    /// Secret bytes for a purpose, derived from the home key of that number.
+    /// Derives secret bytes for a purpose from the home key of that number.
     pub fn derive(&self, number: u64, purpose: &str) -> Result<[u8; 32], IdentityError> {
         Ok(self.key_of_number(number)?.derive(purpose))
     }
 
-    /// Fingerprint of the authority's certificate, hex.
+    /// Returns the fingerprint of the authority's certificate, in hex.
     pub fn fingerprint(&self) -> String {
         self.certified.cert.last().map(fingerprint_of).unwrap_or_default()
     }
@@ -293,7 +299,7 @@ pub enum IdentityError {
     Witness(&'static str),
     #[error("this member does not have home key number {0} yet: it is fetching it from the other radiators")]
     NotYet(u64),
-    /// It was sealed under another key or name, or its bytes are damaged.
+    /// The secret was sealed under another key or name, or its bytes are damaged.
     #[error("can't open the secret {0} with this home's key")]
     Sealed(String),
     #[error("the system's random number generator failed")]
@@ -301,7 +307,7 @@ pub enum IdentityError {
 }
 
 impl IdentityError {
-    /// What to do next.
+    /// Returns what the user can do about this error.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Missing(_) => Some("run `thermidor init` or `thermidor join`"),
@@ -310,7 +316,7 @@ impl IdentityError {
     }
 }
 
-/// Signatures of a member outside of TLS. The state has only the hash of each member's key, so a signature comes with
+/// A member's signature outside of TLS. The state has only the hash of each member's key, so a signature comes with
 /// the key.
 pub(crate) struct Signature {
     /// The signer's public key (SubjectPublicKeyInfo, DER).
@@ -319,8 +325,8 @@ pub(crate) struct Signature {
 }
 
 impl Signature {
-    /// `None` if the key is not of the kind that members create. The same key signs handshakes, so the message must
-    /// begin with words that name its purpose.
+    /// Signs a message. Returns `None` if the key is not of the kind that members create. The same key signs
+    /// handshakes, so the message must begin with a text that names its purpose.
     pub(crate) fn new(own: &CertifiedKey, message: &[u8]) -> Option<Self> {
         let signer = own.key.choose_scheme(&[SignatureScheme::ECDSA_NISTP256_SHA256])?;
         let key = own.key.public_key()?.to_vec();
@@ -329,7 +335,7 @@ impl Signature {
     }
 
     /// Whether the key with this hash has signed the message.
-    pub(crate) fn is_by(&self, key_hash: &str, message: &[u8]) -> bool {
+    pub(crate) fn is_signed_by(&self, key_hash: &str, message: &[u8]) -> bool {
         if hash_of_key(&self.key) != key_hash {
             return false;
         }

@@ -1,4 +1,5 @@
-//! Whom both ends of a connection between members trust, and whom a joining machine trusts, which knows a fingerprint.
+//! The TLS settings of both ends of a connection between members, and of a joining machine, which knows only the
+//! fingerprint of the authority.
 
 use super::credentials::Credentials;
 use super::{IdentityError, SERVER_NAME, fingerprint_of};
@@ -26,15 +27,17 @@ pub(super) fn verifier_under(authority: CertificateDer<'_>) -> Result<Arc<WebPki
 
 pub(super) fn server(
     credentials: &Arc<Credentials>,
-    unknown_too: bool,
+    accept_strangers: bool,
 ) -> Result<Arc<ServerConfig>, IdentityError> {
-    let trust = Arc::new(TrustsMembers { credentials: credentials.clone(), unknown_too });
-    Ok(Arc::new(thermidor_tls::server(Some(trust), Arc::new(CertificateResolver(credentials.clone())))?))
+    let trust = Arc::new(TrustsMembers { credentials: credentials.clone(), accept_strangers });
+    let resolver = Arc::new(CertificateResolver(credentials.clone()));
+    Ok(Arc::new(thermidor_tls::server(Some(trust), resolver)?))
 }
 
 pub(super) fn client(credentials: &Arc<Credentials>) -> Result<Arc<ClientConfig>, IdentityError> {
-    let trust = Arc::new(TrustsMembers { credentials: credentials.clone(), unknown_too: false });
-    Ok(Arc::new(thermidor_tls::client(trust, Some(Arc::new(CertificateResolver(credentials.clone()))))?))
+    let trust = Arc::new(TrustsMembers { credentials: credentials.clone(), accept_strangers: false });
+    let resolver = Arc::new(CertificateResolver(credentials.clone()));
+    Ok(Arc::new(thermidor_tls::client(trust, Some(resolver))?))
 }
 
 /// Shows the current certificate of this process.
@@ -61,7 +64,7 @@ impl ResolvesClientCert for CertificateResolver {
 #[derive(Debug)]
 struct TrustsMembers {
     credentials: Arc<Credentials>,
-    unknown_too: bool,
+    accept_strangers: bool,
 }
 
 impl Trust for TrustsMembers {
@@ -71,27 +74,27 @@ impl Trust for TrustsMembers {
         _chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.credentials.check_certificate(leaf, now, self.unknown_too)
+        self.credentials.check_certificate(leaf, now, self.accept_strangers)
     }
 
     fn needs_certificate(&self) -> bool {
-        !self.unknown_too
+        !self.accept_strangers
     }
 }
 
-/// For a joining machine: it has no certificate yet, and knows only the authority's fingerprint.
+/// Returns the settings of a joining machine, which has no certificate yet and knows only the authority's fingerprint.
 pub(crate) fn pinned_client(fingerprint: &str) -> Result<Arc<ClientConfig>, IdentityError> {
-    let trust = Arc::new(Pinned { fingerprint: fingerprint.to_string() });
+    let trust = Arc::new(TrustsFingerprint { fingerprint: fingerprint.to_string() });
     Ok(Arc::new(thermidor_tls::client(trust, None)?))
 }
 
 /// Trusts a server whose certificate is signed by the authority with that fingerprint.
 #[derive(Debug)]
-struct Pinned {
+struct TrustsFingerprint {
     fingerprint: String,
 }
 
-impl Trust for Pinned {
+impl Trust for TrustsFingerprint {
     fn verify_certificate(
         &self,
         leaf: &CertificateDer<'_>,

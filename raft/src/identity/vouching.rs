@@ -10,9 +10,9 @@ use thermidor_model::NodeId;
 use tokio::time::Instant;
 
 /// How long one member has to answer.
-const ASK_MAX: Duration = Duration::from_secs(1);
-/// Pause between two inquiries, so that a stranger with invalid certificates can't keep this member busy.
-const PAUSE: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The delay between two queries, so that a stranger with invalid certificates can't keep this member busy.
+const QUERY_DELAY: Duration = Duration::from_millis(500);
 
 /// Asks the known members about each refused certificate with an unknown number, until this member stops.
 pub(crate) async fn follow(node: Node) {
@@ -20,7 +20,7 @@ pub(crate) async fn follow(node: Node) {
     while newcomers.changed().await.is_ok() {
         let refused = newcomers.borrow_and_update().clone();
         if let Some((newcomer, key)) = refused
-            && vouched(&node, newcomer, &key).await
+            && any_member_vouches(&node, newcomer, &key).await
         {
             tracing::info!(
                 member = newcomer,
@@ -28,23 +28,24 @@ pub(crate) async fn follow(node: Node) {
             );
             node.identity().credentials().vouch(newcomer, key);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(QUERY_DELAY).await;
     }
 }
 
 /// Whether any known member confirms that this key belongs to the newcomer.
-async fn vouched(node: &Node, newcomer: NodeId, key: &str) -> bool {
+async fn any_member_vouches(node: &Node, newcomer: NodeId, key: &str) -> bool {
     let state = node.state().borrow();
     let Ok(body) = encode(&newcomer) else { return false };
-    for known in state.keys.members.keys().filter(|id| **id != node.id()) {
-        let deadline = Instant::now() + ASK_MAX;
-        let answer = node.pool().call(*known, Lane::App, "home/key", body.clone(), deadline).await;
-        let answer = answer.and_then(|bytes| decode::<Option<String>>(&bytes));
-        match answer {
+
+    for member_id in state.keys.members.keys().filter(|id| **id != node.id()) {
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let response = node.pool().call(*member_id, Lane::App, "home/key", body.clone(), deadline).await;
+        let response = response.and_then(|bytes| decode::<Option<String>>(&bytes));
+        match response {
             Ok(known_key) if known_key.as_deref() == Some(key) => return true,
             Ok(_) => {}
             Err(e) => {
-                tracing::debug!(member = known, error = %e, "a member did not confirm the new key")
+                tracing::debug!(member = member_id, error = %e, "a member did not confirm the new key")
             }
         }
     }
@@ -52,8 +53,8 @@ async fn vouched(node: &Node, newcomer: NodeId, key: &str) -> bool {
 }
 
 /// Returns the key by which this member knows another.
-pub(crate) fn answer(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {
-    let asked: NodeId = decode(body)?;
-    let key = node.state().borrow().keys.members.get(&asked).cloned();
+pub(crate) fn handle_request(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {
+    let member: NodeId = decode(body)?;
+    let key = node.state().borrow().keys.members.get(&member).cloned();
     encode(&key)
 }

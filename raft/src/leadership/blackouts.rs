@@ -7,18 +7,20 @@ use thermidor_host::clock::boottime_ns;
 use thermidor_model::lease::Connectivity;
 
 impl Node {
-    /// On the leader: how far it can take a member's silence for a failure.
+    /// Returns how far the leader can take a member's silence for a failure.
     pub fn connectivity(&self, leadership: &Leadership) -> Connectivity {
         let blackouts = self.0.blackouts.lock();
         blackouts.connectivity(leadership.since_boottime_ns, leadership.is_only_voter(), boottime_ns())
     }
 
-    /// On the leader: the end of its last blackout, or else the beginning of its leadership; CLOCK_BOOTTIME in ns.
+    /// Returns when the leader's last blackout ended, or else when its leadership began, in ns of CLOCK_BOOTTIME.
     pub fn resumed_ns(&self, leadership: &Leadership) -> u64 {
         self.0.blackouts.lock().resumed_ns(leadership.since_boottime_ns)
     }
 
-    /// No majority acknowledges a home's only voter. So it says several times in each lease that it runs and has its link.
+    /// Records that a home's only voter runs and has its link. No majority acknowledges an only voter, so it calls this
+    /// several times in each lease.
+    #[deprecated = "note_only_voter_connected=>record_only_voter_connected"]
     pub fn note_only_voter_connected(&self, leadership: &Leadership) {
         self.0.blackouts.lock().led(leadership.since_boottime_ns, boottime_ns(), true);
     }

@@ -25,11 +25,11 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// How often a silent leader checks whether it has received answers or lost its leadership.
-const SILENT_LOOK: Duration = Duration::from_millis(50);
+const SILENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A disk hangs once a write has taken this long. Giving way may restart the leader's services, so a disk that is merely
-/// busy must not count.
-const HUNG_WRITE: Duration = Duration::from_secs(10);
+/// A disk hangs once a write has taken this long. Giving way may restart the leader's services, so a disk that is
+/// merely busy must not count.
+const HUNG_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether this member is a leader that has stopped sending.
 #[derive(Clone, Default)]
@@ -45,43 +45,44 @@ impl Silenced {
 #[derive(Clone, Copy)]
 struct CheckQuorumTiming {
     /// How long a leader goes on without an answer from a majority.
-    patience: Duration,
-    /// After that it is silent for this long, sends for this long, and so on. Long enough for an election.
+    quorum_timeout: Duration,
+    /// After the timeout the leader is silent for this long, sends for this long, and so on. An election fits into it.
     period: Duration,
     /// A daemon that has not run a new task for this long hangs.
-    turn_max: Duration,
+    daemon_timeout: Duration,
 }
 
 impl CheckQuorumTiming {
     fn of(timing: &Timing) -> Self {
         Self {
-            patience: Duration::from_millis(timing.election_max_ms * 2),
+            quorum_timeout: Duration::from_millis(timing.election_max_ms * 2),
             period: Duration::from_millis(timing.election_max_ms * 2 + timing.election_min_ms),
-            turn_max: Duration::from_millis(timing.election_max_ms * 3),
+            daemon_timeout: Duration::from_millis(timing.election_max_ms * 3),
         }
     }
 
     /// Whether a leader is silent at this time after the last answer, and how long that lasts.
     fn at(&self, unanswered: Duration) -> (bool, Duration) {
-        let Some(beyond) = unanswered.checked_sub(self.patience) else {
-            return (false, self.patience - unanswered);
+        let Some(overdue) = unanswered.checked_sub(self.quorum_timeout) else {
+            return (false, self.quorum_timeout - unanswered);
         };
+
         let period = self.period.as_nanos().max(1);
-        let left = period - beyond.as_nanos() % period;
-        let left = Duration::from_nanos(u64::try_from(left).unwrap_or(u64::MAX));
-        ((beyond.as_nanos() / period).is_multiple_of(2), left)
+        let remaining = period - overdue.as_nanos() % period;
+        let remaining = Duration::from_nanos(u64::try_from(remaining).unwrap_or(u64::MAX));
+        ((overdue.as_nanos() / period).is_multiple_of(2), remaining)
     }
 }
 
-/// Tries the daemon's runtime with empty tasks, one at a time.
+/// Checks that the daemon's runtime makes progress, by spawning empty tasks on it, one at a time.
 struct DaemonProbe {
     runtime: Handle,
     last: Option<(JoinHandle<()>, Instant)>,
 }
 
 impl DaemonProbe {
-    /// How long the last task has waited for its turn. If it has had it, the next one is spawned.
-    fn waited(&mut self) -> Duration {
+    /// Returns how long the last task has waited to run. If it has run, the next one is spawned.
+    fn current_wait(&mut self) -> Duration {
         self.last.take_if(|(task, _)| task.is_finished());
         let (_, since) = self.last.get_or_insert_with(|| (self.runtime.spawn(async {}), Instant::now()));
         since.elapsed()
@@ -95,11 +96,12 @@ pub(crate) struct OwnDisk {
 }
 
 impl OwnDisk {
-    /// Whether it hangs in a round that the partner may still win.
+    /// Whether the disk hangs during a round that the partner may still win.
     fn blocks_round(&self, raft: &Raft) -> bool {
-        if self.log.write_duration() < stretched(HUNG_WRITE) {
+        if self.log.write_duration() < stretched(HUNG_WRITE_TIMEOUT) {
             return false;
         }
+
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         let round = partners_round(metrics.membership_config.membership().get_joint_config(), metrics.id);
@@ -115,66 +117,69 @@ pub(crate) fn start(
     disk: OwnDisk,
     stop: CancellationToken,
 ) -> Silenced {
-    let muted = Silenced::default();
+    let silenced = Silenced::default();
     let probe = DaemonProbe { runtime: daemon, last: None };
-    let watching = watch(raft, CheckQuorumTiming::of(timing), probe, disk, muted.clone());
+    let watching = watch(raft, CheckQuorumTiming::of(timing), probe, disk, silenced.clone());
     tokio::spawn(stop.run_until_cancelled_owned(watching));
-    muted
+    silenced
 }
 
 async fn watch(
     raft: Raft,
-    rhythm: CheckQuorumTiming,
+    timing: CheckQuorumTiming,
     mut probe: DaemonProbe,
     disk: OwnDisk,
-    muted: Silenced,
+    silenced: Silenced,
 ) {
     let metrics = raft.metrics();
     let mut server = raft.server_metrics();
-    // The term in which this member leads, and since when.
+    // This holds the term in which this member leads, and since when.
     let mut leading_since: Option<(u64, Instant)> = None;
     loop {
         let unanswered = {
-            let now = metrics.borrow_watched();
-            let others = now.membership_config.voter_ids().any(|id| id != now.id);
-            if now.state == ServerState::Leader && others {
+            let current = metrics.borrow_watched();
+            let has_other_voters = current.membership_config.voter_ids().any(|id| id != current.id);
+            if current.state == ServerState::Leader && has_other_voters {
                 let began = match leading_since {
-                    Some((term, began)) if term == now.current_term => began,
+                    Some((term, began)) if term == current.current_term => began,
                     _ => Instant::now(),
                 };
-                leading_since = Some((now.current_term, began));
-                let answered = now.last_quorum_acked.map(|at| elapsed(&at));
+                leading_since = Some((current.current_term, began));
+                let answered = current.last_quorum_acked.map(|at| elapsed(&at));
                 Some(answered.map_or(began.elapsed(), |ago| ago.min(began.elapsed())))
             } else {
                 None
             }
         };
+
         let Some(unanswered) = unanswered else {
             leading_since = None;
-            set(&muted, None);
+            set_silenced(&silenced, None);
             if server.changed().await.is_err() {
                 return;
             }
             continue;
         };
-        let (silent, left) = rhythm.at(unanswered);
-        let why = if probe.waited() > rhythm.turn_max {
+
+        let (is_silent, remaining) = timing.at(unanswered);
+        let reason = if probe.current_wait() > timing.daemon_timeout {
             Some("the voters have a leader whose daemon hangs")
         } else if disk.blocks_round(&raft) {
             Some("the voters have a leader whose disk hangs")
         } else {
-            silent.then_some("no majority of the voters answers this leader")
+            is_silent.then_some("no majority of the voters answers this leader")
         };
-        set(&muted, why);
+        set_silenced(&silenced, reason);
+
         // During the silence a late answer may arrive, or another leader may be elected.
-        let look = if why.is_some() { left.min(SILENT_LOOK) } else { left };
-        sleep(look).await;
+        let delay = if reason.is_some() { remaining.min(SILENT_POLL_INTERVAL) } else { remaining };
+        sleep(delay).await;
     }
 }
 
 /// Silences the leader for a reason, or lets it send.
-fn set(muted: &Silenced, why: Option<&str>) {
-    match (muted.0.swap(why.is_some(), Relaxed), why) {
+fn set_silenced(silenced: &Silenced, why: Option<&str>) {
+    match (silenced.0.swap(why.is_some(), Relaxed), why) {
         (false, Some(why)) => tracing::info!("{why}: it stops sending, so that they can elect another"),
         (true, None) => tracing::info!("this leader sends again"),
         _ => {}
@@ -191,13 +196,13 @@ mod tests {
 
     #[test]
     fn a_leader_survives_a_short_freeze_and_then_allows_an_election() {
-        let rhythm = CheckQuorumTiming::of(&Timing::default());
-        assert_eq!(rhythm.at(ms(0)), (false, ms(600)));
-        assert_eq!(rhythm.at(ms(450)), (false, ms(150)), "frozen for 400 ms, and a heartbeat");
-        assert_eq!(rhythm.at(ms(600)), (true, ms(750)));
-        assert_eq!(rhythm.at(ms(1349)), (true, ms(1)));
-        assert_eq!(rhythm.at(ms(1350)), (false, ms(750)), "perhaps it is answered again");
-        assert_eq!(rhythm.at(ms(2100)), (true, ms(750)));
+        let timing = CheckQuorumTiming::of(&Timing::default());
+        assert_eq!(timing.at(ms(0)), (false, ms(600)));
+        assert_eq!(timing.at(ms(450)), (false, ms(150)), "frozen for 400 ms, and a heartbeat");
+        assert_eq!(timing.at(ms(600)), (true, ms(750)));
+        assert_eq!(timing.at(ms(1349)), (true, ms(1)));
+        assert_eq!(timing.at(ms(1350)), (false, ms(750)), "perhaps it is answered again");
+        assert_eq!(timing.at(ms(2100)), (true, ms(750)));
     }
 
     #[test]

@@ -8,8 +8,8 @@ use openraft::async_runtime::watch::WatchReceiver;
 use thermidor_model::timing::Timing;
 use tokio::time::{Instant, sleep_until};
 
-/// Runs until consensus stops.
-pub(crate) async fn send(raft: Raft, timing: Timing, muted: Silenced) {
+/// Sends heartbeats while this member leads and is not silenced. Runs until consensus stops.
+pub(crate) async fn send(raft: Raft, timing: Timing, silenced: Silenced) {
     let mut server = raft.server_metrics();
     let mut heartbeat_at = Instant::now();
     loop {
@@ -17,10 +17,11 @@ pub(crate) async fn send(raft: Raft, timing: Timing, muted: Silenced) {
         let now = Instant::now();
         if leads && now >= heartbeat_at {
             heartbeat_at = now + Timing::ms(timing.heartbeat_ms);
-            if !muted.is_silent() && raft.trigger().heartbeat().await.is_err() {
+            if !silenced.is_silent() && raft.trigger().heartbeat().await.is_err() {
                 return;
             }
         }
+
         tokio::select! {
             changed = server.changed() => if changed.is_err() { return },
             () = sleep_until(heartbeat_at), if leads => {}

@@ -20,24 +20,25 @@ impl LeaderTerm {
     }
 }
 
-/// When this member last accepted a message from a leader, or led itself. Times are CLOCK_BOOTTIME, ns.
-pub(crate) struct LastAppend(Mutex<Last>);
+/// When this member last accepted a message from a leader, or led itself. Times are in ns of CLOCK_BOOTTIME.
+pub(crate) struct LastAppend(Mutex<AppendTimes>);
 
-struct Last {
+struct AppendTimes {
     latest: LeaderTerm,
     latest_ns: u64,
-    /// The same for all earlier leaderships together.
+    /// When a message of any leadership before `latest` was last accepted.
     before_ns: u64,
 }
 
 impl LastAppend {
     /// Starts with the time of the member's start, since it does not know what it accepted before.
     pub(crate) fn since(started_ns: u64) -> Self {
-        Self(Mutex::new(Last { latest: LeaderTerm::default(), latest_ns: started_ns, before_ns: started_ns }))
+        let latest = LeaderTerm::default();
+        Self(Mutex::new(AppendTimes { latest, latest_ns: started_ns, before_ns: started_ns }))
     }
 
     /// Records a leader's message. Must be called before the message is accepted.
-    pub(crate) fn note(&self, leader_term: LeaderTerm, now_ns: u64) {
+    pub(crate) fn record(&self, leader_term: LeaderTerm, now_ns: u64) {
         let mut last = self.0.lock();
         if leader_term > last.latest {
             last.before_ns = last.before_ns.max(last.latest_ns);
@@ -63,7 +64,7 @@ impl LastAppend {
     }
 }
 
-/// For the current leadership: when it began, and since when earlier leaders are silent.
+/// When the current leadership began, and since when earlier leaders are silent.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct PreviousLeaders {
     pub(crate) since_ns: u64,
@@ -80,28 +81,30 @@ mod tests {
 
     #[test]
     fn messages_of_a_later_leader_do_not_count_for_earlier_ones() {
-        let taken = LastAppend::since(100);
-        assert_eq!(taken.last_before(leader_term(1, 1)), 100, "what was before the start is forgotten");
-        taken.note(leader_term(3, 1), 200);
-        taken.note(leader_term(3, 1), 250);
-        assert_eq!(taken.last_before(leader_term(4, 2)), 250);
+        let last_append = LastAppend::since(100);
+        assert_eq!(last_append.last_before(leader_term(1, 1)), 100, "what was before the start is forgotten");
+        last_append.record(leader_term(3, 1), 200);
+        last_append.record(leader_term(3, 1), 250);
+        assert_eq!(last_append.last_before(leader_term(4, 2)), 250);
         assert_eq!(
-            taken.last_before(leader_term(3, 2)),
+            last_append.last_before(leader_term(3, 2)),
             250,
             "two may lead in one term, one after the other"
         );
-        taken.note(leader_term(4, 2), 300);
-        taken.note(leader_term(4, 2), 400);
-        assert_eq!(taken.last_before(leader_term(4, 2)), 250);
-        taken.note(leader_term(5, 3), 500);
-        assert_eq!(taken.last_before(leader_term(5, 3)), 400);
+
+        last_append.record(leader_term(4, 2), 300);
+        last_append.record(leader_term(4, 2), 400);
+        assert_eq!(last_append.last_before(leader_term(4, 2)), 250);
+
+        last_append.record(leader_term(5, 3), 500);
+        assert_eq!(last_append.last_before(leader_term(5, 3)), 400);
     }
 
     #[test]
     fn a_late_message_of_an_earlier_leader_counts() {
-        let taken = LastAppend::since(100);
-        taken.note(leader_term(4, 2), 300);
-        taken.note(leader_term(3, 1), 350);
-        assert_eq!(taken.last_before(leader_term(4, 2)), 350);
+        let last_append = LastAppend::since(100);
+        last_append.record(leader_term(4, 2), 300);
+        last_append.record(leader_term(3, 1), 350);
+        assert_eq!(last_append.last_before(leader_term(4, 2)), 350);
     }
 }

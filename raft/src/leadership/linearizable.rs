@@ -12,10 +12,10 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-/// Callers queued for a round; when the queue is full, further callers wait for a place in it.
+/// The most callers that are queued for a round. When the queue is full, further callers wait.
 const CALLERS_MAX: usize = 4096;
 /// The longest that a round may take. openraft itself gives up after election_max_ms.
-const ROUND_MAX: Duration = Duration::from_secs(2);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(2);
 
 type Caller = oneshot::Sender<Result<u64, CallError>>;
 
@@ -24,10 +24,10 @@ type Caller = oneshot::Sender<Result<u64, CallError>>;
 pub(crate) struct ReadIndexRounds(mpsc::Sender<Caller>);
 
 impl ReadIndexRounds {
-    pub(crate) fn start(raft: Raft, muted: Silenced, stop: CancellationToken) -> Self {
-        let (ask, callers) = mpsc::channel(CALLERS_MAX);
-        tokio::spawn(stop.run_until_cancelled_owned(serve(raft, muted, callers)));
-        Self(ask)
+    pub(crate) fn start(raft: Raft, silenced: Silenced, stop: CancellationToken) -> Self {
+        let (sender, callers) = mpsc::channel(CALLERS_MAX);
+        tokio::spawn(stop.run_until_cancelled_owned(serve(raft, silenced, callers)));
+        Self(sender)
     }
 
     /// Returns the index of the last log entry that the home had agreed on; it is applied here.
@@ -38,20 +38,22 @@ impl ReadIndexRounds {
     }
 }
 
-async fn serve(raft: Raft, muted: Silenced, mut callers: mpsc::Receiver<Caller>) {
+async fn serve(raft: Raft, silenced: Silenced, mut callers: mpsc::Receiver<Caller>) {
     while let Some(first) = callers.recv().await {
         let mut sharing = vec![first];
         while let Ok(caller) = callers.try_recv() {
             sharing.push(caller);
         }
+
         // A round sends heartbeats, and a leader without a majority must not send any for a while.
-        let result = if muted.is_silent() {
+        let result = if silenced.is_silent() {
             Err(CallError::NoQuorum("no majority of the voters answers this leader".into()))
         } else {
-            round(&raft).await
+            run_round(&raft).await
         };
+
         for caller in sharing {
-            // Err: the caller has stopped waiting.
+            // An error means that the caller has stopped waiting.
             drop(caller.send(result.clone()));
         }
     }
@@ -60,15 +62,17 @@ async fn serve(raft: Raft, muted: Silenced, mut callers: mpsc::Receiver<Caller>)
 /// Waits until a quorum has acknowledged something that this leader sent after the call, and everything committed by
 /// then is applied. This proves as much as a round, without an extra message. Returns false if it takes longer than
 /// `wait`.
-pub(crate) async fn heartbeat_proves(raft: &Raft, wait: Duration) -> bool {
-    let called = <InstantOf<C> as Instant>::now();
+pub(crate) async fn prove_by_heartbeat(raft: &Raft, wait: Duration) -> bool {
+    let called_at = <InstantOf<C> as Instant>::now();
     let proven = |m: &RaftMetrics<C>| {
-        let acked = m.last_quorum_acked.is_some_and(|at| at.into_inner() > called);
+        let acked = m.last_quorum_acked.is_some_and(|at| at.into_inner() > called_at);
         // A leader knows what is committed only once an entry of its own term is.
-        let knows = m.cluster_committed.is_some_and(|log_id| log_id.leader_id.term == m.current_term);
-        (m.state == ServerState::Leader && acked && knows).then_some(m.cluster_committed)
+        let knows_committed =
+            m.cluster_committed.is_some_and(|log_id| log_id.leader_id.term == m.current_term);
+        (m.state == ServerState::Leader && acked && knows_committed).then_some(m.cluster_committed)
     };
     let Some(committed) = find_in_metrics(raft, wait, proven).await else { return false };
+
     let applied = |m: &RaftMetrics<C>| (m.last_applied >= committed).then_some(());
     find_in_metrics(raft, wait, applied).await.is_some()
 }
@@ -81,7 +85,7 @@ async fn find_in_metrics<T>(
     find: impl Fn(&RaftMetrics<C>) -> Option<T>,
 ) -> Option<T> {
     let mut metrics = raft.metrics();
-    let looking = async move {
+    let polling = async move {
         loop {
             let found = find(&metrics.borrow_and_update());
             if found.is_some() || metrics.changed().await.is_err() {
@@ -89,12 +93,12 @@ async fn find_in_metrics<T>(
             }
         }
     };
-    tokio::time::timeout(wait, looking).await.ok().flatten()
+    tokio::time::timeout(wait, polling).await.ok().flatten()
 }
 
-async fn round(raft: &Raft) -> Result<u64, CallError> {
+async fn run_round(raft: &Raft) -> Result<u64, CallError> {
     let round = raft.ensure_linearizable(ReadPolicy::ReadIndex);
-    match tokio::time::timeout(ROUND_MAX, round).await {
+    match tokio::time::timeout(ROUND_TIMEOUT, round).await {
         Ok(Ok(read)) => Ok(read.log_id().index),
         Ok(Err(e)) => Err(to_call_error(e)),
         Err(_) => Err(CallError::NoQuorum("the voters did not answer in time".into())),

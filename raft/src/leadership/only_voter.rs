@@ -7,23 +7,24 @@ use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 
 /// Gives an election the time to show in the metrics, so that it is not started twice.
-const PAUSE: Duration = Duration::from_millis(200);
+const ELECTION_DELAY: Duration = Duration::from_millis(200);
 
 /// Runs from when this member may be elected until consensus stops.
 pub(crate) async fn take_over(raft: Raft) {
     let mut server = raft.server_metrics();
     loop {
         let is_due = {
-            let seen = server.borrow_and_update();
-            seen.state == ServerState::Follower
-                && seen.committed_membership_config == seen.membership_config
-                && seen.membership_config.voter_ids().eq([seen.id])
+            let metrics = server.borrow_and_update();
+            metrics.state == ServerState::Follower
+                && metrics.committed_membership_config == metrics.membership_config
+                && metrics.membership_config.voter_ids().eq([metrics.id])
         };
+
         if is_due {
             if raft.trigger().elect(false).await.is_err() {
                 return;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(ELECTION_DELAY).await;
         }
         if server.changed().await.is_err() {
             return;

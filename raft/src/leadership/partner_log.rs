@@ -1,14 +1,14 @@
-//! Notices on a leader that its partner stores no more entries, as when that one's disk hangs.
+//! Notices on a leader that its partner stores no more entries, as when the partner's disk hangs.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How far a partner has come that lacks an entry which its leader has flushed.
+/// The position of a partner that lacks an entry which its leader has flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Behind {
     pub term: u64,
     pub round: u64,
-    /// The last entry that it is known to have.
+    /// The index of the last entry that the partner is known to have.
     pub matched: Option<u64>,
 }
 
@@ -17,9 +17,9 @@ pub(crate) struct Behind {
 pub(crate) struct PartnerLog(Option<(Behind, Instant)>);
 
 impl PartnerLog {
-    /// How long the partner has stood still. Both logs only grow in a term, so it can't have caught up between two looks
-    /// that find it at the same entry.
-    pub(crate) fn look(&mut self, behind: Option<Behind>, now: Instant) -> Duration {
+    /// Records the partner's position, and returns how long it has stood still. Both logs only grow in a term, so the
+    /// partner can't have caught up between two observations that find it at the same entry.
+    pub(crate) fn observe(&mut self, behind: Option<Behind>, now: Instant) -> Duration {
         let unchanged = self.0.filter(|(before, _)| Some(*before) == behind);
         let since = unchanged.map_or(now, |(_, since)| since);
         self.0 = behind.map(|behind| (behind, since));
@@ -34,7 +34,7 @@ mod tests {
     #[test]
     fn progress_a_new_term_and_a_new_round_restart_the_count() {
         let behind = |term, round, matched| Some(Behind { term, round, matched });
-        let looks = [
+        let observations = [
             (None, 0),
             (None, 0),
             (behind(1, 1, None), 0),
@@ -48,10 +48,11 @@ mod tests {
             (None, 0),
             (behind(2, 2, Some(7)), 0),
         ];
+
         let mut log = PartnerLog::default();
         let start = Instant::now();
-        for (second, (seen, still_s)) in (0..).zip(looks) {
-            let still = log.look(seen, start + Duration::from_secs(second));
+        for (second, (seen, still_s)) in (0..).zip(observations) {
+            let still = log.observe(seen, start + Duration::from_secs(second));
             assert_eq!(still, Duration::from_secs(still_s), "after {second} s");
         }
     }

@@ -1,6 +1,6 @@
 //! Stops members that have led the home without a part of its log. That takes a disk which was put back, and which then
-//! forms a majority with members that were off. Each half may have acknowledged writes, so neither is ever sent the other's
-//! log.
+//! forms a majority with members that were off. Each half may have acknowledged writes, so neither is ever sent the
+//! other's log.
 
 use crate::leadership::last_append::LeaderTerm;
 use crate::membership::rescue::raft_dir;
@@ -24,7 +24,7 @@ pub(crate) fn warning() -> Problem {
     Problem::new(ProblemCode::DiskRolledBack, text).advise(". ", hint)
 }
 
-/// It exists on a member that has stopped. `rescue` and `join` replace its folder.
+/// Returns the path of the file that marks a member which has stopped. `rescue` and `join` replace its folder.
 pub(crate) fn marker(data: &Path) -> PathBuf {
     raft_dir(data).join("split")
 }
@@ -41,25 +41,26 @@ pub(crate) fn compare(node: &Node, theirs: &Lineage) -> bool {
     if !must_stop && !theirs.has_split_from(&ours) {
         return false;
     }
-    if node.0.reverted.send_replace(Some(warning())).is_none() {
+
+    if node.0.rollback_warning.send_replace(Some(warning())).is_none() {
         tracing::error!("{}", warning());
     }
     if must_stop && !node.0.has_split.swap(true, Ordering::Relaxed) {
-        node.spawn_aside(stop(node.clone()));
+        node.spawn_on_daemon(stop(node.clone()));
     }
     true
 }
 
 /// Compares with the other histories that this member finds when it is about to send its log.
-pub(crate) async fn follow(node: Node, mut found: watch::Receiver<Lineage>) {
-    while found.changed().await.is_ok() {
-        let theirs = found.borrow_and_update().clone();
+pub(crate) async fn follow(node: Node, mut other_histories: watch::Receiver<Lineage>) {
+    while other_histories.changed().await.is_ok() {
+        let theirs = other_histories.borrow_and_update().clone();
         compare(&node, &theirs);
     }
 }
 
-/// Refuses to replace a committed entry. A leader's election is in its lineage only once it is applied, so the comparison
-/// before its first entries finds nothing. It compares again after this refusal.
+/// Refuses to replace a committed entry. A leader's election is in its lineage only once it is applied, so the
+/// comparison before its first entries finds nothing. The leader compares again after this refusal.
 pub(crate) fn ensure_keeps_committed(
     node: &Node,
     request: &AppendEntriesRequest<C>,
@@ -69,7 +70,8 @@ pub(crate) fn ensure_keeps_committed(
     if !sent.any(|id| contradicts(id, committed)) {
         return Ok(());
     }
-    // A leader that was replaced may well have other entries, and learns of its successor from openraft's answer.
+
+    // A leader that was replaced may well have other entries, and learns of its successor from openraft.
     let vote = node.raft().metrics().borrow_watched().vote;
     if LeaderTerm::of(&request.vote) < LeaderTerm::of(&vote) {
         return Ok(());

@@ -43,10 +43,10 @@ impl Player {
     }
 }
 
-/// Clones share it.
+/// The tie-breaker's stand-in, as far as this member answers for it. Clones share it.
 #[derive(Clone)]
 pub(crate) struct StandIn {
-    /// Locked while it is written.
+    /// The file of the last won round. It is locked while the file is written.
     file: Arc<Mutex<PathBuf>>,
     /// The last round that this member has won, as it is in the file.
     won: watch::Sender<Option<u64>>,
@@ -67,12 +67,13 @@ impl StandIn {
         })
     }
 
-    /// Blocks. A late win of an earlier round does not replace a later one.
+    /// Stores a win, and blocks meanwhile. A late win of an earlier round does not replace a later one.
     pub(crate) fn store_win(&self, round: u64, reserve: &Reserve) -> io::Result<()> {
         let file = self.file.lock();
         if *self.won.borrow() >= Some(round) {
             return Ok(());
         }
+
         let bytes = codec::encode(&round)?;
         reserve.write_with_reserve(|| durable_file::write_atomic(&file, &bytes))?;
         self.won.send_replace(Some(round));
@@ -85,14 +86,15 @@ impl StandIn {
 
     /// Returns once this member has won that stand-in's round.
     pub(crate) async fn played(&self, voter: NodeId) {
-        // It can't fail, for this has the sender.
+        // The wait can't fail, because `self` has the sender.
         drop(self.won.subscribe().wait_for(|won| is_played(voter, *won)).await);
     }
 
     /// Answers a request for a vote or a pre-vote. openraft asks for a vote only once it has flushed its own.
     pub(crate) fn vote(&self, voter: NodeId, request: &VoteRequest<C>) -> Result<VoteResponse<C>, NoAnswer> {
         let index = request.last_log_id.map_or(0, |id| id.index);
-        let is_electable = self.player.borrow().as_ref().is_some_and(|it| index >= it.committed_elsewhere);
+        let is_electable =
+            self.player.borrow().as_ref().is_some_and(|player| index >= player.committed_elsewhere);
         if !is_electable || !self.is_played(voter) {
             return Err(NoAnswer);
         }
@@ -103,18 +105,20 @@ impl StandIn {
     /// player has flushed, it could commit an entry with the loser that the winner then loses in a power cut.
     pub(crate) async fn confirm(&self, voter: NodeId, vote: VoteOf<C>, last: Option<LogIdOf<C>>) {
         self.played(voter).await;
-        let has_it = |player: &Option<Player>| player.as_ref().is_some_and(|it| it.has_flushed(vote, last));
-        // It can't fail, for this has the sender.
-        drop(self.player.subscribe().wait_for(has_it).await);
+        let has_flushed =
+            |player: &Option<Player>| player.as_ref().is_some_and(|player| player.has_flushed(vote, last));
+        // The wait can't fail, because `self` has the sender.
+        drop(self.player.subscribe().wait_for(has_flushed).await);
     }
 }
 
-/// Tells the stand-in what this member has flushed, and acts on each win. Runs from when this member may vote, and has
-/// asked the others what they have committed, until consensus stops.
+/// Reports to the stand-in what this member has flushed, and acts on each win. Runs from when this member may vote, and
+/// has asked the others what they have committed, until consensus stops.
 pub(crate) async fn play(node: Node) {
     if split_home::has_stopped(&node) {
         return;
     }
+
     let committed_elsewhere = *node.0.committed_elsewhere.borrow();
     let mut leadership = node.leadership();
     let mut progress = node.raft().watch_log_progress();
@@ -125,28 +129,31 @@ pub(crate) async fn play(node: Node) {
     loop {
         let is_armed = leadership.borrow_and_update().voters.iter().copied().any(is_stand_in);
         node.0.stand_in.player.send_replace(Some(Player { flushed: progress.get(), committed_elsewhere }));
-        let goes_on = tokio::select! {
+        let is_running = tokio::select! {
             changed = progress.changed(), if is_armed => changed.is_ok(),
             changed = leadership.changed() => changed.is_ok(),
             changed = won.changed() => changed.is_ok() && use_win(&node).await,
         };
-        if !goes_on {
+        if !is_running {
             return;
         }
     }
 }
 
-/// Saves the wait for a timer. openraft ignores whichever of the two does not fit this member's role. Returns false if
-/// consensus has stopped.
+/// Triggers a heartbeat and an election, which saves the wait for a timer. openraft ignores whichever of the two does
+/// not fit this member's role. Returns false if consensus has stopped.
 async fn use_win(node: &Node) -> bool {
     if !node.plays_stand_in() || rolled_back_disk::is_behind(node) {
         return true;
     }
-    // The answer ends a silence that `check_quorum` has begun.
+
+    // The response to the heartbeat ends a silence that `check_quorum` has begun.
     if node.raft().trigger().heartbeat().await.is_err() {
         return false;
     }
-    // With a pre-vote, which is not held while this member has promised a leader to vote for no other.
+
+    // The election begins with a pre-vote, which is not held while this member has promised a leader to vote for no
+    // other.
     node.raft().trigger().elect(true).await.is_ok()
 }
 
@@ -202,7 +209,7 @@ mod tests {
         let winner = winner_of(1, dir.path());
         let grants = |round, index| {
             let request = VoteRequest::<C>::new(VoteOf::<C>::new(4, 1), entry(index));
-            winner.vote(stand_in(round), &request).is_ok_and(|answer| answer.vote_granted)
+            winner.vote(stand_in(round), &request).is_ok_and(|response| response.vote_granted)
         };
         assert!(!grants(1, 7), "the others were not asked yet");
 

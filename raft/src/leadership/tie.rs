@@ -1,4 +1,4 @@
-//! What the daemon needs to break a tie: whether a win would help this member, and how long its partner has been silent.
+//! What the daemon needs to break a tie: whether a win would help this member, and how long its partner is silent.
 
 use crate::leadership::partner_log::Behind;
 use crate::leadership::split_home;
@@ -17,30 +17,31 @@ use thermidor_model::tie_breaker::{round_of, stand_in};
 use tokio::time::Instant;
 
 /// A partner that stores no entry for this long counts as silent, even if it answers heartbeats.
-const STANDSTILL_MAX: Duration = Duration::from_secs(3);
+const STANDSTILL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A member whose own write has taken this long claims nothing for now. It could not store a win, which would only block
-/// its partner.
-const OWN_WRITE_MAX: Duration = Duration::from_secs(1);
+/// A member whose own write has taken this long claims nothing for now. It could not store a win, which would only
+/// block its partner.
+const OWN_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A round whose win lets this member lead without its partner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tie {
     pub round: u64,
     pub partner: NodeId,
-    /// Since the partner last led this member or followed it, or else since this member's start. For a partner
-    /// that has stopped storing entries, since the first call of [`Node::tie`] that found it so.
+    /// The time since the partner last led this member or followed it, or else since this member's start. For a partner
+    /// that has stopped storing entries, it counts from the first call of [`Node::tie`] that found it so.
     pub partner_silent: Duration,
     pub is_won: bool,
 }
 
 impl Node {
-    /// By the newest membership, committed or not. `None` also if this member could not lead anyway: its consensus has
-    /// stopped, its disk hangs, or it lacks an entry that its partner has committed. Its win would only keep the partner
-    /// from leading.
+    /// Returns the tie under the newest membership, committed or not. Returns `None` if there is none, or if this
+    /// member could not lead anyway: its consensus has stopped, its disk hangs, or it lacks an entry that its partner
+    /// has committed. Its win would only keep the partner from leading.
     pub fn tie(&self) -> Option<Tie> {
         let is_published_as_leader = self.0.leadership.borrow().is_me;
-        let flushed = self.raft().watch_log_progress().get().and_then(|it| it.last_log_id).map(|id| id.index);
+        let flushed =
+            self.raft().watch_log_progress().get().and_then(|point| point.last_log_id).map(|id| id.index);
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let sets = metrics.membership_config.membership().get_joint_config();
@@ -48,17 +49,18 @@ impl Node {
 
         let is_won = self.0.stand_in.is_played(stand_in(round));
         let has_stopped = metrics.running_state.is_err() || split_home::has_stopped(self);
-        let gives_way = !is_won && self.0.log.write_duration() > stretched(OWN_WRITE_MAX);
+        let gives_way = !is_won && self.0.log.write_duration() > stretched(OWN_WRITE_TIMEOUT);
         let committed_elsewhere = *self.0.committed_elsewhere.borrow();
         if has_stopped || gives_way || metrics.last_log_index.unwrap_or(0) < committed_elsewhere {
             return None;
         }
 
-        let leaderless = self.0.taken.silence();
-        let acknowledged = metrics.heartbeat.as_ref().and_then(|heard| *heard.get(&partner)?);
-        let unheard = match acknowledged {
+        let leaderless = self.0.last_append.silence();
+        let acknowledged =
+            metrics.heartbeat.as_ref().and_then(|acknowledgements| *acknowledgements.get(&partner)?);
+        let silence = match acknowledged {
             Some(at) => elapsed(&at).min(leaderless),
-            // It has just given way to its partner, and the end of its leadership is not recorded yet.
+            // This member has just given way to its partner, and the end of its leadership is not recorded yet.
             None if is_published_as_leader && metrics.state != ServerState::Leader => Duration::ZERO,
             None => leaderless,
         };
@@ -67,9 +69,10 @@ impl Node {
         let matched = metrics.replication.as_ref().and_then(|all| all.get(&partner).copied());
         let behind = matched
             .map(|entry| Behind { term: metrics.current_term, round, matched: entry.map(|id| id.index) })
-            .filter(|it| it.matched < flushed);
-        let still = self.0.partner_log.lock().look(behind, Instant::now());
-        let partner_silent = if still < stretched(STANDSTILL_MAX) { unheard } else { unheard.max(still) };
+            .filter(|position| position.matched < flushed);
+        let standstill = self.0.partner_log.lock().observe(behind, Instant::now());
+        let partner_silent =
+            if standstill < stretched(STANDSTILL_TIMEOUT) { silence } else { silence.max(standstill) };
         Some(Tie { round, partner, partner_silent, is_won })
     }
 

@@ -10,7 +10,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use thermidor_model::NodeId;
 
 pub(super) const SERVICE: &str = "_thermidor._tcp.local.";
-/// Bytes of a signed address; one of IPv4 is mapped to IPv6.
+
+/// The length of a signed address. An IPv4 address is mapped to IPv6.
 const IP_BYTES: usize = 16;
 /// More addresses do not fit into one property (RFC 6763, 6.1).
 const IPS_MAX: usize = 15;
@@ -18,16 +19,16 @@ const IPS_MAX: usize = 15;
 /// What this member announces.
 pub(super) struct Announcement<'a> {
     pub(super) home: &'a str,
-    /// Tells the home from others of the same name.
+    /// Distinguishes the home from others of the same name.
     pub(super) id: &'a str,
     pub(super) member: NodeId,
     pub(super) port: u16,
     pub(super) ips: &'a [IpAddr],
 }
 
-/// Where another member says that it is.
+/// The addresses that another member has announced.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Sighting {
+pub(super) struct AnnouncedAddresses {
     pub(super) member: NodeId,
     pub(super) addresses: Vec<SocketAddr>,
     /// Whether the member's key has signed these addresses.
@@ -35,7 +36,7 @@ pub(super) struct Sighting {
 }
 
 impl Announcement<'_> {
-    /// The records of DNS-SD. Versions that do not sign read only `home`, `member`, `id` and the address records.
+    /// Returns the DNS-SD records. Versions that do not sign read only `home`, `member`, `id` and the address records.
     pub(super) fn service(&self, own: &CertifiedKey) -> Result<ServiceInfo, mdns_sd::Error> {
         let ips: Vec<u8> = self.ips.iter().take(IPS_MAX).flat_map(|ip| octets(*ip)).collect();
         let mut properties = vec![
@@ -43,18 +44,19 @@ impl Announcement<'_> {
             TxtProperty::from(("member", self.member.to_string())),
             TxtProperty::from(("id", self.id)),
         ];
-        if let Some(signature) = Signature::new(own, &message(self.member, self.port, &ips)) {
+        if let Some(signature) = Signature::new(own, &signed_message(self.member, self.port, &ips)) {
             let signed = [("ips", ips), ("key", signature.key), ("signature", signature.bytes)];
             properties.extend(signed.map(TxtProperty::from));
         }
-        // A new name each time: no cache mixes these records with earlier ones, and no stranger has the name already.
+
+        // The name is new each time, so no cache mixes these records with earlier ones, and no stranger has it already.
         let name = format!("thermidor-{}-{:016x}", self.member, rand::random::<u64>());
         ServiceInfo::new(SERVICE, &name, &format!("{name}.local."), self.ips, self.port, properties)
     }
 }
 
 /// The bytes that are signed.
-fn message(member: NodeId, port: u16, ips: &[u8]) -> Vec<u8> {
+fn signed_message(member: NodeId, port: u16, ips: &[u8]) -> Vec<u8> {
     let mut message = format!("thermidor announcement 1: member {member}, port {port}, at ").into_bytes();
     message.extend_from_slice(ips);
     message
@@ -68,24 +70,26 @@ fn octets(ip: IpAddr) -> [u8; IP_BYTES] {
     ip.octets()
 }
 
-/// What to believe of an announcement, in a home with this identifier. `key_of` gives the hash of a
-/// member's key.
-pub(super) fn believed(
+/// Returns the part of an announcement that can be believed in a home with this identifier. `key_of` gives the hash of
+/// a member's key.
+pub(super) fn verify_announcement(
     service: &ResolvedService,
     own_id: &str,
     key_of: impl Fn(NodeId) -> Option<String>,
-) -> Option<Sighting> {
+) -> Option<AnnouncedAddresses> {
     let member: NodeId = service.get_property_val_str("member")?.parse().ok()?;
     let key = key_of(member);
     let mut addresses = addresses(service);
+
     // The identifier does not matter here: a member that was off during a key rotation has another one.
     if let Some(signed) = key.as_deref().and_then(|key| signed_ips(service, member, key)) {
-        // The address records name those of this network, and anybody can add to them.
+        // The address records name the addresses in this network, but anybody can add to them.
         addresses.retain(|address| signed.chunks(IP_BYTES).any(|ip| *ip == octets(address.ip())));
-        return Some(Sighting { member, addresses, is_signed: true });
+        return Some(AnnouncedAddresses { member, addresses, is_signed: true });
     }
+
     let is_of_this_home = service.get_property_val_str("id") == Some(own_id);
-    (is_of_this_home && key.is_none()).then_some(Sighting { member, addresses, is_signed: false })
+    (is_of_this_home && key.is_none()).then_some(AnnouncedAddresses { member, addresses, is_signed: false })
 }
 
 /// The addresses in an announcement, if the key with this hash has signed them.
@@ -94,7 +98,7 @@ fn signed_ips<'a>(service: &'a ResolvedService, member: NodeId, key_hash: &str) 
     let key = property(service, "key")?.to_vec();
     let bytes = property(service, "signature")?.to_vec();
     let signature = Signature { key, bytes };
-    signature.is_by(key_hash, &message(member, service.get_port(), ips)).then_some(ips)
+    signature.is_signed_by(key_hash, &signed_message(member, service.get_port(), ips)).then_some(ips)
 }
 
 fn property<'a>(service: &'a ResolvedService, name: &str) -> Option<&'a [u8]> {
@@ -103,12 +107,13 @@ fn property<'a>(service: &'a ResolvedService, name: &str) -> Option<&'a [u8]> {
 
 /// The addresses in the address records, which are not signed.
 pub(super) fn addresses(service: &ResolvedService) -> Vec<SocketAddr> {
-    let ips = storable(service.get_addresses().iter().map(|ip| ip.to_ip_addr()).collect());
+    let ips = storable_ips(service.get_addresses().iter().map(|ip| ip.to_ip_addr()).collect());
     ips.into_iter().map(|ip| SocketAddr::new(ip, service.get_port())).collect()
 }
 
-/// In order, those of IPv4 first. An IPv6 address of one link is left out: it means something else on each machine.
-pub(super) fn storable(mut ips: Vec<IpAddr>) -> Vec<IpAddr> {
+/// Sorts addresses, with IPv4 first, and removes duplicates. A link-local IPv6 address is left out, because it means
+/// something else on each machine.
+pub(super) fn storable_ips(mut ips: Vec<IpAddr>) -> Vec<IpAddr> {
     ips.retain(|ip| !matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local()));
     ips.sort();
     ips.dedup();
@@ -149,9 +154,9 @@ mod tests {
         info.unwrap().as_resolved_service()
     }
 
-    fn sighting(is_signed: bool) -> Option<Sighting> {
+    fn observation(is_signed: bool) -> Option<AnnouncedAddresses> {
         let addresses = ips().into_iter().map(|ip| SocketAddr::new(ip, PORT)).collect();
-        Some(Sighting { member: 2, addresses, is_signed })
+        Some(AnnouncedAddresses { member: 2, addresses, is_signed })
     }
 
     fn with_property(mut service: ResolvedService, name: &str, value: &[u8]) -> ResolvedService {
@@ -167,7 +172,7 @@ mod tests {
         let (own, hash) = key();
         let service = announced(&own, &ips());
         for id in [ID, "after a rotation"] {
-            assert_eq!(believed(&service, id, |_| Some(hash.clone())), sighting(true), "{id}");
+            assert_eq!(verify_announcement(&service, id, |_| Some(hash.clone())), observation(true), "{id}");
         }
     }
 
@@ -175,9 +180,10 @@ mod tests {
     fn nothing_is_believed_that_the_members_key_has_not_signed() {
         let (own, hash) = key();
         let (other, _) = key();
-        let believe = |service: &ResolvedService| believed(service, ID, |_| Some(hash.clone()));
+        let believe = |service: &ResolvedService| verify_announcement(service, ID, |_| Some(hash.clone()));
         let real = || announced(&own, &ips());
         let elsewhere: IpAddr = "192.168.178.2".parse().unwrap();
+
         let mut other_port = real();
         other_port.port += 1;
         let refused = [
@@ -192,22 +198,23 @@ mod tests {
         for service in &refused {
             assert_eq!(believe(service), None, "{service:?}");
         }
+
         let mut more_records = real();
         more_records.addresses.insert(ScopedIp::from(elsewhere));
-        assert_eq!(believe(&more_records), sighting(true));
+        assert_eq!(believe(&more_records), observation(true));
     }
 
     #[test]
     fn an_unsigned_announcement_counts_only_while_its_members_key_is_unknown() {
-        assert_eq!(believed(&unsigned(), ID, |_| None), sighting(false));
-        assert_eq!(believed(&unsigned(), "another home", |_| None), None);
+        assert_eq!(verify_announcement(&unsigned(), ID, |_| None), observation(false));
+        assert_eq!(verify_announcement(&unsigned(), "another home", |_| None), None);
     }
 
     #[test]
     fn a_machine_with_very_many_addresses_signs_the_first_ones() {
         let (own, hash) = key();
         let many: Vec<IpAddr> = (1..=40).map(|host: u8| IpAddr::from([10, 0, 0, host])).collect();
-        let seen = believed(&announced(&own, &many), ID, |_| Some(hash.clone())).unwrap();
+        let seen = verify_announcement(&announced(&own, &many), ID, |_| Some(hash.clone())).unwrap();
         assert_eq!(seen.addresses.len(), IPS_MAX);
     }
 }

@@ -1,13 +1,15 @@
 //! `init`: creates a home of one radiator. This makes the identity; the first start of the daemon founds the home.
 
 use crate::codec;
-use crate::identity::{Authority, HomeKey, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of};
+use crate::identity::{
+    Authority, HomeKey, Identity, IdentityError, IdentityParts, LocalMember, MemberKey, identity_dir,
+};
 use crate::node::Node;
 use crate::node::start::StartError;
 use openraft::BasicNode;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_host::durable_file;
@@ -18,7 +20,7 @@ use thermidor_model::{Command, Outcome, RadiatorName};
 use tokio::time::Instant;
 
 /// A home of one is founded in milliseconds; a disk that takes longer is broken.
-const FOUNDING_MAX: Duration = Duration::from_secs(20);
+const FOUNDING_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone)]
 pub struct InitOptions {
@@ -28,7 +30,7 @@ pub struct InitOptions {
     pub radiator: RadiatorName,
     /// The address to listen on.
     pub listen: SocketAddr,
-    /// The address at which other members reach this one; `None`: the one it listens on.
+    /// The address at which other members reach this one, or `None` for the one that it listens on.
     pub advertise: Option<SocketAddr>,
     pub timing: Timing,
 }
@@ -42,7 +44,7 @@ pub(super) const ADDRESS_HINT: &str = "name it with --listen IP";
 pub enum InitError {
     #[error("{0} belongs to a home already")]
     Already(PathBuf),
-    /// It listens on all addresses, and none was given to reach it at.
+    /// The machine listens on all addresses, and none was given to reach it at.
     #[error("other radiators need one address to reach this one")]
     Address,
     #[error("the home's timing is invalid: {0}")]
@@ -54,7 +56,7 @@ pub enum InitError {
 }
 
 impl InitError {
-    /// What to do next.
+    /// Returns what the user can do about this error.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Already(_) => Some(ALREADY_HINT),
@@ -75,9 +77,9 @@ struct BootstrapProposal {
 }
 
 /// The address at which other members reach this one. Port 0 stands for the listener's port.
-pub(crate) fn advertised(listen: SocketAddr, advertise: Option<SocketAddr>) -> Option<SocketAddr> {
-    let unspecified = |ip: IpAddr| ip.is_unspecified();
-    advertise.or(Some(listen)).filter(|address| !unspecified(address.ip()))
+pub(crate) fn address_to_advertise(listen: SocketAddr, advertise: Option<SocketAddr>) -> Option<SocketAddr> {
+    let address = advertise.unwrap_or(listen);
+    if address.ip().is_unspecified() { None } else { Some(address) }
 }
 
 fn path(data: &Path) -> PathBuf {
@@ -92,20 +94,23 @@ pub fn init(options: &InitOptions) -> Result<(), InitError> {
         return Err(InitError::Already(data.clone()));
     }
     timing.check().map_err(InitError::Timing)?;
-    let address = advertised(*listen, *advertise).ok_or(InitError::Address)?;
+    let address = address_to_advertise(*listen, *advertise).ok_or(InitError::Address)?;
+
     durable_file::make_dir(data).map_err(|e| InitError::Io(data.clone(), e))?;
     let authority = Authority::generate(home)?;
     let key = MemberKey::generate()?;
+
     let founding = BootstrapProposal {
         home: home.clone(),
         radiator: radiator.clone(),
         authority_pem: authority.pem().to_string(),
         timing: *timing,
     };
-    // Written before the identity, since with that the folder belongs to a member.
+    // This is written before the identity, since with an identity the folder belongs to a member.
     let bytes = codec::encode(&founding).map_err(|e| InitError::Io(path(data), e.into()))?;
     durable_file::write_atomic(&path(data), &bytes).map_err(|e| InitError::Io(path(data), e))?;
-    let parts = Parts {
+
+    let parts = IdentityParts {
         own: LocalMember {
             node: 1,
             home: home.clone(),
@@ -119,7 +124,7 @@ pub fn init(options: &InitOptions) -> Result<(), InitError> {
         authority_key_pem: Some(authority.key_pem().to_string()),
         home_keys: BTreeMap::from([(0, HomeKey::generate()?)]),
     };
-    parts.store(&key.pem(), &dir_of(data))?;
+    parts.store(&key.pem(), &identity_dir(data))?;
     Ok(())
 }
 
@@ -131,19 +136,21 @@ pub(crate) fn is_unfinished(data: &Path) -> std::io::Result<bool> {
 /// Founds the home if this folder was just initialised, or if an earlier first start was interrupted.
 pub(crate) async fn bootstrap_if_new(node: &Node) -> Result<(), StartError> {
     let file = path(&node.0.data);
-    let io = |e| StartError::Io(format!("{} can't be read", file.display()), e);
-    let Some(bytes) = durable_file::read_if_there(&file).map_err(io)? else { return Ok(()) };
+    let io_error = |e| StartError::Io(format!("{} can't be read", file.display()), e);
+    let Some(bytes) = durable_file::read_if_there(&file).map_err(io_error)? else { return Ok(()) };
     if !node.has_begun() {
         // The previous version has founded the home.
-        return durable_file::remove_if_there(&file).map(drop).map_err(io);
+        return durable_file::remove_if_there(&file).map(drop).map_err(io_error);
     }
-    let founding: BootstrapProposal = codec::decode(&bytes).map_err(|e| io(e.into()))?;
+
+    let founding: BootstrapProposal = codec::decode(&bytes).map_err(|e| io_error(e.into()))?;
     let raft_error = |e: &dyn std::error::Error| StartError::Raft(e.to_string());
     if !node.raft().is_initialized().await.map_err(|e| raft_error(&e))? {
         let members = BTreeMap::from([(node.id(), BasicNode::new(node.address()))]);
         node.raft().initialize(members).await.map_err(|e| raft_error(&e))?;
     }
     node.raft().runtime_config().elect(true);
+
     let command = Command::Found {
         home: founding.home,
         radiator: founding.radiator,
@@ -151,11 +158,12 @@ pub(crate) async fn bootstrap_if_new(node: &Node) -> Result<(), StartError> {
         authority_pem: founding.authority_pem,
         timing: founding.timing,
     };
-    let deadline = Instant::now() + FOUNDING_MAX;
-    // Refused: an earlier start founded the home and could not remove the file.
+    let deadline = Instant::now() + FOUNDING_TIMEOUT;
+    // A refusal means that an earlier start founded the home and could not remove the file.
     if let Outcome::Refused(why) = node.propose(command, deadline).await.map_err(|e| raft_error(&e))? {
         tracing::debug!(%why, "the home was founded before");
     }
     node.pin_key(deadline).await.map_err(|e| raft_error(&e))?;
-    durable_file::remove_if_there(&file).map(drop).map_err(io)
+
+    durable_file::remove_if_there(&file).map(drop).map_err(io_error)
 }

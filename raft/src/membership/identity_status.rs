@@ -1,7 +1,7 @@
 //! A machine that has an identity and a token asks the token's home whether that identity still counts.
 
 use crate::identity::Identity;
-use crate::membership::join::{JoinError, ask_anyone};
+use crate::membership::join::{JoinError, request_any_member};
 use crate::membership::join_token::Token;
 use crate::node::{Node, Refusal, decode, encode};
 use crate::rpc::connection::RequestError;
@@ -15,12 +15,12 @@ pub(crate) const VERB: &str = "home/standing";
 #[derive(Serialize, Deserialize)]
 struct IdentityRequest {
     node: NodeId,
-    /// BLAKE3 of its public key, hex.
+    /// The BLAKE3 hash of the machine's public key, in hex.
     key: String,
 }
 
 #[derive(Serialize, Deserialize)]
-struct IdentityAnswer {
+struct IdentityResponse {
     generation: u64,
     /// The home has a member with this number and this key.
     is_member: bool,
@@ -28,16 +28,16 @@ struct IdentityAnswer {
     has_left: bool,
 }
 
-/// What a home says about a machine's identity.
+/// The status of a machine's identity, as a home reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IdentityStatus {
     Member,
     Refused(Refusal),
-    /// It is another home, or can't tell.
+    /// The home that was asked is another one, or does not know.
     Unknown,
 }
 
-impl IdentityAnswer {
+impl IdentityResponse {
     /// Numbers and generations of another home mean nothing for this identity.
     fn status(&self, own_generation: u64, is_own_home: bool) -> IdentityStatus {
         match self.generation {
@@ -53,18 +53,18 @@ impl IdentityAnswer {
 /// Asks the home of a token about this identity. The token is not used up, and its secret is not sent.
 pub async fn identity_status(identity: &Identity, token: &Token) -> Result<IdentityStatus, JoinError> {
     let request = IdentityRequest { node: identity.node(), key: identity.member_key.clone() };
-    let answer: IdentityAnswer = ask_anyone(token, VERB, &request).await?;
-    Ok(answer.status(identity.generation, token.fingerprint == identity.fingerprint()))
+    let response: IdentityResponse = request_any_member(token, VERB, &request).await?;
+    Ok(response.status(identity.generation, token.fingerprint == identity.fingerprint()))
 }
 
-pub(crate) fn answer(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {
-    let asked: IdentityRequest = decode(body)?;
+pub(crate) fn handle_request(node: &Node, body: &[u8]) -> Result<Bytes, RequestError> {
+    let request: IdentityRequest = decode(body)?;
     let state = node.state().borrow();
-    let is_listed = state.members.contains_key(&asked.node);
-    encode(&IdentityAnswer {
+    let is_listed = state.members.contains_key(&request.node);
+    encode(&IdentityResponse {
         generation: node.identity().generation,
-        is_member: is_listed && state.keys.members.get(&asked.node) == Some(&asked.key),
-        has_left: !is_listed && asked.node < state.next_node,
+        is_member: is_listed && state.keys.members.get(&request.node) == Some(&request.key),
+        has_left: !is_listed && request.node < state.next_node,
     })
 }
 
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn only_its_own_home_can_refuse_a_machine_and_no_earlier_generation_of_it() {
         let status = |generation, is_member, has_left, is_own_home| {
-            IdentityAnswer { generation, is_member, has_left }.status(2, is_own_home)
+            IdentityResponse { generation, is_member, has_left }.status(2, is_own_home)
         };
         assert_eq!(status(2, true, false, true), IdentityStatus::Member);
         assert_eq!(
@@ -85,6 +85,7 @@ mod tests {
         );
         assert_eq!(status(2, false, true, true), IdentityStatus::Refused(Refusal::Left));
         assert_eq!(status(3, true, false, true), IdentityStatus::Refused(Refusal::Outdated));
+
         assert_eq!(
             status(2, false, false, true),
             IdentityStatus::Unknown,

@@ -5,6 +5,7 @@ use crate::membership::join_code::OpenCode;
 use crate::membership::join_token::{Token, TokenError};
 use crate::node::Node;
 use ring::rand::{SecureRandom, SystemRandom};
+use std::net::SocketAddr;
 use std::time::Duration;
 use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_model::name::UnixMs;
@@ -15,10 +16,11 @@ use tokio::time::Instant;
 const SECRET_BYTES: usize = 20;
 /// The most members that a token names.
 const ADDRESSES_MAX: usize = 5;
+
 /// How long the home has to agree on a new token. Without a quorum this ends in an error.
-const INVITE_MAX: Duration = Duration::from_secs(10);
+const INVITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a member that does not know an invitation waits for the home's latest state.
-const CATCH_UP_MAX: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The hash of a secret; the home's state holds nothing else of it. A witness's invitation has another kind of hash, so
 /// that no member of any version finds it for a machine that wants to be a radiator.
@@ -52,7 +54,7 @@ fn time_of_join(now_ms: UnixMs, expires_ms: UnixMs, is_in_time: Option<bool>) ->
 /// An invitation that a machine has shown.
 pub(super) struct ShownInvitation {
     pub(super) token_hash: String,
-    /// Whether the home has it. If not, the join is refused with the reason.
+    /// Whether the home's state has this invitation. If not, the join is refused with the reason.
     pub(super) is_known: bool,
     /// The time with which the join is proposed.
     pub(super) at_ms: UnixMs,
@@ -65,7 +67,7 @@ impl Node {
         self.invite_as(Role::Radiator, ttl).await
     }
 
-    /// The same for a machine that may only be a witness.
+    /// Like [`Self::invite`], for a machine that may only be a witness.
     pub async fn invite_witness(&self, ttl: Duration) -> Result<Token, TokenError> {
         self.invite_as(Role::Witness, ttl).await
     }
@@ -75,42 +77,50 @@ impl Node {
         if identity.own.keys != self.state().borrow().keys.number {
             return Err(TokenError::OldKeys);
         }
+
         let mut bytes = [0; SECRET_BYTES];
         SystemRandom::new().fill(&mut bytes).map_err(|_| IdentityError::Random)?;
         let secret = hex::encode(bytes);
         let token_hash = hash_of(&secret, role);
+
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let now_ms = self.home_time_ms().await;
         let ends_ns = boottime_ns().saturating_add(ttl_ms.saturating_mul(1_000_000));
         let command =
             Command::Invite { token_hash: token_hash.clone(), expires_ms: now_ms.saturating_add(ttl_ms) };
-        let outcome = self.propose_once_at(now_ms, command, Instant::now() + INVITE_MAX).await?;
-        if let Outcome::Refused(why) = outcome {
-            return Err(TokenError::Refused(why));
+        let outcome = self.propose_once_at(now_ms, command, Instant::now() + INVITE_TIMEOUT).await?;
+        if let Outcome::Refused(refusal) = outcome {
+            return Err(TokenError::Refused(refusal));
         }
+
         let state = self.state().borrow();
         {
             let mut ends = self.0.invitation_ends_ns.lock();
             ends.retain(|hash, _| state.tokens.contains_key(hash));
             ends.insert(token_hash.clone(), ends_ns);
         }
-        // This member comes first: it is certainly reachable, and it knows best when the invitation ends.
-        let may_issue = state.members.iter().filter(|(_, member)| member.role == Role::Radiator);
-        let mut radiators: Vec<_> =
-            may_issue.map(|(id, member)| (*id != self.id(), member.address)).collect();
-        radiators.sort_by_key(|(other, _)| *other);
+
         let token = Token {
             home: identity.own.home.clone(),
             fingerprint: identity.fingerprint(),
             role,
             secret,
-            addresses: radiators.into_iter().map(|(_, address)| address).take(ADDRESSES_MAX).collect(),
+            addresses: self.admitting_addresses(&state),
         };
         *self.0.join_code.lock() = Some(OpenCode::new(token.text(), token_hash, ttl));
         Ok(token)
     }
 
-    /// Finds the invitation of a machine that wants to join in this role. Fails if it is one for a lesser role.
+    /// Returns the addresses of the radiators that a token names. This member comes first: it is certainly reachable,
+    /// and it knows best when the invitation ends.
+    fn admitting_addresses(&self, state: &State) -> Vec<SocketAddr> {
+        let mut radiators: Vec<_> =
+            state.members.iter().filter(|(_, member)| member.role == Role::Radiator).collect();
+        radiators.sort_by_key(|(id, _)| **id != self.id());
+        radiators.into_iter().map(|(_, member)| member.address).take(ADDRESSES_MAX).collect()
+    }
+
+    /// Finds the invitation of a machine that wants to join in this role. Fails if the invitation is for a lesser role.
     pub(super) async fn invitation(
         &self,
         secret: &str,
@@ -118,9 +128,10 @@ impl Node {
     ) -> Result<ShownInvitation, Box<Problem>> {
         let mut state = self.state().borrow();
         if invited_role(&state, secret).is_none() {
-            // Without a leader the join fails too, and says why.
-            state = self.current_state(Instant::now() + CATCH_UP_MAX).await.unwrap_or(state);
+            // Without a leader the join fails too, and reports the reason.
+            state = self.current_state(Instant::now() + CATCH_UP_TIMEOUT).await.unwrap_or(state);
         }
+
         let role = invited_role(&state, secret).unwrap_or(Role::Radiator);
         if role == Role::Witness && wanted == Role::Radiator {
             let problem = Problem::new(ProblemCode::Refused, "this token is for a witness");
@@ -128,6 +139,7 @@ impl Node {
                 problem.advise(": ", "add `--witness`, or ask for another one with `thermidor invite`"),
             ));
         }
+
         let token_hash = hash_of(secret, role);
         let expires_ms = state.tokens.get(&token_hash).map(|invitation| invitation.expires_ms);
         let is_in_time = self.0.invitation_ends_ns.lock().get(&token_hash).map(|ends| boottime_ns() < *ends);
@@ -162,6 +174,7 @@ mod tests {
             let at_ms = time_of_join(now_ms, expires_ms, is_in_time);
             matches!(state.apply(&Proposal { at_ms, command }), Outcome::Joined(_))
         };
+
         for now_ms in [45 * YEAR_MS, 55 * YEAR_MS] {
             assert!(admits(now_ms, Some(true)) && !admits(now_ms, Some(false)), "{now_ms}");
         }

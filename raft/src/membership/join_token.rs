@@ -10,15 +10,15 @@ use thermidor_model::state::Role;
 
 /// The beginning of every token: its kind and version.
 const PREFIX: &str = "thermidor-1";
-/// Follows it in a witness's token.
-const FOR_WITNESS: &str = "-witness";
+/// Follows the prefix in a witness's token.
+const WITNESS_SUFFIX: &str = "-witness";
 
 /// Why a token is invalid, or could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     #[error("this is not a join token, which begins with `{PREFIX}/`")]
     Form,
-    /// The checksum at its end is wrong.
+    /// The checksum at the token's end is wrong.
     #[error("this token was not copied whole")]
     Damaged,
     #[error(transparent)]
@@ -32,7 +32,7 @@ pub enum TokenError {
 }
 
 impl TokenError {
-    /// What to do next.
+    /// Returns what the user can do about this error.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Form | Self::Damaged => Some("copy the whole line that `thermidor invite` printed"),
@@ -47,9 +47,9 @@ impl TokenError {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     pub home: HomeName,
-    /// BLAKE3 of the authority's certificate, hex.
+    /// The BLAKE3 hash of the authority's certificate, in hex.
     pub fingerprint: String,
-    /// The most that the machine may become. The home enforces that; here it only spares the machine a flag.
+    /// The highest role that the machine may get. The home enforces that; here it only spares the machine a flag.
     pub role: Role,
     /// Members that can admit the new machine.
     pub addresses: Vec<SocketAddr>,
@@ -65,7 +65,7 @@ impl fmt::Debug for Token {
     }
 }
 
-fn check_of(body: &str) -> String {
+fn checksum_of(body: &str) -> String {
     blake3::hash(body.as_bytes()).to_hex()[..8].to_string()
 }
 
@@ -73,7 +73,7 @@ impl Token {
     /// The text to print. It is a secret: with it any machine can join until it expires.
     pub fn text(&self) -> String {
         let addresses: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
-        let role = if self.role == Role::Witness { FOR_WITNESS } else { "" };
+        let role = if self.role == Role::Witness { WITNESS_SUFFIX } else { "" };
         let body = format!(
             "{PREFIX}{role}/{}/{}/{}/{}",
             self.home,
@@ -81,7 +81,7 @@ impl Token {
             self.secret,
             addresses.join(",")
         );
-        format!("{body}/{}", check_of(&body))
+        format!("{body}/{}", checksum_of(&body))
     }
 }
 
@@ -93,10 +93,12 @@ impl FromStr for Token {
         if !text.starts_with(PREFIX) {
             return Err(TokenError::Form);
         }
-        let (body, check) = text.rsplit_once('/').ok_or(TokenError::Form)?;
-        if check != check_of(body) {
+
+        let (body, checksum) = text.rsplit_once('/').ok_or(TokenError::Form)?;
+        if checksum != checksum_of(body) {
             return Err(TokenError::Damaged);
         }
+
         let parts: Vec<&str> = body.split('/').collect();
         let [kind, home, fingerprint, secret, addresses] = parts.as_slice() else {
             return Err(TokenError::Form);
@@ -105,7 +107,7 @@ impl FromStr for Token {
         Ok(Self {
             home: HomeName::new(*home).map_err(|_| TokenError::Form)?,
             fingerprint: (*fingerprint).to_string(),
-            role: if kind.ends_with(FOR_WITNESS) { Role::Witness } else { Role::Radiator },
+            role: if kind.ends_with(WITNESS_SUFFIX) { Role::Witness } else { Role::Radiator },
             secret: (*secret).to_string(),
             addresses: addresses.map_err(|_| TokenError::Form)?,
         })
@@ -125,11 +127,13 @@ mod tests {
             secret: "cd".repeat(20),
             addresses: vec!["10.0.0.1:7600".parse().unwrap(), "[fe80::1]:7600".parse().unwrap()],
         };
+
         let text = token.text();
         assert_eq!(text.parse::<Token>().unwrap(), token);
         let witness = Token { role: Role::Witness, ..token.clone() };
         assert_eq!(witness.text().parse::<Token>().unwrap(), witness);
         assert!(!format!("{token:?}").contains(&token.secret));
+
         for at in 0..text.len() {
             let mut wrong = text.clone().into_bytes();
             wrong[at] = if wrong[at] == b'0' { b'1' } else { b'0' };

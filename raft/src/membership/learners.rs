@@ -12,9 +12,9 @@ use thermidor_model::NodeId;
 use tokio::time::{Instant, timeout};
 
 /// The longest time between two comparisons on the leader.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest that one change may take.
-const CHANGE_MAX: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The difference between the home's members and the Raft group.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,13 +44,15 @@ pub(crate) async fn follow(node: Node) {
         {
             tracing::debug!(error = %e, "can't update the Raft group to the home's members yet");
         }
+
         let change = async {
             tokio::select! {
                 changed = state.changed() => changed.is_ok(),
                 changed = leadership.changed() => changed.is_ok(),
             }
         };
-        if timeout(if leads { LOOK_EVERY } else { Duration::MAX }, change).await == Ok(false) {
+        let wait = if leads { POLL_INTERVAL } else { Duration::MAX };
+        if timeout(wait, change).await == Ok(false) {
             return;
         }
     }
@@ -58,9 +60,10 @@ pub(crate) async fn follow(node: Node) {
 
 async fn update_group(node: &Node, members: &BTreeSet<NodeId>) -> Result<(), MembershipError> {
     // Whoever holds the lock is changing the voters, or has the next leader do this.
-    if let Ok(_one_change) = node.membership_lock().try_lock() {
-        node.finish_change(Instant::now() + CHANGE_MAX).await?;
+    if let Ok(_membership_guard) = node.membership_lock().try_lock() {
+        node.finish_change(Instant::now() + CHANGE_TIMEOUT).await?;
     }
+
     let (group, voters) = {
         let metrics = node.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -71,13 +74,14 @@ async fn update_group(node: &Node, members: &BTreeSet<NodeId>) -> Result<(), Mem
     if missing.is_empty() && gone.is_empty() {
         return Ok(());
     }
-    let _one_change = node.membership_lock().lock().await;
+
+    let _membership_guard = node.membership_lock().lock().await;
     for id in missing {
-        node.add_learner(id, Instant::now() + CHANGE_MAX).await?;
+        node.add_learner(id, Instant::now() + CHANGE_TIMEOUT).await?;
         tracing::info!(member = id, "added to the Raft group");
     }
     if !gone.is_empty() {
-        node.change(ChangeMembers::RemoveNodes(gone.clone()), Instant::now() + CHANGE_MAX).await?;
+        node.change(ChangeMembers::RemoveNodes(gone.clone()), Instant::now() + CHANGE_TIMEOUT).await?;
         tracing::info!(members = ?gone, "removed from the Raft group");
     }
     Ok(())

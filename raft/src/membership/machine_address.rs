@@ -5,17 +5,17 @@ use std::net::{IpAddr, UdpSocket};
 use thermidor_host::ip_routes::{IpRoute, source_towards};
 
 /// Addresses outside of every home (RFC 5737, RFC 3849). Nothing is sent there.
-const ELSEWHERE: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
+const OUTSIDE_ADDRESSES: [&str; 2] = ["192.0.2.1:9", "[2001:db8::1]:9"];
 
-/// How the names of container engines' bridges begin, and those of the services' own networks.
-const CONTAINER_BRIDGES: [&str; 4] = ["docker", "podman", "cni-", "br-thm"];
+/// The name prefixes of the container engines' bridges, and of the services' own networks.
+const CONTAINER_BRIDGE_PREFIXES: [&str; 4] = ["docker", "podman", "cni-", "br-thm"];
 
 /// Whether this machine has the address now.
 pub(super) fn is_local_address(ip: IpAddr) -> bool {
     !matches!(UdpSocket::bind((ip, 0)), Err(e) if e.kind() == io::ErrorKind::AddrNotAvailable)
 }
 
-/// The warning for an address that this machine does not have; `None` if it has it.
+/// Returns the warning for an address that this machine does not have, or `None` if it has the address.
 pub(crate) fn missing_address_warning(ip: IpAddr) -> Option<String> {
     (!is_local_address(ip)).then(|| {
         format!(
@@ -25,21 +25,22 @@ pub(crate) fn missing_address_warning(ip: IpAddr) -> Option<String> {
     })
 }
 
-/// The address that this machine uses towards other networks; one of IPv6 if it has no other.
+/// Returns the address that this machine uses towards other networks. It is IPv6 only if the machine has no other.
 pub fn outbound_ip() -> Option<IpAddr> {
     let routes = IpRoute::all().unwrap_or_default();
-    let own = |to: &str| {
+    let source_for = |to: &str| {
         let source = source_towards(to.parse().ok()?).ok();
         source.filter(|ip| !ip.is_unspecified() && !is_for_containers(*ip, &routes))
     };
-    ELSEWHERE.into_iter().find_map(own)
+    OUTSIDE_ADDRESSES.into_iter().find_map(source_for)
 }
 
 /// Whether an address is that of a container engine's bridge. The kernel uses one for other networks while the machine
 /// has a route there and no address of its own yet.
 fn is_for_containers(ip: IpAddr, routes: &[IpRoute]) -> bool {
     let IpAddr::V4(ip) = ip else { return false };
-    let is_bridge = |route: &IpRoute| CONTAINER_BRIDGES.iter().any(|name| route.interface.starts_with(name));
+    let is_bridge =
+        |route: &IpRoute| CONTAINER_BRIDGE_PREFIXES.iter().any(|name| route.interface.starts_with(name));
     routes.iter().any(|route| is_bridge(route) && route.prefix() > 0 && route.leads_to(ip))
 }
 

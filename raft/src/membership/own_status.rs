@@ -10,16 +10,18 @@ pub(crate) async fn watch(node: Node) {
     loop {
         let highest = *generation.borrow_and_update();
         let is_expelled = *expelled.borrow_and_update();
-        let gone = {
+        let has_left = {
             let state = state.borrow_and_update();
             state.next_node > node.id() && !state.members.contains_key(&node.id())
         };
+
         node.0.member_status.send_if_modified(|status| {
-            let now = MemberStatus { seen_generation: highest, expelled: is_expelled || gone, ..*status };
+            let now = MemberStatus { seen_generation: highest, expelled: is_expelled || has_left, ..*status };
             let changed = now != *status;
             *status = now;
             changed
         });
+
         let change = async {
             tokio::select! {
                 changed = generation.changed() => changed,

@@ -18,10 +18,11 @@ use tokio::time::{Instant, timeout};
 pub(crate) const VERB: &str = "home/check";
 /// The most ports that are tried for one request.
 const PORTS_MAX: usize = 64;
+
 /// How long a port may stay silent: long enough for a lost packet to be sent again.
-const CONNECT_MAX: Duration = Duration::from_millis(2_500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// How long a member may take to answer, beside the time for its attempts to connect.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 struct CheckRequest {
@@ -30,7 +31,7 @@ struct CheckRequest {
 }
 
 #[derive(Serialize, Deserialize)]
-struct CheckAnswer {
+struct CheckResponse {
     now_ms: UnixMs,
     blocked: Vec<u16>,
 }
@@ -39,27 +40,27 @@ struct CheckAnswer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerCheck {
     pub node: NodeId,
-    /// How far the other one's clock is ahead of this one's, ms.
+    /// How far the other member's clock is ahead of this member's.
     pub ahead_ms: i64,
-    /// Ports of this machine that the other one does not reach.
+    /// The ports of this machine that the other member does not reach.
     pub blocked_here: Vec<u16>,
 }
 
-/// The ports at which something keeps connections from the machine. One that is refused is only not in use, unless it
-/// is `listening`.
+/// Returns the ports at which something keeps connections from the machine. A port that refuses the connection is
+/// merely not in use, unless it is `listening`.
 async fn blocked(ip: IpAddr, ports: &[u16], listening: u16) -> Vec<u16> {
     let attempt = |port: u16| async move {
-        let passes = match timeout(CONNECT_MAX, TcpStream::connect((ip, port))).await {
+        let is_reachable = match timeout(CONNECT_TIMEOUT, TcpStream::connect((ip, port))).await {
             Ok(Ok(_)) => true,
             Ok(Err(e)) => e.kind() == ErrorKind::ConnectionRefused && port != listening,
             Err(_) => false,
         };
-        (!passes).then_some(port)
+        (!is_reachable).then_some(port)
     };
     join_all(ports.iter().copied().take(PORTS_MAX).map(attempt)).await.into_iter().flatten().collect()
 }
 
-/// The time in the middle; of two the later one, because a machine without a battery starts in the past.
+/// Returns the median. Of two middle times it takes the later, because a machine without a battery starts in the past.
 fn median(mut times: Vec<UnixMs>) -> Option<UnixMs> {
     times.sort_unstable();
     times.get(times.len() / 2).copied()
@@ -69,19 +70,22 @@ impl Node {
     /// Compares clocks with the other members, and has each try these ports of this machine. Members that do not
     /// answer are left out.
     pub async fn check_peers(&self, ports: &[u16]) -> Vec<PeerCheck> {
-        let limit = if ports.is_empty() { ANSWER_MAX } else { 3 * ANSWER_MAX + CONNECT_MAX };
+        let time_limit =
+            if ports.is_empty() { RESPONSE_TIMEOUT } else { 3 * RESPONSE_TIMEOUT + CONNECT_TIMEOUT };
         let check = |node: NodeId| async move {
             let body = encode(&CheckRequest { ports: ports.to_vec() }).ok()?;
-            let answer = self.pool().call(node, Lane::App, VERB, body, Instant::now() + limit).await.ok()?;
-            let CheckAnswer { now_ms, blocked } = decode(&answer).ok()?;
+            let response =
+                self.pool().call(node, Lane::App, VERB, body, Instant::now() + time_limit).await.ok()?;
+            let CheckResponse { now_ms, blocked } = decode(&response).ok()?;
             let ahead_ms = i64::try_from(i128::from(now_ms) - i128::from(unix_ms())).ok()?;
             Some(PeerCheck { node, ahead_ms, blocked_here: blocked })
         };
+
         let others = self.pool().addresses.all().into_keys().filter(|node| *node != self.id());
         join_all(others.map(check)).await.into_iter().flatten().collect()
     }
 
-    /// The time that most members' clocks show, ms since 1970.
+    /// Returns the time that most members' clocks show, in milliseconds since 1970.
     pub async fn home_time_ms(&self) -> UnixMs {
         let peers = self.check_peers(&[]).await;
         let own = unix_ms();
@@ -91,13 +95,13 @@ impl Node {
 }
 
 /// Tries the caller's ports, only at the address that the home knows for it.
-pub(crate) async fn answer(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes, RequestError> {
+pub(crate) async fn handle_request(node: &Node, from: NodeId, body: &[u8]) -> Result<Bytes, RequestError> {
     let CheckRequest { ports } = decode(body)?;
     let address = node.pool().addresses.all().get(&from).copied();
     let address =
         address.ok_or_else(|| RequestError::Failed("the caller's address is not known yet".into()))?;
     let blocked = blocked(address.ip(), &ports, address.port()).await;
-    encode(&CheckAnswer { now_ms: unix_ms(), blocked })
+    encode(&CheckResponse { now_ms: unix_ms(), blocked })
 }
 
 #[cfg(test)]
@@ -119,6 +123,7 @@ mod tests {
         closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let open = open.local_addr().unwrap();
         let closed = closed.local_addr().unwrap();
+
         let ports = [open.port(), closed.port()];
         assert_eq!(blocked(open.ip(), &ports, open.port()).await, [0; 0]);
         assert_eq!(blocked(open.ip(), &ports, closed.port()).await, [closed.port()]);

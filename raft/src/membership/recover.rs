@@ -2,10 +2,10 @@
 //! this makes a home of one member in the next generation, but here no existing data can be damaged.
 
 use crate::identity::{
-    Authority, ExportedKeys, Identity, IdentityError, LocalMember, MemberKey, Parts, dir_of,
+    Authority, ExportedKeys, Identity, IdentityError, IdentityParts, LocalMember, MemberKey, identity_dir,
 };
 use crate::membership::rescue::{build_raft, make_only_member, new_dir, raft_dir};
-use crate::storage::stored::Stored;
+use crate::storage::stored::StoredState;
 use crate::version::Version;
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ pub struct RecoverOptions {
     pub state: State,
     pub keys: ExportedKeys,
     pub radiator: RadiatorName,
-    /// The address that it listens on and at which other members reach it.
+    /// The address that the radiator listens on, and at which other members reach it.
     pub address: SocketAddr,
 }
 
@@ -38,7 +38,7 @@ pub enum RecoverError {
     Already(PathBuf),
     #[error("the export contains no home")]
     NoHome,
-    /// It listens on all addresses, and none was given to reach it at.
+    /// The machine listens on all addresses, and none was given to reach it at.
     #[error("other radiators need one address to reach this one")]
     Address,
     /// The keys do not belong to that state, or can't be stored.
@@ -49,7 +49,7 @@ pub enum RecoverError {
 }
 
 impl RecoverError {
-    /// What to do next.
+    /// Returns what the user can do about this error.
     pub fn hint(&self) -> Option<&'static str> {
         match self {
             Self::Already(_) => Some("run this on an empty machine, or with another --data"),
@@ -66,8 +66,8 @@ pub async fn recover(options: RecoverOptions) -> Result<State, RecoverError> {
     recover_at(options, unix_ms()).await
 }
 
-/// The same with a given time, in ms since the Unix epoch. The clock of an empty machine may be behind, and backups
-/// that seem to be from the future would not count as the home's.
+/// Like [`recover`], at a given time. The clock of an empty machine may be behind, and backups that seem to be from the
+/// future would not count as the home's.
 pub async fn recover_at(options: RecoverOptions, now: UnixMs) -> Result<State, RecoverError> {
     let RecoverOptions { data, state, keys, radiator, address } = options;
     if Identity::exists(&data) {
@@ -79,6 +79,7 @@ pub async fn recover_at(options: RecoverOptions, now: UnixMs) -> Result<State, R
     let home = state.home.clone().ok_or(RecoverError::NoHome)?;
     let home_keys = keys.check(&state)?;
     let authority = Authority::load(&state.authority_pem, &keys.authority_key_pem)?;
+
     durable_file::make_dir(&data)?;
     let key = MemberKey::generate()?;
     let recoverer = Recoverer { radiator, address, key: key.hash() };
@@ -93,21 +94,23 @@ pub async fn recover_at(options: RecoverOptions, now: UnixMs) -> Result<State, R
         keys: state.keys.number,
     };
 
-    let mut stored = Stored::empty(Version::of_this_program(&data)?);
+    let mut stored = StoredState::empty(Version::of_this_program(&data)?);
     stored.state = Arc::new(state.clone());
     make_only_member(&mut stored, node, 0);
     build_raft(&data, &stored).await?;
-    // What an interrupted recovery left: nobody has started on it, for there was no identity.
+
+    // An interrupted recovery may have left a folder. Nobody has started on it, because there was no identity.
     durable_file::remove_dir_if_there(&raft_dir(&data))?;
     std::fs::rename(new_dir(&data), raft_dir(&data))?;
     durable_file::sync_dir(&data)?;
-    let parts = Parts {
+
+    let parts = IdentityParts {
         own,
         certificate_pem: authority.issue(&key, &home, node, generation)?,
         authority_pem: authority.pem().to_string(),
         authority_key_pem: Some(authority.key_pem().to_string()),
         home_keys,
     };
-    parts.store(&key.pem(), &dir_of(&data))?;
+    parts.store(&key.pem(), &identity_dir(&data))?;
     Ok(state)
 }

@@ -3,7 +3,7 @@
 
 use crate::leadership::stand_in::is_stand_in;
 use crate::node::Node;
-use crate::propose::{LOOK_AGAIN, ProposeError};
+use crate::propose::{LEADER_RETRY_DELAY, ProposeError};
 use crate::rpc::connection::RequestError;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
@@ -20,17 +20,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// A learner may become a voter when its log is at most this many entries behind the leader's.
 const LAG_MAX: u64 = 64;
 /// How long proposals wait while the next leader fetches the last entries of the log.
-const LAST_ENTRIES_MAX: Duration = Duration::from_millis(300);
-/// A new voter must have answered within this time, ms: two absent new voters would stop a home with one voter.
+const LAST_ENTRIES_TIMEOUT: Duration = Duration::from_millis(300);
+/// A new voter must have responded within this time, because two absent new voters would stop a home with one voter.
 const SILENT_MAX_MS: u64 = 1000;
 
 /// How long a voter has to take over the leadership.
-const TRANSFER_MAX: Duration = Duration::from_millis(1000);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// Why the voters were not changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// Only the leader changes voters. With the leader, if known.
+    /// Only the leader changes voters. This carries the leader, if it is known.
     #[error("this member is not the leader")]
     NotLeader(Option<NodeId>),
     /// With two voters the home stops when either is lost, which is worse than one voter.
@@ -42,10 +42,10 @@ pub enum MembershipError {
     Nobody,
     #[error("there is no member {0}")]
     NoMember(NodeId),
-    /// It did not answer, or its log was too far behind, until the deadline.
+    /// The member did not respond, or its log was too far behind, until the deadline.
     #[error("member {0} can't vote yet: it is unreachable, or still receiving the home's log")]
     Behind(NodeId),
-    /// Not confirmed before the deadline; the change may still be made.
+    /// The change was not confirmed before the deadline, but may still be made.
     #[error("the change was not confirmed in time")]
     Late,
     #[error("{0}")]
@@ -84,25 +84,29 @@ impl Node {
             _ if !stand_ins.is_empty() => return Err(MembershipError::StandIn),
             _ => {}
         }
-        let one_change = timeout_at(deadline, self.membership_lock().lock()).await;
-        let _one_change = one_change.map_err(|_| MembershipError::Late)?;
+
+        let locked = timeout_at(deadline, self.membership_lock().lock()).await;
+        let _membership_guard = locked.map_err(|_| MembershipError::Late)?;
         self.ensure_leader()?;
-        let present = self.finish_change(deadline).await?;
+        let current_voters = self.finish_change(deadline).await?;
         if self.voters_are(&voters) {
             return Ok(());
         }
+
         for node in &members {
             if !self.state().borrow().members.contains_key(node) {
                 return Err(MembershipError::NoMember(*node));
             }
             self.add_learner(*node, deadline).await?;
         }
+
         // With a stand-in each commit needs both members, so one whose disk hangs would stop the home.
         let lag = if stand_ins.is_empty() { LAG_MAX } else { 0 };
         // Only new voters must be reachable: taking the vote from one member must not wait for another that is away.
-        for node in members.difference(&present) {
+        for node in members.difference(&current_voters) {
             self.wait_caught_up(*node, lag, deadline).await?;
         }
+
         // A stand-in has no address. It is added with its vote, since a learner that is no member would be removed.
         let nodes: BTreeMap<NodeId, BasicNode> =
             stand_ins.iter().map(|id| (*id, BasicNode::new(""))).collect();
@@ -114,8 +118,8 @@ impl Node {
 
     /// Finishes a change of voters that was interrupted, and returns the voters. The caller holds the membership lock.
     ///
-    /// Until then the home needs a majority of each set, while the planner sees only their union and may find nothing to
-    /// change. A change that begins from a half-made one adds a further set, so there may be more than two.
+    /// Until then the home needs a majority of each set, while the planner sees only their union and may find nothing
+    /// to change. A change that begins from a half-made one adds a further set, so there may be more than two.
     pub(crate) async fn finish_change(&self, deadline: Instant) -> Result<BTreeSet<NodeId>, MembershipError> {
         let stored = self.raft().metrics().borrow_watched().membership_config.clone();
         let sets = stored.membership().get_joint_config();
@@ -136,8 +140,8 @@ impl Node {
 
     fn ensure_leader(&self) -> Result<(), MembershipError> {
         let leadership = self.leadership();
-        let seen = leadership.borrow();
-        if seen.is_me { Ok(()) } else { Err(MembershipError::NotLeader(seen.leader)) }
+        let current = leadership.borrow();
+        if current.is_me { Ok(()) } else { Err(MembershipError::NotLeader(current.leader)) }
     }
 
     fn voters_are(&self, voters: &BTreeSet<NodeId>) -> bool {
@@ -151,20 +155,19 @@ impl Node {
 
     /// Adds a member as a learner, unless it is in the group already.
     pub(crate) async fn add_learner(&self, node: NodeId, deadline: Instant) -> Result<(), MembershipError> {
-        let known = {
+        let is_in_group = {
             let metrics = self.raft().metrics();
             let metrics = metrics.borrow_watched();
             metrics.membership_config.nodes().any(|(id, _)| *id == node)
         };
         let address = self.state().borrow().members.get(&node).map(|m| m.address.to_string());
-        match (known, address) {
-            (true, _) => Ok(()),
-            (false, None) => Err(MembershipError::NoMember(node)),
-            (false, Some(address)) => {
-                let nodes = [(node, BasicNode::new(address))].into();
-                self.change(ChangeMembers::AddNodes(nodes), deadline).await
-            }
+        if is_in_group {
+            return Ok(());
         }
+
+        let address = address.ok_or(MembershipError::NoMember(node))?;
+        let nodes = [(node, BasicNode::new(address))].into();
+        self.change(ChangeMembers::AddNodes(nodes), deadline).await
     }
 
     /// Makes one change of Raft's membership, and waits while another is in progress or no majority answers.
@@ -176,6 +179,7 @@ impl Node {
         if !self.has_begun() {
             return Err(MembershipError::NotLeader(None));
         }
+
         loop {
             let changing = self.raft().change_membership(change.clone(), true);
             match timeout_at(deadline, changing).await {
@@ -183,12 +187,14 @@ impl Node {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
-                )))) if Instant::now() + LOOK_AGAIN < deadline => sleep(LOOK_AGAIN).await,
+                )))) if Instant::now() + LEADER_RETRY_DELAY < deadline => sleep(LEADER_RETRY_DELAY).await,
                 // This member still leads, but the answers of the voters are late. The change may be half made.
                 Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))))
                     if to.reason == ForwardReason::LeaseExpired =>
                 {
-                    timeout_at(deadline, sleep(LOOK_AGAIN)).await.map_err(|_| MembershipError::Late)?;
+                    timeout_at(deadline, sleep(LEADER_RETRY_DELAY))
+                        .await
+                        .map_err(|_| MembershipError::Late)?;
                 }
                 Ok(Err(RaftError::APIError(
                     ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
@@ -203,14 +209,16 @@ impl Node {
         if node == self.id() {
             return Ok(());
         }
+
         let mut metrics = self.raft().metrics();
         let caught_up = async {
             loop {
                 let is_reachable = self.silent_ms().get(&node).is_some_and(|silent| *silent <= SILENT_MAX_MS);
                 let last = metrics.borrow_watched().last_log_index.unwrap_or(0);
-                let there = is_reachable && self.matched_index(node).is_some_and(|index| index + lag >= last);
-                if there || metrics.changed().await.is_err() {
-                    return there;
+                let is_caught_up =
+                    is_reachable && self.matched_index(node).is_some_and(|index| index + lag >= last);
+                if is_caught_up || metrics.changed().await.is_err() {
+                    return is_caught_up;
                 }
             }
         };
@@ -220,10 +228,15 @@ impl Node {
         }
     }
 
-    /// Whom a leader that has to stop offers the leadership. `None` unless this member leads and another voter answers.
+    /// Returns the voter to which a leader that has to stop offers the leadership. Returns `None` unless this member
+    /// leads and another voter responds.
     pub fn best_heir(&self) -> Option<NodeId> {
-        let now = Some(self.leadership().borrow().clone()).filter(|now| now.is_me)?;
-        let voters = self.silent_ms().into_iter().filter(|(id, _)| now.voters.contains(id));
+        let leadership = self.leadership().borrow().clone();
+        if !leadership.is_me {
+            return None;
+        }
+
+        let voters = self.silent_ms().into_iter().filter(|(id, _)| leadership.voters.contains(id));
         let candidates =
             voters.map(|(id, silent_ms)| HeirCandidate { id, log_index: self.matched_index(id), silent_ms });
         let silent_max_ms = self.state().borrow().timing.election_max_ms;
@@ -240,23 +253,26 @@ impl Node {
         if is_stand_in(to) || !self.leadership().borrow().voters.contains(&to) {
             return Err(MembershipError::NoMember(to));
         }
-        let one_change = timeout_at(deadline, self.membership_lock().lock()).await;
-        let _one_change = one_change.map_err(|_| MembershipError::Late)?;
+
+        let locked = timeout_at(deadline, self.membership_lock().lock()).await;
+        let _membership_guard = locked.map_err(|_| MembershipError::Late)?;
         self.wait_caught_up(to, LAG_MAX, deadline).await?;
-        let alone = timeout_at(deadline, self.proposal_lock().write()).await;
-        let _alone = alone.map_err(|_| MembershipError::Late)?;
-        // Nobody votes for an heir that lacks an entry. Proposals wait meanwhile, so one that is slow is given up.
-        self.wait_caught_up(to, 0, deadline.min(Instant::now() + stretched(LAST_ENTRIES_MAX))).await?;
+        let proposals_locked = timeout_at(deadline, self.proposal_lock().write()).await;
+        let _proposal_guard = proposals_locked.map_err(|_| MembershipError::Late)?;
+
+        // Nobody votes for an heir that lacks an entry. Proposals wait meanwhile, so a slow heir is given up.
+        self.wait_caught_up(to, 0, deadline.min(Instant::now() + stretched(LAST_ENTRIES_TIMEOUT))).await?;
         self.ensure_leader()?;
-        let asked = self.raft().trigger().transfer_leader(to).await;
-        asked.map_err(|e| MembershipError::Raft(e.to_string()))?;
+        let triggered = self.raft().trigger().transfer_leader(to).await;
+        triggered.map_err(|e| MembershipError::Raft(e.to_string()))?;
+
         // From here on openraft's leader sends nothing: if the request is lost, the voters elect a leader.
         let term = self.leadership().borrow().term;
         let mut leadership = self.leadership();
-        let next = leadership.wait_for(|seen| seen.term > term && seen.leader.is_some());
-        match timeout_at(deadline.min(Instant::now() + stretched(TRANSFER_MAX)), next).await {
-            Ok(Ok(seen)) if seen.leader == Some(to) => Ok(()),
-            Ok(Ok(seen)) => Err(MembershipError::NotLeader(seen.leader)),
+        let next = leadership.wait_for(|current| current.term > term && current.leader.is_some());
+        match timeout_at(deadline.min(Instant::now() + stretched(TRANSFER_TIMEOUT)), next).await {
+            Ok(Ok(current)) if current.leader == Some(to) => Ok(()),
+            Ok(Ok(current)) => Err(MembershipError::NotLeader(current.leader)),
             _ => Err(MembershipError::Late),
         }
     }
@@ -276,11 +292,13 @@ impl Node {
             let problem = Problem::new(ProblemCode::Refused, text).advise(": ", "see `thermidor status`");
             return Err(MembershipError::Refused(Box::new(problem)));
         }
+
         let mut rehearsal = self.state().borrow().as_ref().clone();
         let proposal = Proposal { at_ms: 0, command: Command::Leave { node } };
         if let Outcome::Refused(refusal) = rehearsal.apply(&proposal) {
             return Err(MembershipError::Refused(Box::new(refusal.problem())));
         }
+
         self.set_voters(voters, deadline).await?;
         let command = Command::Leave { node };
         // A witness removes others only as the leader. If it has just lost its vote, the next leader has to be asked.
@@ -299,12 +317,13 @@ impl Node {
 /// Another voter, as the leader knows it.
 struct HeirCandidate {
     id: NodeId,
-    /// The last entry that it has.
+    /// The index of the last entry that the voter has.
     log_index: Option<u64>,
     silent_ms: u64,
 }
 
-/// Nobody votes for an heir that lacks an entry, so the log counts before the last answer.
+/// Returns the best of the voters that respond. Nobody votes for an heir that lacks an entry, so the length of the log
+/// counts before the time of the last response.
 fn best_candidate(voters: impl Iterator<Item = HeirCandidate>, silent_max_ms: u64) -> Option<NodeId> {
     let answering = voters.filter(|voter| voter.silent_ms < silent_max_ms);
     answering.max_by_key(|voter| (voter.log_index, Reverse(voter.silent_ms))).map(|voter| voter.id)

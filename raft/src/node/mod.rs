@@ -10,7 +10,7 @@ use crate::identity::Identity;
 use crate::leadership::Leadership;
 use crate::leadership::awaited_members::AwaitedMembers;
 use crate::leadership::last_append::{LastAppend, PreviousLeaders};
-use crate::leadership::linearizable::{ReadIndexRounds, heartbeat_proves};
+use crate::leadership::linearizable::{ReadIndexRounds, prove_by_heartbeat};
 use crate::leadership::partner_log::PartnerLog;
 use crate::leadership::stand_in::{StandIn, is_stand_in};
 use crate::membership::join_code::OpenCode;
@@ -43,8 +43,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Answers a request of another member: takes its number and the request, and returns an answer or an error text.
-/// Those for `lease` and `report` run on the thread of consensus, and must not block.
+/// Handles a request of another member: takes the member's number and the request, and returns a response or a problem.
+/// The handlers for `lease` and `report` run on the thread of consensus, and must not block.
 pub type Handler = Arc<
     dyn Fn(NodeId, Bytes) -> BoxFuture<'static, Result<Bytes, Box<thermidor_model::Problem>>> + Send + Sync,
 >;
@@ -64,10 +64,12 @@ pub struct MemberStatus {
 impl MemberStatus {
     /// Why this member does not belong to its home any more.
     pub fn refusal(&self) -> Option<Refusal> {
-        match self.seen_generation > self.generation {
-            _ if self.expelled => Some(Refusal::Left),
-            true => Some(Refusal::Outdated),
-            false => None,
+        if self.expelled {
+            Some(Refusal::Left)
+        } else if self.seen_generation > self.generation {
+            Some(Refusal::Outdated)
+        } else {
+            None
         }
     }
 }
@@ -79,7 +81,7 @@ pub enum Refusal {
     Left,
     #[error("the home was rescued or recovered without it")]
     Outdated,
-    /// Its certificate is not accepted: the home's keys were replaced without it.
+    /// The member's certificate is not accepted, because the home's keys were replaced without it.
     #[error(
         "the others do not accept its identity, as after `thermidor leave NAME --stolen`; `thermidor radiator ls` on \
          one of them shows whether it is still a member"
@@ -91,53 +93,63 @@ pub(crate) struct Inner {
     id: NodeId,
     identity: RwLock<Arc<Identity>>,
     /// Allows one change of this member's keys at a time.
-    pub(crate) rekeying: tokio::sync::Mutex<()>,
+    pub(crate) key_rotation_lock: tokio::sync::Mutex<()>,
     pub(crate) data: PathBuf,
+
     /// The address at which other members reach this one.
     pub(crate) address: watch::Sender<SocketAddr>,
     pub(crate) raft: Raft,
     pub(crate) pool: Arc<ConnectionPool>,
     pub(crate) handlers: BTreeMap<&'static str, Handler>,
-    pub(crate) arriving: Mutex<IncomingSnapshots>,
+    pub(crate) incoming_snapshots: Mutex<IncomingSnapshots>,
+
     /// The code for the last join token that was created here.
     pub(crate) join_code: Mutex<Option<OpenCode>>,
-    /// When the invitations that were created here end, by the hashes of their secrets; CLOCK_BOOTTIME in ns.
+    /// When the invitations that were created here end, by the hashes of their secrets, in ns of CLOCK_BOOTTIME.
     pub(crate) invitation_ends_ns: Mutex<BTreeMap<String, u64>>,
+
     /// Members that have shown their certificate to this one since its start.
     pub(crate) contacted: Mutex<BTreeSet<NodeId>>,
     /// When machines of an earlier generation last connected, unless they have joined again since.
     pub(crate) outdated_callers: Mutex<BTreeMap<IpAddr, Instant>>,
+
     /// This member grants no vote before this time: see [`Node::start`].
     pub(crate) votes_from: Instant,
-    /// When a leader last asked this member to take over, CLOCK_BOOTTIME in ns; 0: never.
-    pub(crate) handed: Arc<AtomicU64>,
+    /// When a leader last asked this member to take over, in ns of CLOCK_BOOTTIME, or 0 if none ever did.
+    pub(crate) transfer_requested_ns: Arc<AtomicU64>,
     /// When this member last accepted a message from a leader.
-    pub(crate) taken: Arc<LastAppend>,
+    pub(crate) last_append: Arc<LastAppend>,
     pub(crate) blackouts: Arc<Mutex<Blackouts>>,
     /// Since when no earlier leader was active, once this leader has found out.
-    pub(crate) quiet: Mutex<PreviousLeaders>,
+    pub(crate) previous_leaders: Mutex<PreviousLeaders>,
+
     state: watch::Receiver<Arc<State>>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) member_status: watch::Sender<MemberStatus>,
-    pub(crate) reverted: watch::Sender<Option<Problem>>,
+    /// The warning about a disk that was rolled back, for as long as it applies.
+    pub(crate) rollback_warning: watch::Sender<Option<Problem>>,
     /// See [`crate::leadership::split_home`].
     pub(crate) has_split: AtomicBool,
     /// The highest index that another member had committed when this one started.
     pub(crate) committed_elsewhere: watch::Sender<u64>,
+
     pub(crate) machine: StateMachine,
     /// False during a trial of this version.
     pub(crate) has_begun: watch::Sender<bool>,
     /// Whether the daemon lets the trial end.
     pub(crate) is_ready: AtomicBool,
-    /// On the leader: members that run an older version of this program.
-    pub(crate) older: watch::Sender<BTreeSet<NodeId>>,
+    /// The members that run an older version of this program. Only the leader knows them.
+    pub(crate) older_members: watch::Sender<BTreeSet<NodeId>>,
+
     pub(crate) awaited_members: AwaitedMembers,
     pub(crate) stand_in: StandIn,
     pub(crate) partner_log: Mutex<PartnerLog>,
+
     read_index_rounds: ReadIndexRounds,
-    changing: tokio::sync::Mutex<()>,
+    membership_lock: tokio::sync::Mutex<()>,
     /// Proposals in progress hold it shared; a transfer of leadership takes it exclusively.
-    proposing: tokio::sync::RwLock<()>,
+    proposal_lock: tokio::sync::RwLock<()>,
+
     pub(crate) log: LogStore,
     reserve: Reserve,
     thread: ConsensusThread,
@@ -164,7 +176,7 @@ impl Node {
 
     /// Spawns a task that may block or compute for long, and so must stay off the thread of consensus. Its result is
     /// `None` if the member stops first.
-    pub(crate) fn spawn_aside<T: Send + 'static>(
+    pub(crate) fn spawn_on_daemon<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<Option<T>> {
@@ -180,11 +192,11 @@ impl Node {
     }
 
     pub(crate) fn membership_lock(&self) -> &tokio::sync::Mutex<()> {
-        &self.0.changing
+        &self.0.membership_lock
     }
 
     pub(crate) fn proposal_lock(&self) -> &tokio::sync::RwLock<()> {
-        &self.0.proposing
+        &self.0.proposal_lock
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
@@ -207,8 +219,8 @@ impl Node {
 
     /// Replaces this member's keys.
     pub(crate) fn rekey(&self, identity: Identity) {
-        let mut place = self.0.identity.write();
-        *place = Arc::new(identity.with_credentials_of(&place));
+        let mut current = self.0.identity.write();
+        *current = Arc::new(identity.with_credentials_of(&current));
     }
 
     /// The address at which other members reach this one. It changes when the machine gets another one.
@@ -222,13 +234,14 @@ impl Node {
     }
 
     /// A warning for as long as this machine has no address at which other members could reach it.
+    #[deprecated = "address_missing=>missing_address_warning"]
     pub fn address_missing(&self) -> Option<String> {
         machine_address::missing_address_warning(self.address().ip())
     }
 
     /// A warning for as long as this member may not lead because its disk was rolled back to an older state.
     pub fn rolled_back_disk_warning(&self) -> Option<Problem> {
-        self.0.reverted.borrow().clone()
+        self.0.rollback_warning.borrow().clone()
     }
 
     /// The machines that a rescue or a recovery has left out, and that have connected within this time.
@@ -256,7 +269,7 @@ impl Node {
     /// Why other members refuse this one, if one of them did. That may be a member which knows less than the home does,
     /// so it counts only while no leader answers.
     pub fn refusal(&self) -> Option<Refusal> {
-        // What was just answered is not published in the status yet.
+        // What the pool has just learnt from a response is not published in the status yet.
         let seen_generation = *self.pool().generation().borrow();
         let is_expelled = *self.pool().expelled().borrow();
         let status = *self.0.member_status.borrow();
@@ -270,30 +283,31 @@ impl Node {
         self.0.read_index_rounds.read_index().await
     }
 
-    /// The same proof, without the index, for a caller that can wait for the next heartbeat, which saves the round.
+    /// Like [`Self::read_index`], without the index, for a caller that can wait for the next heartbeat. That saves the
+    /// round.
     pub async fn read_index_by_heartbeat(&self) -> Result<(), CallError> {
         let wait = Duration::from_millis(self.identity().own.timing.heartbeat_ms * 2);
-        let alone = self.0.leadership.borrow().voters.len() == 1;
-        if !alone && heartbeat_proves(self.raft(), wait).await {
+        let is_alone = self.0.leadership.borrow().voters.len() == 1;
+        if !is_alone && prove_by_heartbeat(self.raft(), wait).await {
             return Ok(());
         }
         self.read_index().await.map(drop)
     }
 
-    /// On the leader: the last entry of the log that a member is known to have.
+    /// Returns the index of the last log entry that a member is known to have. Only the leader knows it.
     pub(crate) fn matched_index(&self, member: NodeId) -> Option<u64> {
         let metrics = self.raft().metrics();
         let matched = metrics.borrow_watched().replication.as_ref()?.get(&member).copied().flatten();
         matched.map(|entry| entry.index())
     }
 
-    /// On the leader: milliseconds since each other member last acknowledged it. A member that has not done so since
-    /// this leadership began is missing.
+    /// Returns the milliseconds since each other member last acknowledged this leader. A member that has not done so
+    /// since this leadership began is missing.
     pub fn silent_ms(&self) -> BTreeMap<NodeId, u64> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let heard = metrics.heartbeat.iter().flatten();
-        heard
+        let acknowledgements = metrics.heartbeat.iter().flatten();
+        acknowledgements
             .filter(|(id, _)| **id != self.id() && !is_stand_in(**id))
             .filter_map(|(id, at)| at.map(|at| (*id, elapsed_ms(&at))))
             .collect()
@@ -303,10 +317,10 @@ impl Node {
     pub fn unreachable_voters(&self) -> BTreeSet<NodeId> {
         let voters = self.0.leadership.borrow().voters.clone();
         let members = voters.into_iter().filter(|id| !is_stand_in(*id));
-        members.filter(|id| *id != self.id() && !self.pool().reaches(*id)).collect()
+        members.filter(|id| *id != self.id() && !self.pool().is_connected_to(*id)).collect()
     }
 
-    /// On the leader: milliseconds since a quorum last acknowledged it.
+    /// Returns the milliseconds since a quorum last acknowledged this leader.
     pub fn quorum_silent_ms(&self) -> Option<u64> {
         let metrics = self.raft().metrics();
         let at = metrics.borrow_watched().last_quorum_acked?;
@@ -336,6 +350,7 @@ impl Node {
         if let Err(e) = self.raft().shutdown().await {
             tracing::warn!(error = %e, "consensus did not shut down cleanly");
         }
+
         let log = self.0.log.clone();
         if let Err(e) = tokio::task::spawn_blocking(move || log.close()).await {
             tracing::warn!(error = %e, "can't close the home's log");
@@ -348,12 +363,12 @@ fn elapsed_ms(at: &openraft::alias::SerdeInstantOf<crate::type_config::C>) -> u6
     u64::try_from(elapsed(at).as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Decodes a request or an answer.
+/// Decodes a request or a response.
 pub(crate) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, RequestError> {
     codec::decode(bytes).map_err(|e| RequestError::Failed(e.to_string()))
 }
 
-/// Encodes a request or an answer.
+/// Encodes a request or a response.
 pub(crate) fn encode<T: serde::Serialize>(value: &T) -> Result<Bytes, RequestError> {
     codec::encode(value).map(Bytes::from).map_err(|e| RequestError::Failed(e.to_string()))
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use thermidor_model::State;
 use tokio::sync::watch::{self, error::RecvError};
 
-/// It works like a [`watch::Receiver`], but a reader keeps no lock. With one, a second read in the same statement would
-/// wait for a change that waits for the first, and consensus would stop for good.
+/// A view of the applied state that works like a [`watch::Receiver`], except that a reader keeps no lock. With a lock,
+/// a second read in the same statement would wait for a change that waits for the first, and consensus would stop.
 #[derive(Debug, Clone)]
 pub struct StateWatch(watch::Receiver<Arc<State>>);
 
@@ -20,7 +20,7 @@ impl StateWatch {
         self.0.borrow().clone()
     }
 
-    /// The same, and marks this state as seen.
+    /// Returns the current state, and marks it as seen.
     pub fn borrow_and_update(&mut self) -> Arc<State> {
         self.0.borrow_and_update().clone()
     }
@@ -69,9 +69,11 @@ mod tests {
         let (sender, receiver) = watch::channel(Arc::<State>::default());
         let mut watch = StateWatch::from(receiver);
         let first = watch.borrow();
+
         let next_event = first.next_event + 1;
         sender.send(Arc::new(State { next_event, ..State::default() })).unwrap();
         assert_eq!((first.next_event, watch.borrow().next_event), (next_event - 1, next_event));
+
         drop(sender);
         assert!(watch.wait_for(|state| state.next_event == next_event).await.is_ok());
         assert!(watch.wait_for(|state| state.next_event > next_event).await.is_err());

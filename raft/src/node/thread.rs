@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct ConsensusThread {
     /// The runtime that started the member, for work that may block or compute for long.
     pub(crate) aside: Handle,
-    /// The thread answers by dropping what it is sent.
-    turns: mpsc::Sender<oneshot::Sender<()>>,
+    /// Probes of whether the thread runs. It responds by dropping the sender that it receives.
+    probes: mpsc::Sender<oneshot::Sender<()>>,
     stop: CancellationToken,
     ended: CancellationToken,
 }
@@ -22,38 +22,40 @@ fn not_started(error: io::Error) -> StartError {
 }
 
 impl ConsensusThread {
-    /// Runs `first` on a new thread. If that succeeds, the tasks that it has spawned go on until [`Self::end`], or until
-    /// the caller's runtime ends.
+    /// Runs `first` on a new thread. If that succeeds, the tasks that it has spawned go on until [`Self::end`], or
+    /// until the caller's runtime ends.
     pub(crate) async fn start<T, F>(first: impl FnOnce(Self) -> F + Send + 'static) -> Result<T, StartError>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, StartError>> + 'static,
     {
-        let (turns, mut asked) = mpsc::channel(1);
+        let (probes, mut probe_receiver) = mpsc::channel(1);
         let this = Self {
             aside: Handle::current(),
-            turns,
+            probes,
             stop: CancellationToken::new(),
             ended: CancellationToken::new(),
         };
         let stop_on_drop = this.stop.clone().drop_guard();
-        let there = this.clone();
-        let (answer, answered) = oneshot::channel();
+
+        let on_thread = this.clone();
+        let (result_sender, result_receiver) = oneshot::channel();
         let run = move || {
-            let _ended = there.ended.clone().drop_guard();
+            let _ended = on_thread.ended.clone().drop_guard();
             // An error of `send` means that the caller has stopped waiting, which has ended this thread too.
             match Builder::new_current_thread().enable_all().build() {
-                Err(e) => drop(answer.send(Err(not_started(e)))),
+                Err(e) => drop(result_sender.send(Err(not_started(e)))),
                 Ok(runtime) => runtime.block_on(async move {
-                    let stop = there.stop.clone();
-                    tokio::spawn(async move { while asked.recv().await.is_some() {} });
-                    drop(answer.send(first(there).await));
+                    let stop = on_thread.stop.clone();
+                    tokio::spawn(async move { while probe_receiver.recv().await.is_some() {} });
+                    drop(result_sender.send(first(on_thread).await));
                     stop.cancelled().await;
                 }),
             }
         };
         std::thread::Builder::new().name("consensus".into()).spawn(run).map_err(not_started)?;
-        let started = answered.await.unwrap_or_else(|e| Err(not_started(io::Error::other(e))));
+
+        let started = result_receiver.await.unwrap_or_else(|e| Err(not_started(io::Error::other(e))));
         if started.is_ok() {
             tokio::spawn(async move {
                 this.stop.cancelled().await;
@@ -67,13 +69,13 @@ impl ConsensusThread {
 
     /// Returns when the thread has run a task, or has ended.
     pub(crate) async fn turn(&self) {
-        let (asking, answered) = oneshot::channel();
-        if self.turns.send(asking).await.is_ok() {
-            drop(answered.await);
+        let (sender, receiver) = oneshot::channel();
+        if self.probes.send(sender).await.is_ok() {
+            drop(receiver.await);
         }
     }
 
-    /// Drops the thread's tasks, and waits for the files that they were writing. Not for one of these tasks.
+    /// Drops the thread's tasks, and waits for the files that they were writing. None of these tasks may call this.
     pub(crate) async fn end(&self) {
         self.stop.cancel();
         self.ended.cancelled().await;
@@ -121,8 +123,10 @@ mod tests {
             Ok(thread)
         });
         let thread = started.await.unwrap();
+
         blocks.await.unwrap();
         assert!(tokio::time::timeout(std::time::Duration::from_millis(50), thread.turn()).await.is_err());
+
         release.send(()).unwrap();
         thread.turn().await;
         thread.end().await;

@@ -18,58 +18,60 @@ use thermidor_model::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Parallel connections for idempotent requests.
-const WAYS: usize = 3;
+/// The number of parallel connections for idempotent requests.
+const HEDGED_CONNECTIONS: usize = 3;
 
-/// A longer request is large, bytes. It has a connection of its own, so that no other waits behind it, and is never
-/// repeated over a second one: on a slow line that would only take longer.
-pub(crate) const LARGE: usize = 32 << 10;
+/// A request with more bytes than this is large. It has a connection of its own, so that no other waits behind it, and
+/// is never repeated over a second one: on a slow line that would only take longer.
+pub(crate) const LARGE_REQUEST_BYTES: usize = 32 << 10;
 
 /// A guard's request for its leases. The leader answers it after its next heartbeat.
 pub(crate) const LEASE: &str = "lead/lease";
 
 /// How long the refusal of this member's certificate counts. Until a connection holds, it is tried again at least five
 /// times a second.
-const REFUSED_MAX: Duration = Duration::from_secs(10);
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// The connections of one lane to one member, each opened at its first use.
 #[derive(Default)]
-struct Lines {
-    /// For requests that must be sent only once: this connection is never closed because another one is faster.
+struct LaneConnections {
+    /// The connection for requests that must be sent only once. It is never closed because another one is faster.
     once: OnceLock<Connection>,
-    /// For large requests.
+    /// The connection for large requests.
     large: OnceLock<Connection>,
-    /// For idempotent requests.
-    ways: [OnceLock<Connection>; WAYS],
+    /// The connections for idempotent requests.
+    hedged_connections: [OnceLock<Connection>; HEDGED_CONNECTIONS],
     /// Index of the connection that last answered.
-    quick: AtomicUsize,
+    fastest: AtomicUsize,
     leases: Punctuality,
 }
 
-impl Lines {
-    fn is_up(&self, way: usize) -> bool {
-        self.ways[way].get().is_some_and(Connection::is_up)
+impl LaneConnections {
+    fn is_up(&self, index: usize) -> bool {
+        self.hedged_connections[index].get().is_some_and(Connection::is_up)
     }
 
-    /// Whether any of them is connected.
+    /// Whether any of the connections is up.
     fn is_any_up(&self) -> bool {
         let others = self.once.get().into_iter().chain(self.large.get());
-        others.chain(self.ways.iter().filter_map(OnceLock::get)).any(Connection::is_up)
+        others.chain(self.hedged_connections.iter().filter_map(OnceLock::get)).any(Connection::is_up)
     }
 
-    /// Whether a request for leases may wait for a heartbeat before it is sent again. Otherwise it is repeated as soon as
-    /// any other, which also opens the spare connections before they are needed.
+    /// Whether a request for leases may wait for a heartbeat before it is sent again. Otherwise it is repeated as soon
+    /// as any other request, which also opens the spare connections before they are needed.
     fn can_wait(&self) -> bool {
-        self.leases.is_punctual(Instant::now()) && (0..WAYS).all(|way| self.is_up(way))
+        self.leases.is_punctual(Instant::now()) && (0..HEDGED_CONNECTIONS).all(|index| self.is_up(index))
     }
 
-    /// The order in which to try them: connected ones first, and among these the one that last answered.
+    /// Returns the order in which to try the hedged connections: those that are up come first, and among these the one
+    /// that last responded.
     fn order(&self) -> Vec<usize> {
-        let quick = self.quick.load(Relaxed);
-        let mut order: Vec<usize> = (0..WAYS).map(|n| (quick + n) % WAYS).collect();
-        order.sort_by_key(|way| !self.is_up(*way));
-        // Waiting for the moment to try a second one would wake a leader all summer.
-        if self.ways[order[0]].get().is_some_and(Connection::is_absent) {
+        let fastest = self.fastest.load(Relaxed);
+        let mut order: Vec<usize> =
+            (0..HEDGED_CONNECTIONS).map(|n| (fastest + n) % HEDGED_CONNECTIONS).collect();
+        order.sort_by_key(|index| !self.is_up(*index));
+        // The timer for trying a second connection to an absent member would wake a leader all summer.
+        if self.hedged_connections[order[0]].get().is_some_and(Connection::is_absent) {
             order.truncate(1);
         }
         order
@@ -85,7 +87,7 @@ pub(crate) struct ConnectionPool {
     pub(crate) version: VerbVersion,
     heartbeat: Duration,
     pub(crate) addresses: Addresses,
-    lines: Mutex<BTreeMap<(NodeId, Lane), Arc<Lines>>>,
+    lanes: Mutex<BTreeMap<(NodeId, Lane), Arc<LaneConnections>>>,
     seen_generation: Arc<watch::Sender<u64>>,
     expelled: watch::Sender<bool>,
     /// The address from which this machine last reached another member.
@@ -104,7 +106,7 @@ impl ConnectionPool {
             version: VerbVersion::of(identity.version),
             heartbeat: Duration::from_millis(identity.own.timing.heartbeat_ms),
             addresses: identity.addresses().clone(),
-            lines: Mutex::default(),
+            lanes: Mutex::default(),
             seen_generation: Arc::new(seen_generation),
             expelled: watch::Sender::new(false),
             reached_from: Arc::default(),
@@ -118,36 +120,37 @@ impl ConnectionPool {
     }
 
     /// Records a generation that another member has shown.
-    pub(crate) fn note_generation(&self, generation: u64) {
+    pub(crate) fn record_generation(&self, generation: u64) {
         raise_to(&self.seen_generation, generation);
     }
 
-    fn lines(&self, target: NodeId, lane: Lane) -> Arc<Lines> {
-        let mut lines = self.lines.lock();
-        lines.entry((target, lane)).or_default().clone()
+    fn connections(&self, target: NodeId, lane: Lane) -> Arc<LaneConnections> {
+        let mut lanes = self.lanes.lock();
+        lanes.entry((target, lane)).or_default().clone()
     }
 
     pub(crate) fn connection(&self, target: NodeId, lane: Lane) -> Connection {
-        self.lines(target, lane).once.get_or_init(|| self.open(target, lane, false)).clone()
+        self.connections(target, lane).once.get_or_init(|| self.open(target, lane, false)).clone()
     }
 
     fn open(&self, target: NodeId, lane: Lane, is_for_large: bool) -> Connection {
         let addresses = self.addresses.clone();
         let highest = self.seen_generation.clone();
         let reached_from = self.reached_from.clone();
-        let is_here = target == self.here;
+        let is_local = target == self.here;
+
         Connection::open(Dial {
             target,
             lane,
             is_for_large,
-            is_here,
+            is_local,
             tls: self.tls.clone(),
             generation: self.generation,
             address: Box::new(move |attempt| {
-                if is_here {
-                    addresses.to_try_here(target, attempt)
+                if is_local {
+                    addresses.local_address_for_attempt(target, attempt)
                 } else {
-                    addresses.to_try(target, attempt)
+                    addresses.address_for_attempt(target, attempt)
                 }
             }),
             reached_from: Box::new(move |own| *reached_from.lock() = Some(own)),
@@ -163,22 +166,22 @@ impl ConnectionPool {
 
     /// Whether another member has just refused this one's certificate.
     pub(crate) fn was_refused_lately(&self) -> bool {
-        self.refused_at.lock().is_some_and(|at| at.elapsed() < REFUSED_MAX)
+        self.refused_at.lock().is_some_and(|at| at.elapsed() < REFUSAL_AGE_MAX)
     }
 
     /// Whether a connection to this member is up.
-    pub(crate) fn reaches(&self, member: NodeId) -> bool {
-        self.lines.lock().iter().any(|((node, _), lines)| *node == member && lines.is_any_up())
+    pub(crate) fn is_connected_to(&self, member: NodeId) -> bool {
+        self.lanes.lock().iter().any(|((node, _), connections)| *node == member && connections.is_any_up())
     }
 
-    /// Closes the connections to all other members.
+    /// Closes the connections to all members that are not `wanted`.
     pub(crate) fn keep_only(&self, wanted: impl Fn(NodeId) -> bool) {
-        self.lines.lock().retain(|(node, _), _| wanted(*node));
+        self.lanes.lock().retain(|(node, _), _| wanted(*node));
     }
 
     /// Closes every connection; requests in flight fail.
     pub(crate) fn close(&self) {
-        self.lines.lock().clear();
+        self.lanes.lock().clear();
     }
 
     pub(crate) async fn call(
@@ -189,25 +192,25 @@ impl ConnectionPool {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
-        let line = if body.len() > LARGE {
-            self.lines(target, lane).large.get_or_init(|| self.open(target, lane, true)).clone()
+        let connection = if body.len() > LARGE_REQUEST_BYTES {
+            self.connections(target, lane).large.get_or_init(|| self.open(target, lane, true)).clone()
         } else {
             self.connection(target, lane)
         };
-        let answer = line.call(&self.version.added_to(verb), body, Duration::ZERO, deadline).await;
-        self.note_expelled(&answer);
-        answer
+        let response = connection.call(&self.version.versioned(verb), body, Duration::ZERO, deadline).await;
+        self.record_if_expelled(&response);
+        response
     }
 
     /// Waits for the connection that [`Self::call_hedged`] would use, if the member is absent.
     pub(crate) async fn wait_if_absent(&self, target: NodeId, lane: Lane) -> Result<(), RequestError> {
-        let lines = self.lines(target, lane);
-        let Some(first) = lines.ways[lines.order()[0]].get() else { return Ok(()) };
+        let connections = self.connections(target, lane);
+        let Some(first) = connections.hedged_connections[connections.order()[0]].get() else { return Ok(()) };
         first.wait_if_absent().await
     }
 
-    /// Sends an idempotent request. If the answer is late, it is sent again over another connection, unless it is large.
-    /// On this machine it can't have been lost, and its answer would only become later.
+    /// Sends an idempotent request. If the response is late, the request is sent again over another connection, unless
+    /// it is large. On this machine it can't have been lost, and its response would only become later.
     pub(crate) async fn call_hedged(
         &self,
         target: NodeId,
@@ -216,41 +219,43 @@ impl ConnectionPool {
         body: Bytes,
         deadline: Instant,
     ) -> Result<Bytes, RequestError> {
-        if target == self.here || body.len() > LARGE {
+        if target == self.here || body.len() > LARGE_REQUEST_BYTES {
             return self.call(target, lane, verb, body, deadline).await;
         }
-        let lines = self.lines(target, lane);
+
+        let connections = self.connections(target, lane);
         // While no connection reaches the member, only one of them keeps trying.
-        let reached = |_| (0..WAYS).any(|way| lines.is_up(way));
-        let grace = if verb == LEASE && lines.can_wait() { self.heartbeat } else { Duration::ZERO };
+        let is_reached = |_| (0..HEDGED_CONNECTIONS).any(|index| connections.is_up(index));
+        let grace = if verb == LEASE && connections.can_wait() { self.heartbeat } else { Duration::ZERO };
         let grace_ends = Instant::now() + grace;
-        let sent_verb = self.version.added_to(verb);
-        let ask = |way: usize| {
-            let left = grace_ends.saturating_duration_since(Instant::now());
-            lines.ways[way].get_or_init(|| self.open(target, lane, false)).call(
-                &sent_verb,
-                body.clone(),
-                left,
-                deadline,
-            )
+        let sent_verb = self.version.versioned(verb);
+        let send = |index: usize| {
+            let remaining_grace = grace_ends.saturating_duration_since(Instant::now());
+            let connection =
+                connections.hedged_connections[index].get_or_init(|| self.open(target, lane, false));
+            connection.call(&sent_verb, body.clone(), remaining_grace, deadline)
         };
-        let asking = hedged(lines.order(), grace, lane.hedge_after(), reached, ask);
-        let (way, answer) = if verb == LEASE {
-            lines.leases.watch(self.heartbeat + lane.hedge_after(), asking).await
+
+        let sending = hedged(connections.order(), grace, lane.hedge_after(), is_reached, send);
+        let (index, response) = if verb == LEASE {
+            connections.leases.watch(self.heartbeat + lane.hedge_after(), sending).await
         } else {
-            asking.await
+            sending.await
         };
-        if let Some(quick) = way {
-            lines.quick.store(quick, Relaxed);
-            let others = (0..WAYS).filter(|way| *way != quick).filter_map(|way| lines.ways[way].get());
+
+        if let Some(fastest) = index {
+            connections.fastest.store(fastest, Relaxed);
+            let others = (0..HEDGED_CONNECTIONS)
+                .filter(|index| *index != fastest)
+                .filter_map(|index| connections.hedged_connections[index].get());
             others.for_each(Connection::reopen_if_stuck);
         }
-        self.note_expelled(&answer);
-        answer
+        self.record_if_expelled(&response);
+        response
     }
 
-    fn note_expelled(&self, answer: &Result<Bytes, RequestError>) {
-        if *answer == Err(RequestError::Expelled) {
+    fn record_if_expelled(&self, response: &Result<Bytes, RequestError>) {
+        if *response == Err(RequestError::Expelled) {
             self.expelled.send_replace(true);
         }
     }

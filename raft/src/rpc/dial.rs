@@ -20,33 +20,34 @@ use tokio_rustls::client::TlsStream;
 
 /// After this time without success, another attempt to connect starts in parallel: one of the few packets may be lost,
 /// and TCP waits 200 ms (for a first SYN a second) before it sends it again.
-const DIAL_BESIDE: Duration = Duration::from_millis(80);
-/// Parallel attempts to connect.
+const PARALLEL_DIAL_DELAY: Duration = Duration::from_millis(80);
+/// The most parallel attempts to connect.
 const DIALS_MAX: u32 = 3;
+
 /// TCP closes a connection whose bytes were not acknowledged for this long.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Bytes of one connection that the system holds until they are acknowledged. More would wait in a slow line's own
 /// buffers, and heartbeats behind them; these take 50 ms at 16 Mbit/s.
-const SEND_BUFFER: usize = 96 << 10;
+const SEND_BUFFER_BYTES: usize = 96 << 10;
 
 /// A member is absent once attempts to connect have failed for so long.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
-/// After a longer gap the member may have been back.
-const FAILURES_APART_MAX: Duration = Duration::from_secs(1);
+/// A longer gap between two failures ends their series, because the member may have been back.
+const FAILURE_GAP_MAX: Duration = Duration::from_secs(1);
 
-/// The first and the last of a series of failed attempts. Lost packets don't explain a long series, so what makes up
-/// for them is left out then.
+/// The times of the first and the last of a series of failed attempts. Lost packets don't explain a long series, so the
+/// measures against packet loss are left out then.
 #[derive(Default)]
 pub(crate) struct Failures(Mutex<Option<(Instant, Instant)>>);
 
 impl Failures {
     fn since(&self, now: Instant) -> Instant {
-        let series = self.0.lock().filter(|(_, last)| now <= *last + slowness::stretched(FAILURES_APART_MAX));
+        let series = self.0.lock().filter(|(_, last)| now <= *last + slowness::stretched(FAILURE_GAP_MAX));
         series.map_or(now, |(first, _)| first)
     }
 
-    pub(crate) fn note(&self, now: Instant) {
+    pub(crate) fn record(&self, now: Instant) {
         let first = self.since(now);
         *self.0.lock() = Some((first, now));
     }
@@ -62,8 +63,8 @@ pub(crate) struct Dial {
     pub(crate) lane: Lane,
     /// Whether this connection is for large requests.
     pub(crate) is_for_large: bool,
-    /// Whether the member runs on this machine. What makes up for lost packets is left out then.
-    pub(crate) is_here: bool,
+    /// Whether the member runs on this machine. The measures against packet loss are left out then.
+    pub(crate) is_local: bool,
     pub(crate) tls: Arc<ClientConfig>,
     pub(crate) generation: u64,
     /// The address for the attempt of this number.
@@ -76,15 +77,17 @@ pub(crate) struct Dial {
     pub(crate) refused_at: Arc<Mutex<Option<Instant>>>,
 }
 
-/// Socket settings of both ends.
-pub(crate) fn tune(stream: &TcpStream) -> std::io::Result<()> {
+/// Applies the socket settings that both ends use.
+pub(crate) fn tune_socket(stream: &TcpStream) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    socket.set_send_buffer_size(SEND_BUFFER)?;
+    socket.set_send_buffer_size(SEND_BUFFER_BYTES)?;
     socket.set_tcp_user_timeout(Some(slowness::stretched(TCP_USER_TIMEOUT)))?;
-    // Without this the pause before a retransmission doubles each time. That is meant for busy connections; these carry
+
+    // Without this the delay before a retransmission doubles each time. That is meant for busy connections; these carry
     // few packets.
     socket.set_tcp_thin_linear_timeouts(true)?;
+
     let keepalive = TcpKeepalive::new()
         .with_time(Duration::from_secs(5))
         .with_interval(Duration::from_secs(1))
@@ -96,12 +99,13 @@ async fn dial_once(dial: &Dial, attempt: usize) -> Result<TlsStream<MonitoredStr
     let address = (dial.address)(attempt).ok_or("its address is unknown")?;
     let stream = TcpStream::connect(address).await.map_err(|e| format!("{address}: {e}"))?;
     let own = stream.local_addr().map_err(|e| format!("{address}: {e}"))?;
-    tune(&stream).map_err(|e| format!("{address}: {e}"))?;
+    tune_socket(&stream).map_err(|e| format!("{address}: {e}"))?;
     let tls = TlsConnector::from(dial.tls.clone());
     let stream = tls
         .connect(server_name(), MonitoredStream::new(stream))
         .await
         .map_err(|e| format!("{address}: {e}"))?;
+
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let (node, generation) =
         certificate.and_then(peer_of).ok_or_else(|| format!("{address} is not a member of this home"))?;
@@ -117,7 +121,8 @@ async fn dial_once(dial: &Dial, attempt: usize) -> Result<TlsStream<MonitoredStr
     if node != dial.target {
         return Err(format!("{address} is member {node}, not {}", dial.target));
     }
-    if !dial.is_here {
+
+    if !dial.is_local {
         (dial.reached_from)(own.ip().to_canonical());
     }
     Ok(stream)
@@ -130,28 +135,30 @@ pub(crate) async fn connect(
     round: usize,
     is_absent: bool,
 ) -> Result<TlsStream<MonitoredStream<TcpStream>>, String> {
-    let one = |n: u32| async move {
+    let start_attempt = |n: u32| async move {
         if n > 0 {
-            sleep(slowness::stretched(DIAL_BESIDE) * n).await;
+            sleep(slowness::stretched(PARALLEL_DIAL_DELAY) * n).await;
         }
         let attempt = round + n as usize;
         (attempt, dial_once(dial, attempt).await)
     };
+
     let has_one_address = (dial.address)(round) == (dial.address)(round + 1);
-    let dials_max = if dial.is_here || (is_absent && has_one_address) { 1 } else { DIALS_MAX };
-    let mut dials: FuturesUnordered<_> = (0..dials_max).map(one).collect();
-    let mut last = "no attempt to connect was made".to_owned();
+    let dials_max = if dial.is_local || (is_absent && has_one_address) { 1 } else { DIALS_MAX };
+    let mut dials: FuturesUnordered<_> = (0..dials_max).map(start_attempt).collect();
+
+    let mut last_error = "no attempt to connect was made".to_owned();
     while let Some((attempt, dialled)) = dials.next().await {
         match dialled {
             Ok(stream) => return Ok(stream),
-            Err(why) => last = why,
+            Err(reason) => last_error = reason,
         }
         // At its only address an immediate second attempt would be refused too.
         if (dial.address)(attempt) == (dial.address)(attempt + 1) {
             break;
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 #[cfg(test)]
@@ -164,11 +171,12 @@ mod tests {
         let began = Instant::now();
         let at = |ms: u64| began + Duration::from_millis(ms);
         for ms in (0..8_000).step_by(400) {
-            failures.note(at(ms));
+            failures.record(at(ms));
             assert_eq!(failures.is_absent(at(ms)), ms >= 5_000);
         }
+
         assert!(!failures.is_absent(at(9_000)), "it may be back, and an election may need it");
-        failures.note(at(9_000));
+        failures.record(at(9_000));
         assert!(!failures.is_absent(at(9_000)));
     }
 }

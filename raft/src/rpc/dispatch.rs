@@ -6,7 +6,7 @@ use crate::membership::{identity_status, join, join_code, peer_check};
 use crate::node::{Node, decode, encode};
 use crate::rpc::connection::RequestError;
 use crate::rpc::member_calls::CallError;
-use crate::rpc::raft_messages::AppendAnswer;
+use crate::rpc::raft_messages::AppendResponse;
 use crate::rpc::versioned_verb;
 use crate::rpc::witness_limits::{self, is_witness};
 use crate::type_config::C;
@@ -40,101 +40,115 @@ enum Admission {
     Member(NodeId),
     Newcomer,
     /// The caller's certificate is from a later generation than ours.
-    WeAreOld(u64),
-    TheyAreOld,
+    NewerGeneration(u64),
+    OlderGeneration,
     Left,
     Unknown,
 }
 
-/// Checked for each request, since the state can change during a connection. A caller whose number is higher than any
-/// in our state joined while this member was away: its certificate proves that, and it may even lead.
-fn admit(asker: &Requester, verb: &str, ours: u64, state: &State, credentials: &Credentials) -> Admission {
-    let shown = match asker {
+/// Decides whether a request is accepted. This runs for each request, since the state can change during a connection. A
+/// caller whose number is higher than any in our state joined while this member was away: its certificate proves that,
+/// and it may even lead.
+fn admit(
+    requester: &Requester,
+    verb: &str,
+    own_generation: u64,
+    state: &State,
+    credentials: &Credentials,
+) -> Admission {
+    let certificate = match requester {
         Requester::Stranger if [join::VERB, join_code::VERB, identity_status::VERB].contains(&verb) => {
             return Admission::Newcomer;
         }
         Requester::Stranger => return Admission::Unknown,
-        Requester::Member(shown) => shown,
+        Requester::Member(certificate) => certificate,
     };
-    let (member, never_given) = (shown.member, shown.member >= state.next_node);
-    let proven = match state.keys.members.get(&member) {
-        Some(pinned) => *pinned == shown.key,
+
+    let member = certificate.member;
+    let is_number_unassigned = member >= state.next_node;
+    let is_proven = match state.keys.members.get(&member) {
+        Some(pinned) => *pinned == certificate.key,
         None => {
-            let signed = shown.under.as_ref() == Some(&credentials.authority());
-            signed || credentials.is_vouched(member, &shown.key)
+            let signed = certificate.under.as_ref() == Some(&credentials.authority());
+            signed || credentials.is_vouched(member, &certificate.key)
         }
     };
-    match shown.generation {
-        _ if !proven => Admission::Unknown,
-        generation if generation > ours => Admission::WeAreOld(generation),
-        generation if generation < ours => Admission::TheyAreOld,
-        _ if never_given || state.members.contains_key(&member) => Admission::Member(member),
+
+    match certificate.generation {
+        _ if !is_proven => Admission::Unknown,
+        generation if generation > own_generation => Admission::NewerGeneration(generation),
+        generation if generation < own_generation => Admission::OlderGeneration,
+        _ if is_number_unassigned || state.members.contains_key(&member) => Admission::Member(member),
         _ => Admission::Left,
     }
 }
 
-/// An answer that is being worked out.
-type Answering<'a> = BoxFuture<'a, Result<Bytes, RequestError>>;
+/// A response that is being worked out.
+type ResponseFuture<'a> = BoxFuture<'a, Result<Bytes, RequestError>>;
 
-fn at_once<'a>(answer: Result<Bytes, RequestError>) -> Answering<'a> {
-    Box::pin(ready(answer))
+fn respond_now<'a>(response: Result<Bytes, RequestError>) -> ResponseFuture<'a> {
+    Box::pin(ready(response))
 }
 
-/// Answers one request, by its deadline at the latest. Each kind has a box of its own: one future for all would be as
+/// Handles one request, by its deadline at the latest. Each kind has a box of its own: one future for all would be as
 /// large as the largest, and be copied whole into each future around it.
 pub(crate) fn serve<'a>(
     node: &'a Node,
-    asker: &Requester,
+    requester: &Requester,
     sent_verb: &'a str,
     body: Bytes,
     deadline: Instant,
-) -> Answering<'a> {
+) -> ResponseFuture<'a> {
     let verb = versioned_verb::plain(sent_verb);
     let identity = node.identity();
-    let ours = identity.generation;
+    let own_generation = identity.generation;
     let state = node.state().borrow();
-    let failed = |text: &str| -> Answering<'a> { at_once(Err(RequestError::Failed(text.into()))) };
-    let from = match admit(asker, verb, ours, &state, identity.credentials()) {
+    let failed = |text: &str| -> ResponseFuture<'a> { respond_now(Err(RequestError::Failed(text.into()))) };
+
+    let from = match admit(requester, verb, own_generation, &state, identity.credentials()) {
         Admission::Member(member) => {
             node.0.contacted.lock().insert(member);
             member
         }
         Admission::Newcomer if verb == join_code::VERB => {
-            return at_once(join_code::answer(node, &body).map(Bytes::from));
+            return respond_now(join_code::handle_request(node, &body).map(Bytes::from));
         }
         Admission::Newcomer if verb == identity_status::VERB => {
-            return at_once(identity_status::answer(node, &body));
+            return respond_now(identity_status::handle_request(node, &body));
         }
         Admission::Newcomer => return Box::pin(async move { join::admit(node, &body, deadline).await }),
-        Admission::WeAreOld(generation) => {
-            node.pool().note_generation(generation);
+        Admission::NewerGeneration(generation) => {
+            node.pool().record_generation(generation);
             return failed("the home was rescued or recovered without this member");
         }
-        Admission::TheyAreOld => {
+        Admission::OlderGeneration => {
             return failed("the home was rescued or recovered without this member: it must join again");
         }
-        Admission::Left => return at_once(Err(RequestError::Expelled)),
+        Admission::Left => return respond_now(Err(RequestError::Expelled)),
         Admission::Unknown => return failed("the caller has no valid certificate of this home"),
     };
+
     if !node.pool().version.is_understood(sent_verb) {
-        // The caller must get an answer: one that hears nobody takes the others for dead, and switches their heaters off.
+        // The caller must get a response. A member that gets none takes the others for dead, and switches their heaters
+        // off.
         return if is_for_the_leader(verb) {
-            at_once(Err(RequestError::NotLeader(None)))
+            respond_now(Err(RequestError::NotLeader(None)))
         } else {
             failed("it runs another version of thermidor")
         };
     }
+
     match verb {
         "home/propose" => Box::pin(node.handle_proposal(from, body, deadline)),
         "home/unborn" if is_witness(&state, from) => failed(&witness_limits::refusal().to_string()),
-        "raft/append" => Box::pin(append(node, from, body)),
+        "raft/append" => Box::pin(handle_append(node, from, body)),
         "raft/vote" | "raft/pre-vote" | "raft/transfer" | "raft/snapshot" => {
-            Box::pin(raft(node, from, verb, body))
+            Box::pin(handle_raft_message(node, from, verb, body))
         }
         _ => Box::pin(async move {
-            let answering = pin!(answer(node, from, verb, body));
-            let answered = timeout_at(deadline, answering).await;
-            answered.unwrap_or_else(|_| Err(RequestError::Failed("timed out".into())))
+            let handling = pin!(handle_request(node, from, verb, body));
+            let handled = timeout_at(deadline, handling).await;
+            handled.unwrap_or_else(|_| Err(RequestError::Failed("timed out".into())))
         }),
     }
 }
@@ -144,8 +158,8 @@ fn is_for_the_leader(verb: &str) -> bool {
     verb.starts_with("lead/") || [LEADER, "home/propose"].contains(&verb)
 }
 
-/// Answers requests that are not part of consensus, from another member or from this one.
-pub(crate) async fn answer(
+/// Handles requests that are not part of consensus, from another member or from this one.
+pub(crate) async fn handle_request(
     node: &Node,
     from: NodeId,
     verb: &str,
@@ -160,12 +174,12 @@ pub(crate) async fn answer(
             })?;
             encode(&index)
         }
-        Some(("raft", "quiet")) => node.answer_last_contact(&body),
+        Some(("raft", "quiet")) => node.handle_last_contact(&body),
         Some(("home", "unborn")) => join::remove_interrupted_join(node, &body).await,
-        Some(("home", "applied")) => rolled_back_disk::answer(node, from, &body).await,
-        _ if verb == trial::VERB => trial::answer(node),
-        _ if verb == peer_check::VERB => peer_check::answer(node, from, &body).await,
-        Some(("home", "key")) => vouching::answer(node, &body),
+        Some(("home", "applied")) => rolled_back_disk::handle_request(node, from, &body).await,
+        _ if verb == trial::VERB => trial::handle_request(node),
+        _ if verb == peer_check::VERB => peer_check::handle_request(node, from, &body).await,
+        Some(("home", "key")) => vouching::handle_request(node, &body),
         Some(("home", "keys")) => key_rotation::send_keys(node, from, &body),
         Some(("app", kind)) => node.handle(from, kind, body).await,
         Some(("lead", kind)) => node.handle_as_leader(from, kind, body).await,
@@ -173,29 +187,37 @@ pub(crate) async fn answer(
     }
 }
 
-async fn append(node: &Node, from: NodeId, body: Bytes) -> Result<Bytes, RequestError> {
+async fn handle_append(node: &Node, from: NodeId, body: Bytes) -> Result<Bytes, RequestError> {
     rolled_back_disk::ensure_same_history(node, from).await?;
     let request: AppendEntriesRequest<C> = decode(&body)?;
     split_home::ensure_keeps_committed(node, &request)?;
-    node.note_append(&request.vote);
+    node.record_append(&request.vote);
+
     let appending = pin!(node.raft().append_entries(request));
     let response = appending.await.map_err(|e| RequestError::Failed(e.to_string()))?;
-    encode(&AppendAnswer::of(response))
+    encode(&AppendResponse::of(response))
 }
 
-async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Bytes, RequestError> {
+async fn handle_raft_message(
+    node: &Node,
+    from: NodeId,
+    verb: &str,
+    body: Bytes,
+) -> Result<Bytes, RequestError> {
     rolled_back_disk::ensure_same_history(node, from).await?;
     let raft = node.raft();
     let failed = |e: &dyn std::error::Error| RequestError::Failed(e.to_string());
-    // A restarted member must not vote yet (see Node::start), except for a transfer of leadership: the leader that it
-    // may have promised not to vote for another asks for that vote itself.
-    let may_vote = |handed: bool| {
-        if handed || Instant::now() >= node.0.votes_from {
+
+    // A restarted member must not vote yet (see `Node::start`), except in a transfer of leadership. It may have
+    // promised its leader not to vote for another, but in a transfer that leader asks for the vote itself.
+    let may_vote = |is_transfer: bool| {
+        if is_transfer || Instant::now() >= node.0.votes_from {
             Ok(())
         } else {
             Err(RequestError::Failed("this member has just started and can't vote yet".into()))
         }
     };
+
     match verb {
         "raft/vote" => {
             let request: VoteRequest<C> = decode(&body)?;
@@ -211,16 +233,16 @@ async fn raft(node: &Node, from: NodeId, verb: &str, body: Bytes) -> Result<Byte
         }
         "raft/transfer" => {
             let request: TransferLeaderRequest<C> = decode(&body)?;
-            node.0.handed.store(boottime_ns(), std::sync::atomic::Ordering::Relaxed);
+            node.0.transfer_requested_ns.store(boottime_ns(), std::sync::atomic::Ordering::Relaxed);
             encode(&raft.handle_transfer_leader(request).await.map_err(|e| failed(&e))?)
         }
         _ => {
             let arrived = {
-                let mut arriving = node.0.arriving.lock();
-                arriving.take(from, body).map_err(RequestError::Failed)?
+                let mut incoming_snapshots = node.0.incoming_snapshots.lock();
+                incoming_snapshots.add_chunk(from, body).map_err(RequestError::Failed)?
             };
             let Some((vote, snapshot)): Option<(VoteOf<C>, _)> = arrived else { return Ok(Bytes::new()) };
-            node.note_append(&vote);
+            node.record_append(&vote);
             encode(&raft.install_full_snapshot(vote, snapshot).await.map_err(|e| failed(&e))?)
         }
     }
@@ -245,11 +267,13 @@ mod tests {
             state.members.insert(id, Member { name, address, role: Role::Radiator, off: None });
         }
         state.keys.members.insert(1, "salon's".into());
+
         let shown = |member, generation, key: &str, under: Option<String>| {
             let shown = PeerCertificate { member, generation, key: key.to_string(), under };
             admit(&Requester::Member(Arc::new(shown)), "app/x", 2, &state, &credentials)
         };
         let signed = || Some(credentials.authority());
+
         // Salon is known by its key, whoever signed its certificate.
         assert_eq!(shown(1, 2, "salon's", None), Admission::Member(1));
         assert_eq!(shown(1, 2, "the thief's", signed()), Admission::Unknown);
@@ -258,12 +282,14 @@ mod tests {
             Admission::Unknown,
             "the thief's generation is ignored"
         );
+
         // The state has no key of bureau, and no member with number 4: the authority must have signed their
         // certificates.
         for member in [2, 3, 4] {
             let elsewhere = Some("another authority".to_string());
             assert_eq!(shown(member, 2, "x", elsewhere), Admission::Unknown, "{member}");
         }
+
         credentials.vouch(4, "x".into());
         assert_eq!(shown(4, 2, "x", None), Admission::Member(4), "another member vouches for it");
         credentials.vouch(3, "y".into());
@@ -273,12 +299,14 @@ mod tests {
             Admission::Member(3),
             "the log has brought it, but not its key yet"
         );
+
         let ask = |member, generation| shown(member, generation, "salon's", signed());
         assert_eq!(ask(1, 2), Admission::Member(1));
         assert_eq!(ask(2, 2), Admission::Left);
         assert_eq!(ask(4, 2), Admission::Member(4), "joined while we were away");
-        assert_eq!(ask(1, 1), Admission::TheyAreOld);
-        assert_eq!(ask(1, 3), Admission::WeAreOld(3));
+        assert_eq!(ask(1, 1), Admission::OlderGeneration);
+        assert_eq!(ask(1, 3), Admission::NewerGeneration(3));
+
         assert_eq!(admit(&Requester::Stranger, "raft/vote", 2, &state, &credentials), Admission::Unknown);
         assert_eq!(admit(&Requester::Stranger, "home/join", 2, &state, &credentials), Admission::Newcomer);
     }

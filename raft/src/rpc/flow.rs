@@ -14,17 +14,17 @@ use tokio::time::Instant;
 use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
 /// How often a member answers with a pong while a long frame arrives.
-const PONG_EVERY: Duration = Duration::from_millis(100);
+const PONG_INTERVAL: Duration = Duration::from_millis(100);
 
 /// When the other end of a connection last showed that bytes pass.
 pub(crate) struct Flow {
     opened: Instant,
-    /// ms since `opened`.
+    /// The time of the last sign of life, in milliseconds since `opened`.
     last: AtomicU64,
 }
 
 impl Flow {
-    fn note(&self) {
+    fn record(&self) {
         let now = u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
         self.last.store(now, Ordering::Relaxed);
     }
@@ -52,10 +52,11 @@ impl<S> MonitoredStream<S> {
         self.flow.clone()
     }
 
-    /// That the system takes bytes shows nothing, unless it had no room for them before.
-    fn note_written(&mut self, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    /// Records a write as a sign of life only if the buffer was full before. Otherwise the system takes bytes whether
+    /// or not the other end receives them.
+    fn record_write(&mut self, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if self.was_full && matches!(result, Poll::Ready(Ok(_))) {
-            self.flow.note();
+            self.flow.record();
         }
         self.was_full = result.is_pending();
         result
@@ -71,7 +72,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MonitoredStream<S> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         if buffer.filled().len() > before {
-            self.flow.note();
+            self.flow.record();
         }
         Poll::Ready(Ok(()))
     }
@@ -84,7 +85,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MonitoredStream<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.note_written(written)
+        self.record_write(written)
     }
 
     fn poll_write_vectored(
@@ -93,7 +94,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MonitoredStream<S> {
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, bytes);
-        self.note_written(written)
+        self.record_write(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -113,15 +114,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for MonitoredStream<S> {
 /// connection for a broken one.
 pub(crate) struct FrameReader {
     frames: LengthDelimitedCodec,
-    /// `None` for a joining machine, which expects nothing but its answer.
-    answer: Option<mpsc::Sender<Bytes>>,
+    /// Where pongs are sent. It is `None` for a joining machine, which expects nothing but its response.
+    pongs: Option<mpsc::Sender<Bytes>>,
     /// When a pong was last sent, or else when the connection was made.
-    ponged: Instant,
+    last_pong_at: Instant,
 }
 
 impl FrameReader {
-    pub(crate) fn new(frames: LengthDelimitedCodec, answer: Option<mpsc::Sender<Bytes>>) -> Self {
-        Self { frames, answer, ponged: Instant::now() }
+    pub(crate) fn new(frames: LengthDelimitedCodec, pongs: Option<mpsc::Sender<Bytes>>) -> Self {
+        Self { frames, pongs, last_pong_at: Instant::now() }
     }
 }
 
@@ -134,11 +135,11 @@ impl Decoder for FrameReader {
         let frame = self.frames.decode(bytes)?;
         if frame.is_none()
             && !bytes.is_empty()
-            && self.ponged.elapsed() >= PONG_EVERY
-            && let Some(answer) = &self.answer
+            && self.last_pong_at.elapsed() >= PONG_INTERVAL
+            && let Some(pongs) = &self.pongs
         {
-            self.ponged = Instant::now();
-            if answer.try_send(Frame::Pong.encode()).is_err() {
+            self.last_pong_at = Instant::now();
+            if pongs.try_send(Frame::Pong.encode()).is_err() {
                 tracing::debug!("many answers wait to be sent: no pong sent");
             }
         }
@@ -155,21 +156,23 @@ mod tests {
 
     #[tokio::test]
     async fn only_bytes_that_the_other_end_took_or_sent_are_a_sign_of_life() {
-        const PAUSE: Duration = Duration::from_millis(5);
+        const DELAY: Duration = Duration::from_millis(5);
         let (near, mut far) = tokio::io::duplex(10);
         let mut near = MonitoredStream::new(near);
         let flow = near.flow();
-        sleep(PAUSE).await;
+
+        sleep(DELAY).await;
         near.write_all(&[0; 10]).await.unwrap();
         assert_eq!(flow.last(), flow.opened, "the buffer had room");
-        assert!(timeout(PAUSE, near.write_all(&[0; 5])).await.is_err());
+        assert!(timeout(DELAY, near.write_all(&[0; 5])).await.is_err());
         assert_eq!(flow.last(), flow.opened, "the buffer is full");
+
         far.read_exact(&mut [0; 10]).await.unwrap();
         near.write_all(&[0; 5]).await.unwrap();
         let taken = flow.last();
         assert!(taken > flow.opened);
 
-        sleep(PAUSE).await;
+        sleep(DELAY).await;
         far.write_all(&[0; 5]).await.unwrap();
         near.read_exact(&mut [0; 5]).await.unwrap();
         assert!(flow.last() > taken);
@@ -177,20 +180,22 @@ mod tests {
 
     #[test]
     fn a_frame_that_arrives_slowly_is_answered_with_pongs() {
-        let (answer, mut answers) = mpsc::channel(10);
-        let mut arrivals = FrameReader::new(framing(FRAME_MAX), Some(answer));
+        let (pongs, mut sent_pongs) = mpsc::channel(10);
+        let mut arrivals = FrameReader::new(framing(FRAME_MAX), Some(pongs));
         let mut decode = |bytes: &mut BytesMut| {
-            arrivals.ponged = Instant::now() - PONG_EVERY;
+            arrivals.last_pong_at = Instant::now() - PONG_INTERVAL;
             arrivals.decode(bytes).unwrap()
         };
+
         let mut bytes = BytesMut::from(&[0, 0, 0, 3, 7][..]);
         for _ in 0..2 {
             assert_eq!(decode(&mut bytes), None);
-            assert_eq!(answers.try_recv().map(Frame::decode), Ok(Ok(Frame::Pong)));
+            assert_eq!(sent_pongs.try_recv().map(Frame::decode), Ok(Ok(Frame::Pong)));
             bytes.extend_from_slice(&[7]);
         }
+
         assert_eq!(decode(&mut bytes).unwrap(), &[7; 3][..]);
         assert_eq!(decode(&mut bytes), None);
-        assert!(answers.try_recv().is_err(), "no frame is on its way");
+        assert!(sent_pongs.try_recv().is_err(), "no frame is on its way");
     }
 }

@@ -7,10 +7,21 @@ use tokio_util::codec::LengthDelimitedCodec;
 
 /// Version of the frames.
 pub(crate) const VERSION: u8 = 1;
-/// Longest frame between members, bytes. A log entry may contain packed build contexts.
+
+/// The longest frame between members, in bytes. A log entry may contain packed build contexts.
 pub(crate) const FRAME_MAX: usize = 64 << 20;
-/// Longest frame from a caller without a certificate, bytes: enough for a join request.
+/// The longest frame from a caller without a certificate, in bytes. It is enough for a join request.
 pub(crate) const STRANGER_FRAME_MAX: usize = 64 << 10;
+
+// The second byte of a frame is its kind.
+const KIND_REQUEST: u8 = 0;
+const KIND_RESPONSE: u8 = 1;
+const KIND_FAILURE: u8 = 2;
+const KIND_NOT_LEADER: u8 = 3;
+const KIND_PING: u8 = 4;
+const KIND_PONG: u8 = 5;
+const KIND_EXPELLED: u8 = 6;
+const KIND_REFUSAL: u8 = 7;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Frame {
@@ -20,21 +31,21 @@ pub(crate) enum Frame {
         verb: String,
         body: Bytes,
     },
-    Answer {
+    Response {
         id: u64,
         body: Bytes,
     },
-    /// The request has not reached a handler, or is one that every release speaks; with the error's text.
+    /// The request failed with this text. It has not reached a handler, or is one that every release understands.
     Failure {
         id: u64,
         text: String,
     },
-    /// The request's handler has refused it; with a [`Problem`] as JSON.
+    /// The request's handler has refused it. The [`Problem`] is sent as JSON.
     Refusal {
         id: u64,
         problem: Box<Problem>,
     },
-    /// The request was not handled, because this member is not the leader. With the leader, if known.
+    /// The request was not handled, because this member is not the leader. This carries the leader, if it is known.
     NotLeader {
         id: u64,
         leader: Option<u64>,
@@ -70,41 +81,42 @@ impl Frame {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(64 + self.body_len());
         out.put_u8(VERSION);
+
         match self {
             Self::Request { id, deadline_ms, verb, body } => {
-                out.put_u8(0);
+                out.put_u8(KIND_REQUEST);
                 out.put_u64(*id);
                 out.put_u32(*deadline_ms);
                 out.put_u16(u16::try_from(verb.len()).unwrap_or(u16::MAX));
                 out.put_slice(&verb.as_bytes()[..verb.len().min(usize::from(u16::MAX))]);
                 out.put_slice(body);
             }
-            Self::Answer { id, body } => {
-                out.put_u8(1);
+            Self::Response { id, body } => {
+                out.put_u8(KIND_RESPONSE);
                 out.put_u64(*id);
                 out.put_slice(body);
             }
             Self::Failure { id, text } => {
-                out.put_u8(2);
+                out.put_u8(KIND_FAILURE);
                 out.put_u64(*id);
                 out.put_slice(text.as_bytes());
             }
             Self::Refusal { id, problem } => {
-                out.put_u8(7);
+                out.put_u8(KIND_REFUSAL);
                 out.put_u64(*id);
                 out.put_slice(&serde_json::to_vec(problem).expect("a problem has only strings and numbers"));
             }
             Self::NotLeader { id, leader } => {
-                out.put_u8(3);
+                out.put_u8(KIND_NOT_LEADER);
                 out.put_u64(*id);
                 out.put_u64(leader.unwrap_or(0));
             }
             Self::Expelled { id } => {
-                out.put_u8(6);
+                out.put_u8(KIND_EXPELLED);
                 out.put_u64(*id);
             }
-            Self::Ping => out.put_u8(4),
-            Self::Pong => out.put_u8(5),
+            Self::Ping => out.put_u8(KIND_PING),
+            Self::Pong => out.put_u8(KIND_PONG),
         }
         out.freeze()
     }
@@ -112,7 +124,7 @@ impl Frame {
     fn body_len(&self) -> usize {
         match self {
             Self::Request { verb, body, .. } => verb.len() + body.len(),
-            Self::Answer { body, .. } => body.len(),
+            Self::Response { body, .. } => body.len(),
             Self::Failure { text, .. } => text.len(),
             Self::Refusal { .. }
             | Self::NotLeader { .. }
@@ -128,14 +140,18 @@ impl Frame {
         if version != VERSION {
             return Err(WireError::Version(version));
         }
+
         let kind = bytes.try_get_u8().map_err(|_| WireError::Short)?;
-        if kind == 4 || kind == 5 {
-            return Ok(if kind == 4 { Self::Ping } else { Self::Pong });
+        match kind {
+            KIND_PING => return Ok(Self::Ping),
+            KIND_PONG => return Ok(Self::Pong),
+            _ => {}
         }
+
         let id = bytes.try_get_u64().map_err(|_| WireError::Short)?;
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).map_err(|_| WireError::Text);
         match kind {
-            0 => {
+            KIND_REQUEST => {
                 let deadline_ms = bytes.try_get_u32().map_err(|_| WireError::Short)?;
                 let length = usize::from(bytes.try_get_u16().map_err(|_| WireError::Short)?);
                 if bytes.len() < length {
@@ -144,14 +160,14 @@ impl Frame {
                 let verb = text(&bytes.split_to(length))?;
                 Ok(Self::Request { id, deadline_ms, verb, body: bytes })
             }
-            1 => Ok(Self::Answer { id, body: bytes }),
-            2 => Ok(Self::Failure { id, text: text(&bytes)? }),
-            3 => {
+            KIND_RESPONSE => Ok(Self::Response { id, body: bytes }),
+            KIND_FAILURE => Ok(Self::Failure { id, text: text(&bytes)? }),
+            KIND_NOT_LEADER => {
                 let leader = bytes.try_get_u64().map_err(|_| WireError::Short)?;
                 Ok(Self::NotLeader { id, leader: (leader != 0).then_some(leader) })
             }
-            6 => Ok(Self::Expelled { id }),
-            7 => Ok(Self::Refusal {
+            KIND_EXPELLED => Ok(Self::Expelled { id }),
+            KIND_REFUSAL => Ok(Self::Refusal {
                 id,
                 problem: serde_json::from_slice(&bytes).map_err(|_| WireError::Refusal)?,
             }),
@@ -169,7 +185,7 @@ mod tests {
         let body = Bytes::from_static(b"\x00\xffbody");
         let frames = [
             Frame::Request { id: 7, deadline_ms: 900, verb: "raft/vote".into(), body: body.clone() },
-            Frame::Answer { id: u64::MAX, body },
+            Frame::Response { id: u64::MAX, body },
             Frame::Failure { id: 1, text: "salon n'est pas là".into() },
             Frame::Refusal {
                 id: 1,
@@ -195,11 +211,13 @@ mod tests {
         for length in 0..whole.len() {
             assert!(Frame::decode(whole.slice(..length)).is_err(), "{length}");
         }
+
         assert_eq!(Frame::decode(Bytes::from_static(&[9, 0])), Err(WireError::Version(9)));
         assert_eq!(
             Frame::decode(Bytes::from_static(&[1, 9, 0, 0, 0, 0, 0, 0, 0, 0])),
             Err(WireError::Kind(9))
         );
+
         let mut seed = 1_u32;
         for length in 0..2000 {
             let noise: Vec<u8> = (0..length % 40)

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// After a late answer, the network counts as losing packets for this long.
-const DOUBT: Duration = Duration::from_secs(10);
+const LOSSY_PERIOD: Duration = Duration::from_secs(10);
 
 /// Whether a member's answers come in time.
 #[derive(Default)]
@@ -22,61 +22,64 @@ pub(crate) struct Punctuality {
 
 impl Punctuality {
     pub(crate) fn is_punctual(&self, now: Instant) -> bool {
-        self.late_at.lock().is_none_or(|at| now >= at + DOUBT)
+        self.late_at.lock().is_none_or(|at| now >= at + LOSSY_PERIOD)
     }
 
-    /// Waits for an answer, and notes as soon as it takes longer than `usual`.
-    pub(crate) async fn watch<T>(&self, usual: Duration, answer: impl Future<Output = T>) -> T {
-        tokio::pin!(answer);
-        if let Ok(answered) = timeout(usual, &mut answer).await {
-            return answered;
+    /// Waits for a response, and records it as late as soon as it takes longer than `usual`.
+    pub(crate) async fn watch<T>(&self, usual: Duration, response: impl Future<Output = T>) -> T {
+        tokio::pin!(response);
+        if let Ok(received) = timeout(usual, &mut response).await {
+            return received;
         }
         *self.late_at.lock() = Some(Instant::now());
-        answer.await
+        response.await
     }
 }
 
-/// Sends a request over the first connection of `ways`, and over one more each time that `after` passes without an
-/// answer or an attempt fails. A connection for which `may` returns false is skipped until it returns true. Returns
-/// the first answer and the connection that it came over, or the last error if all attempts failed. The first
-/// attempt has `grace` more time.
+/// Sends a request over the first of `connections`, and over one more each time that `delay` passes without a response
+/// or an attempt fails. A connection for which `is_usable` returns false is skipped until it returns true. Returns the
+/// first response and the connection that it came over, or the last error if all attempts failed. The first attempt
+/// has `grace` more time.
 pub(crate) async fn hedged<T, F>(
-    ways: Vec<usize>,
+    connections: Vec<usize>,
     grace: Duration,
-    after: Duration,
-    may: impl Fn(usize) -> bool,
-    ask: impl Fn(usize) -> F,
+    delay: Duration,
+    is_usable: impl Fn(usize) -> bool,
+    send: impl Fn(usize) -> F,
 ) -> (Option<usize>, Result<T, RequestError>)
 where
     F: Future<Output = Result<T, RequestError>>,
 {
-    let mut asked = FuturesUnordered::new();
-    let mut left = ways;
-    let by = |way: usize| {
-        let asking = ask(way);
-        async move { (way, asking.await) }
+    let mut sent = FuturesUnordered::new();
+    let mut unused = connections;
+    let attempt = |index: usize| {
+        let sending = send(index);
+        async move { (index, sending.await) }
     };
-    if left.is_empty() {
+
+    if unused.is_empty() {
         return (None, Err(RequestError::NotSent("there is no connection to the member".into())));
     }
-    asked.push(by(left.remove(0)));
-    let mut next = Instant::now() + grace + after;
+
+    sent.push(attempt(unused.remove(0)));
+    let mut next_attempt_at = Instant::now() + grace + delay;
     loop {
         let failed = tokio::select! {
             biased;
-            Some((way, answer)) = asked.next() => match answer {
-                Err(why @ (RequestError::NotSent(_) | RequestError::Lost(_))) => Some(why),
-                answer => return (Some(way), answer),
+            Some((index, response)) = sent.next() => match response {
+                Err(error @ (RequestError::NotSent(_) | RequestError::Lost(_))) => Some(error),
+                response => return (Some(index), response),
             },
-            () = sleep_until(next), if !left.is_empty() => None,
+            () = sleep_until(next_attempt_at), if !unused.is_empty() => None,
         };
-        let usable = left.iter().position(|way| may(*way));
+
+        let usable = unused.iter().position(|index| is_usable(*index));
         match (usable, failed) {
-            (Some(at), _) => asked.push(by(left.remove(at))),
-            (None, Some(why)) if asked.is_empty() => return (None, Err(why)),
+            (Some(at), _) => sent.push(attempt(unused.remove(at))),
+            (None, Some(error)) if sent.is_empty() => return (None, Err(error)),
             (None, _) => {}
         }
-        next = Instant::now() + after;
+        next_attempt_at = Instant::now() + delay;
     }
 }
 
@@ -86,7 +89,7 @@ mod tests {
     use std::sync::Mutex;
     use tokio::time::sleep;
 
-    const AFTER: Duration = Duration::from_millis(20);
+    const DELAY: Duration = Duration::from_millis(20);
 
     fn lost() -> RequestError {
         RequestError::Lost("cut".into())
@@ -95,21 +98,21 @@ mod tests {
     /// Sends a request over connections that answer or fail after so many ms; returns the outcome and the connections
     /// used.
     async fn hedged_requests(
-        ways: &[(u64, Result<u32, RequestError>)],
-        may: impl Fn(usize) -> bool,
+        connections: &[(u64, Result<u32, RequestError>)],
+        is_usable: impl Fn(usize) -> bool,
     ) -> (Option<usize>, Result<u32, RequestError>, Vec<usize>) {
-        let asked = Mutex::new(Vec::new());
-        let all: Vec<usize> = (0..ways.len()).collect();
-        let (way, answer) = hedged(all, Duration::ZERO, AFTER, may, |way| {
-            asked.lock().unwrap().push(way);
-            let (ms, answer) = ways[way].clone();
+        let sent = Mutex::new(Vec::new());
+        let all: Vec<usize> = (0..connections.len()).collect();
+        let (index, response) = hedged(all, Duration::ZERO, DELAY, is_usable, |index| {
+            sent.lock().unwrap().push(index);
+            let (ms, response) = connections[index].clone();
             async move {
                 sleep(Duration::from_millis(ms)).await;
-                answer
+                response
             }
         })
         .await;
-        (way, answer, asked.into_inner().unwrap())
+        (index, response, sent.into_inner().unwrap())
     }
 
     #[tokio::test]
@@ -127,8 +130,8 @@ mod tests {
     #[tokio::test]
     async fn a_failed_connection_is_followed_by_the_next_and_the_last_error_is_returned() {
         let far = Duration::from_secs(3600);
-        let ask = |way: usize| async move { if way == 1 { Ok(way) } else { Err(lost()) } };
-        assert_eq!(hedged(vec![0, 1], far, far, |_| true, ask).await, (Some(1), Ok(1)));
+        let send = |index: usize| async move { if index == 1 { Ok(index) } else { Err(lost()) } };
+        assert_eq!(hedged(vec![0, 1], far, far, |_| true, send).await, (Some(1), Ok(1)));
         let outcome =
             hedged_requests(&[(0, Err(RequestError::NotSent("refused".into()))), (0, Err(lost()))], |_| true)
                 .await;
@@ -137,12 +140,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_is_not_repeated_during_its_grace() {
-        let ask = |way: usize| async move {
-            sleep(if way == 0 { AFTER * 3 } else { Duration::ZERO }).await;
-            Ok(way)
+        let send = |index: usize| async move {
+            sleep(if index == 0 { DELAY * 3 } else { Duration::ZERO }).await;
+            Ok(index)
         };
         assert_eq!(
-            hedged(vec![0, 1], Duration::from_secs(3600), AFTER, |_| true, ask).await,
+            hedged(vec![0, 1], Duration::from_secs(3600), DELAY, |_| true, send).await,
             (Some(0), Ok(0))
         );
     }
@@ -150,12 +153,13 @@ mod tests {
     #[tokio::test]
     async fn an_answer_counts_as_late_before_it_comes_and_for_a_while() {
         let member = Punctuality::default();
-        assert_eq!(member.watch(AFTER, async { 7 }).await, 7);
+        assert_eq!(member.watch(DELAY, async { 7 }).await, 7);
         assert!(member.is_punctual(Instant::now()));
+
         let never = member.watch(Duration::ZERO, std::future::pending::<()>());
-        assert!(timeout(AFTER, never).await.is_err());
+        assert!(timeout(DELAY, never).await.is_err());
         assert!(!member.is_punctual(Instant::now()));
-        assert!(member.is_punctual(Instant::now() + DOUBT));
+        assert!(member.is_punctual(Instant::now() + LOSSY_PERIOD));
     }
 
     #[tokio::test]
@@ -167,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_that_may_not_be_used_is_skipped() {
-        let outcome = hedged_requests(&[(60, Err(lost())), (0, Ok(2)), (0, Ok(3))], |way| way == 2).await;
+        let outcome = hedged_requests(&[(60, Err(lost())), (0, Ok(2)), (0, Ok(3))], |index| index == 2).await;
         assert_eq!(outcome, (Some(2), Ok(3), vec![0, 2]));
         let outcome = hedged_requests(&[(60, Err(lost())), (0, Ok(2))], |_| false).await;
         assert_eq!(outcome, (None, Err(lost()), vec![0]));

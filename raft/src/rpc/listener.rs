@@ -1,4 +1,4 @@
-//! Where a member listens, and what to say if it can't.
+//! Where a member listens, and the message if it can't.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
@@ -11,10 +11,10 @@ pub fn listening_ip(own: IpAddr) -> IpAddr {
 
 /// All IPv6 and IPv4 addresses; only IPv4 where the kernel has no IPv6 or keeps the two apart.
 fn all_addresses() -> IpAddr {
-    let both = TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0))
+    let is_dual_stack = TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0))
         .and_then(|listener| socket2::SockRef::from(&listener).only_v6())
         .is_ok_and(|only_v6| !only_v6);
-    if both { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+    if is_dual_stack { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
 }
 
 /// Opens the listener of a member whose machine has this address. If another program has the port at one of the other
@@ -61,7 +61,7 @@ mod tests {
     fn a_port_that_another_program_has_is_refused_with_the_way_to_find_it() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = listener.local_addr().unwrap();
-        let words = refusal(taken, &TcpListener::bind(taken).unwrap_err());
-        assert!(words.contains(&format!("`ss -ltnp sport = :{}`", taken.port())), "{words}");
+        let message = refusal(taken, &TcpListener::bind(taken).unwrap_err());
+        assert!(message.contains(&format!("`ss -ltnp sport = :{}`", taken.port())), "{message}");
     }
 }

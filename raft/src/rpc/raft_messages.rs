@@ -1,19 +1,19 @@
-//! The answer to an append, which openraft can't serialise itself.
+//! The response to an append, which openraft can't serialise itself.
 
 use crate::type_config::C;
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::raft::{AppendError, AppendResult};
 use serde::{Deserialize, Serialize};
 
-/// A follower's answer to log entries or a heartbeat.
+/// A follower's response to log entries or a heartbeat.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum AppendAnswer {
+pub(crate) enum AppendResponse {
     Success,
     Conflict,
     HigherVote(VoteOf<C>),
 }
 
-impl AppendAnswer {
+impl AppendResponse {
     pub(crate) fn of(result: AppendResult<C>) -> Self {
         match result {
             Ok(_) => Self::Success,
@@ -22,7 +22,8 @@ impl AppendAnswer {
         }
     }
 
-    /// The ids are those before and at the end of the request's entries. `None`: the answer does not fit that request.
+    /// Converts the response to openraft's result. `previous` and `last` are the ids before and at the end of the
+    /// request's entries. Returns `None` if the response does not fit that request.
     pub(crate) fn into_result(
         self,
         previous: Option<LogIdOf<C>>,

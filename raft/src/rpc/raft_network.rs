@@ -7,7 +7,7 @@ use crate::leadership::rolled_back_disk::{self, Applied};
 use crate::leadership::stand_in::{NoAnswer, StandIn, is_stand_in};
 use crate::rpc::connection::{Lane, RequestError};
 use crate::rpc::connection_pool::ConnectionPool;
-use crate::rpc::raft_messages::AppendAnswer;
+use crate::rpc::raft_messages::AppendResponse;
 use crate::rpc::{commit_notices, snapshot_transfer};
 use crate::storage::lineage::Lineage;
 use crate::storage::state_machine::StateMachine;
@@ -33,16 +33,17 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// The longest that appending entries may take once they have arrived: the other member's disk may be a slow SD card.
-const APPEND_MAX: Duration = Duration::from_secs(2);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A heartbeat waits so many intervals for its answer. A late answer still renews leases, so a busy home keeps its
 /// services. The next heartbeat waits meanwhile, and must arrive before the follower starts an election.
 const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 3;
-/// The slowest line over which entries are sent, bytes a second. A line that stands still is given up much earlier.
-const SLOWEST_LINE: usize = 32 << 10;
-/// Pause between two messages to an unreachable member. Connecting has its own, shorter pauses.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The speed of the slowest line over which entries are sent. A line that stands still is given up much earlier.
+const SLOWEST_LINE_BYTES_PER_S: usize = 32 << 10;
+/// The delay between two messages to an unreachable member. Connecting has a backoff of its own.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How long an append waits for the stand-in. It keeps openraft from shortening the log meanwhile.
-const STAND_IN_WAIT: Duration = Duration::from_secs(1);
+const STAND_IN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Creates openraft's clients for other members.
 #[derive(Clone)]
@@ -62,7 +63,7 @@ pub(crate) struct Peer {
     target: NodeId,
     /// The lane for appends; on the heartbeat lane these are heartbeats.
     lane: Lane,
-    /// The member had this one's history, and has answered every append since.
+    /// Whether the member had the same history as this one, and has responded to every append since.
     is_compared: bool,
 }
 
@@ -92,9 +93,9 @@ impl RaftNetworkFactory<C> for Network {
 }
 
 /// How much longer a message may take because of its size. Only entries can be large.
-fn time_on_the_line(lane: Lane, bytes: usize) -> Duration {
+fn transmission_time(lane: Lane, bytes: usize) -> Duration {
     match lane {
-        Lane::Log => Duration::from_secs((bytes / SLOWEST_LINE) as u64),
+        Lane::Log => Duration::from_secs((bytes / SLOWEST_LINE_BYTES_PER_S) as u64),
         _ => Duration::ZERO,
     }
 }
@@ -125,8 +126,8 @@ struct ImpossibleConflict(NodeId);
 struct OtherHistory(NodeId);
 
 impl Peer {
-    /// Whether the log may be sent to this member.
-    fn may_send(&self) -> Result<(), Unreachable<C>> {
+    /// Checks that the log may be sent to this member.
+    fn ensure_may_send(&self) -> Result<(), Unreachable<C>> {
         if self.network.awaited_members.contains(self.target) {
             Err(Unreachable::new(&LogLengthUnknown(self.target)))
         } else {
@@ -137,10 +138,10 @@ impl Peer {
     /// Fails if the member belongs to the other half of a split home, whose log must not be replaced.
     async fn compare_histories(&self) -> Result<(), RPCError<C>> {
         let ours = self.network.machine.lineage();
-        let time = slowness::stretched(APPEND_MAX);
-        let answer: Applied = self.ask(Lane::Log, rolled_back_disk::VERB, &ours, time).await?;
-        if ours.has_split_from(&answer.lineage) || answer.lineage.has_split_from(&ours) {
-            self.network.other_history.send_replace(answer.lineage);
+        let time_limit = slowness::stretched(APPEND_TIMEOUT);
+        let response: Applied = self.call(Lane::Log, rolled_back_disk::VERB, &ours, time_limit).await?;
+        if ours.has_split_from(&response.lineage) || response.lineage.has_split_from(&ours) {
+            self.network.other_history.send_replace(response.lineage);
             return Err(Unreachable::new(&OtherHistory(self.target)).into());
         }
         Ok(())
@@ -150,14 +151,15 @@ impl Peer {
         &mut self,
         request: AppendEntriesRequest<C>,
         option: RPCOption,
-    ) -> Result<AppendAnswer, RPCError<C>> {
+    ) -> Result<AppendResponse, RPCError<C>> {
         if is_stand_in(self.target) {
             let confirming = self.network.stand_in.confirm(self.target, request.vote, request.last_log_id());
-            timeout(STAND_IN_WAIT, confirming).await.map_err(|_| no_answer(NoAnswer))?;
-            return Ok(AppendAnswer::Success);
+            timeout(STAND_IN_TIMEOUT, confirming).await.map_err(|_| no_answer(NoAnswer))?;
+            return Ok(AppendResponse::Success);
         }
-        self.may_send()?;
-        let time = match self.lane {
+
+        self.ensure_may_send()?;
+        let time_limit = match self.lane {
             Lane::Beat => {
                 // Otherwise each heartbeat to an absent member would wake the leader with its timeout.
                 self.network.pool.wait_if_absent(self.target, self.lane).await.map_err(|e| rpc_error(&e))?;
@@ -167,28 +169,30 @@ impl Peer {
                 if !self.is_compared {
                     self.compare_histories().await?;
                 }
-                slowness::stretched(APPEND_MAX)
+                slowness::stretched(APPEND_TIMEOUT)
             }
         };
-        let answer = self.ask(self.lane, "raft/append", &request, time).await;
-        self.is_compared = answer.is_ok();
-        answer
+
+        let response = self.call(self.lane, "raft/append", &request, time_limit).await;
+        self.is_compared = response.is_ok();
+        response
     }
 
-    async fn ask<Q: Serialize, A: DeserializeOwned>(
+    async fn call<Q: Serialize, A: DeserializeOwned>(
         &self,
         lane: Lane,
         verb: &str,
         request: &Q,
-        time: Duration,
+        time_limit: Duration,
     ) -> Result<A, RPCError<C>> {
         let body = codec::encode(request).map_err(|e| RPCError::from(Unreachable::new(&e)))?;
-        let deadline = Instant::now() + time + time_on_the_line(lane, body.len());
+        let deadline = Instant::now() + time_limit + transmission_time(lane, body.len());
+
         // Raft's messages are idempotent, so they can be hedged.
-        let answer =
+        let response =
             self.network.pool.call_hedged(self.target, lane, verb, Bytes::from(body), deadline).await;
-        let answer = answer.map_err(|e| rpc_error(&e))?;
-        codec::decode(&answer).map_err(|e| RPCError::from(Unreachable::new(&e)))
+        let response = response.map_err(|e| rpc_error(&e))?;
+        codec::decode(&response).map_err(|e| RPCError::from(Unreachable::new(&e)))
     }
 }
 
@@ -202,8 +206,8 @@ impl RaftNetworkV2<C> for Peer {
     ) -> Result<AppendResult<C>, RPCError<C>> {
         let previous = request.prev_log_id;
         let last = request.last_log_id();
-        let answer = self.append(request, option).await?;
-        answer
+        let response = self.append(request, option).await?;
+        response
             .into_result(previous, last)
             .ok_or_else(|| Unreachable::new(&ImpossibleConflict(self.target)).into())
     }
@@ -228,7 +232,7 @@ impl RaftNetworkV2<C> for Peer {
         if is_stand_in(self.target) {
             return self.network.stand_in.vote(self.target, &request).map_err(no_answer);
         }
-        self.ask(Lane::Beat, "raft/vote", &request, option.hard_ttl()).await
+        self.call(Lane::Beat, "raft/vote", &request, option.hard_ttl()).await
     }
 
     async fn pre_vote(
@@ -239,7 +243,7 @@ impl RaftNetworkV2<C> for Peer {
         if is_stand_in(self.target) {
             return self.network.stand_in.vote(self.target, &request).map_err(no_answer);
         }
-        self.ask(Lane::Beat, "raft/pre-vote", &request, option.hard_ttl()).await
+        self.call(Lane::Beat, "raft/pre-vote", &request, option.hard_ttl()).await
     }
 
     async fn transfer_leader(
@@ -250,7 +254,7 @@ impl RaftNetworkV2<C> for Peer {
         if is_stand_in(self.target) {
             return Err(no_answer(NoAnswer));
         }
-        self.ask(Lane::Beat, "raft/transfer", &request, option.hard_ttl()).await
+        self.call(Lane::Beat, "raft/transfer", &request, option.hard_ttl()).await
     }
 
     async fn full_snapshot(
@@ -261,20 +265,22 @@ impl RaftNetworkV2<C> for Peer {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         if is_stand_in(self.target) {
-            // Without a limit, because openraft would read the snapshot again for each attempt.
+            // This waits without a timeout, because openraft would read the snapshot again for each attempt.
             let confirming = self.network.stand_in.confirm(self.target, vote, snapshot.meta.last_log_id);
             return tokio::select! {
                 closed = cancel => Err(closed.into()),
                 () = confirming => Ok(SnapshotResponse::new(vote)),
             };
         }
-        self.may_send()?;
+
+        self.ensure_may_send()?;
         self.compare_histories().await.map_err(|e| Unreachable::<C>::new(&e))?;
-        let line = self.network.pool.connection(self.target, Lane::Snapshot);
-        let verb = self.network.pool.version.added_to("raft/snapshot");
+
+        let connection = self.network.pool.connection(self.target, Lane::Snapshot);
+        let verb = self.network.pool.version.versioned("raft/snapshot");
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            sent = snapshot_transfer::send(&line, &verb, vote, snapshot) => sent.map_err(|e| match e {
+            sent = snapshot_transfer::send(&connection, &verb, vote, snapshot) => sent.map_err(|e| match e {
                 RequestError::Lost(_) => NetworkError::new(&e).into(),
                 _ => Unreachable::new(&e).into(),
             }),
@@ -282,6 +288,6 @@ impl RaftNetworkV2<C> for Peer {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(RETRY_PAUSE)))
+        Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
 }

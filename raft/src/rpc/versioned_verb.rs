@@ -1,5 +1,5 @@
-//! A request names its sender's version after its verb, as in `raft/append@12.0`. So a member of another version can't take it
-//! for one that it knows, not even a release that has never heard of versions.
+//! A request names its sender's version after its verb, as in `raft/append@12.0`. So a member of another version can't
+//! take it for a request that it knows, not even a release that has no notion of versions.
 
 use crate::leadership::rolled_back_disk;
 use crate::version::{Version, trial};
@@ -7,11 +7,11 @@ use crate::version::{Version, trial};
 /// The request for a step of an upgrade.
 pub(crate) const UPGRADE: &str = "app/upgrade";
 
-/// These name no version, and are fixed for ever. Two lead from one version to the next. By the third, a disk that was put
-/// back to before an upgrade learns that it must not lead.
+/// These verbs name no version, and are fixed for ever. Two lead from one version to the next. By the third, a disk
+/// that was put back to before an upgrade learns that it must not lead.
 const FOR_ANY_VERSION: [&str; 3] = [trial::VERB, UPGRADE, rolled_back_disk::VERB];
 
-/// What this process adds to its verbs.
+/// The version that this process adds to its verbs.
 pub(crate) struct VerbVersion(String);
 
 impl VerbVersion {
@@ -19,7 +19,7 @@ impl VerbVersion {
         Self(version.to_string())
     }
 
-    pub(crate) fn added_to(&self, verb: &str) -> String {
+    pub(crate) fn versioned(&self, verb: &str) -> String {
         if FOR_ANY_VERSION.contains(&verb) { verb.to_owned() } else { [verb, "@", &self.0].concat() }
     }
 
@@ -42,13 +42,15 @@ mod tests {
 
     #[test]
     fn only_an_upgrades_requests_are_understood_by_another_version() {
-        let [one, next] = [0, 1].map(|round| VerbVersion::of(Version { format: 12, round }));
-        let vote = one.added_to("raft/vote");
+        let one = VerbVersion::of(Version { format: 12, round: 0 });
+        let next = VerbVersion::of(Version { format: 12, round: 1 });
+        let vote = one.versioned("raft/vote");
         assert_eq!(plain(&vote), "raft/vote");
         assert!(one.is_understood(&vote) && !next.is_understood(&vote));
         assert!(!one.is_understood("raft/vote"), "0.2.0 sends this");
+
         for verb in FOR_ANY_VERSION {
-            assert_eq!(one.added_to(verb), verb);
+            assert_eq!(one.versioned(verb), verb);
             assert!(next.is_understood(verb));
         }
     }

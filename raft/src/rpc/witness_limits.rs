@@ -10,9 +10,9 @@ pub(crate) fn refusal() -> Problem {
     Refusal::from(MemberRefusal::WitnessOnlyVotes).problem()
 }
 
-/// The daemon's requests with which a witness's guard finds the leader, and `status` and `energy` work there. The
-/// handler of `upgrade` takes it from a witness only for that witness itself. With `channels` it can report that all
-/// radiators are gone.
+/// The kinds of request to the daemon that a witness may send. With them its guard finds the leader, and `status` and
+/// `energy` work there. The handler of `upgrade` accepts a witness's request only for that witness itself. With
+/// `channels` a witness can report that all radiators are gone.
 const OPEN_KINDS: [&str; 8] =
     ["lease", "report", "view", "restore", "vault", "energy", "upgrade", "channels"];
 
@@ -35,9 +35,9 @@ pub(crate) fn may_propose(witness: NodeId, command: &Command) -> bool {
     }
 }
 
-/// Whether a witness may send this request to a handler of the daemon. That for `leave` is a member's number.
+/// Whether a witness may send this request to a handler of the daemon. The body of `leave` is a member's number.
 pub(crate) fn may_call(witness: NodeId, kind: &str, body: &[u8]) -> bool {
-    OPEN_KINDS.contains(&kind) || kind == "leave" && body == witness.to_string().as_bytes()
+    OPEN_KINDS.contains(&kind) || (kind == "leave" && body == witness.to_string().as_bytes())
 }
 
 #[cfg(test)]
@@ -54,6 +54,7 @@ mod tests {
         let upgraded = |node| Command::NoteUpgrade { node, release: "0.3.0".into(), error: None };
         assert!(may_propose(3, &upgraded(3)) && !may_propose(3, &upgraded(1)));
         assert!(!may_propose(3, &thermidor_model::testing::marker("any event")));
+
         assert!(may_call(3, "view", b"") && may_call(3, "leave", b"3"));
         assert!(!may_call(3, "leave", b"31") && !may_call(3, "logs", b"") && !may_call(3, "snapshot", b""));
     }

@@ -10,11 +10,11 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The reserved space, bytes: enough for some thousand entries and their snapshots.
+/// The size of the reserve. It is enough for some thousand entries and their snapshots.
 pub const RESERVE_BYTES: u64 = 32 << 20;
 
-/// How much is released at a time, bytes.
-const PIECE_BYTES: u64 = 1 << 20;
+/// How much of the reserve is released at a time.
+const CHUNK_BYTES: u64 = 1 << 20;
 
 /// The file's name in the data folder.
 const NAME: &str = "reserve";
@@ -41,19 +41,20 @@ impl Reserve {
         }
     }
 
-    /// How much of the reserve is missing, bytes.
+    /// Returns how many bytes of the reserve are missing.
     pub fn missing_bytes(&self) -> io::Result<u64> {
         Ok(RESERVE_BYTES.saturating_sub(self.0.lock().metadata()?.len()))
     }
 
-    /// Reserves the missing space again; an error of kind `StorageFull` if the disk does not have it.
+    /// Reserves the missing space again. Fails with `StorageFull` if the disk does not have it.
     pub fn refill(&self) -> io::Result<()> {
         let file = self.0.lock();
-        let found = file.metadata()?;
-        if found.len() == RESERVE_BYTES && found.blocks() * 512 >= RESERVE_BYTES {
+        let metadata = file.metadata()?;
+        if metadata.len() == RESERVE_BYTES && metadata.blocks() * 512 >= RESERVE_BYTES {
             return Ok(());
         }
-        let kept = found.len().min(RESERVE_BYTES);
+
+        let kept = metadata.len().min(RESERVE_BYTES);
         let filled = fallocate(&*file, FallocateFlags::empty(), 0, RESERVE_BYTES).map_err(io::Error::from);
         if filled.is_err() {
             // A part that is not allocated must not count as reserved.
@@ -67,7 +68,7 @@ impl Reserve {
         loop {
             match write() {
                 Err(e) if is_full(&e) => {
-                    if !self.give_up()? {
+                    if !self.release_chunk()? {
                         return Err(e);
                     }
                 }
@@ -76,8 +77,8 @@ impl Reserve {
         }
     }
 
-    /// Releases a part of the reserve; false if nothing is left of it.
-    fn give_up(&self) -> io::Result<bool> {
+    /// Releases a part of the reserve. Returns false if nothing is left of it.
+    fn release_chunk(&self) -> io::Result<bool> {
         let file = self.0.lock();
         let left = file.metadata()?.len();
         if left > 0 {
@@ -85,7 +86,7 @@ impl Reserve {
                 left,
                 "the disk is full: the home's log uses the space reserved for it. Free some space on this radiator"
             );
-            file.set_len(left.saturating_sub(PIECE_BYTES))?;
+            file.set_len(left.saturating_sub(CHUNK_BYTES))?;
         }
         Ok(left > 0)
     }
@@ -100,13 +101,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let reserve = Reserve::open(dir.path()).unwrap();
         assert_eq!(reserve.missing_bytes().unwrap(), 0);
+
         let mut refused = 2;
         let written = reserve.write_with_reserve(|| {
             refused -= 1;
             if refused >= 0 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(7) }
         });
         assert_eq!(written.unwrap(), 7);
-        assert_eq!(reserve.missing_bytes().unwrap(), 2 * PIECE_BYTES);
+        assert_eq!(reserve.missing_bytes().unwrap(), 2 * CHUNK_BYTES);
+
         assert_eq!(
             Reserve::open(dir.path()).unwrap().missing_bytes().unwrap(),
             0,
@@ -123,10 +126,12 @@ mod tests {
             reserve.write_with_reserve(|| Err::<(), _>(io::ErrorKind::PermissionDenied.into())).unwrap_err();
         assert_eq!(other.kind(), io::ErrorKind::PermissionDenied);
         assert_eq!(reserve.missing_bytes().unwrap(), 0);
+
         let full =
             reserve.write_with_reserve(|| Err::<(), _>(io::ErrorKind::StorageFull.into())).unwrap_err();
         assert_eq!(full.kind(), io::ErrorKind::StorageFull);
         assert_eq!(reserve.missing_bytes().unwrap(), RESERVE_BYTES);
+
         reserve.refill().unwrap();
         assert_eq!(reserve.missing_bytes().unwrap(), 0);
     }

@@ -19,16 +19,16 @@ struct Election {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Lineage {
-    /// Those among several voters, by the index of the leader's first entry.
+    /// The elections among several voters, by the index of the leader's first entry.
     elections: BTreeMap<u64, Election>,
-    /// The index from which on all of them are listed.
+    /// The index from which on all such elections are listed.
     since: Option<u64>,
     /// The last index at which the home had several voters.
     until: u64,
 }
 
 impl Lineage {
-    /// `voters` is their number before this entry.
+    /// Records an applied entry. `voters` is the number of voters before this entry.
     pub(crate) fn apply(&mut self, entry: &EntryOf<C>, voters: usize) {
         let index = entry.log_id.index;
         let term = entry.log_id.leader_id.term;
@@ -36,6 +36,7 @@ impl Lineage {
         if voters > 1 {
             self.until = index;
         }
+
         match &entry.payload {
             EntryPayload::Blank if voters > 1 => {
                 self.elections.insert(index, Election { term, at_ms: None });
@@ -44,8 +45,11 @@ impl Lineage {
                 }
             }
             EntryPayload::Normal(proposal) => {
-                let undated = self.elections.values_mut().rev().take_while(|it| it.at_ms.is_none());
-                undated.for_each(|it| it.at_ms = Some(proposal.at_ms));
+                let undated =
+                    self.elections.values_mut().rev().take_while(|election| election.at_ms.is_none());
+                for election in undated {
+                    election.at_ms = Some(proposal.at_ms);
+                }
             }
             _ => {}
         }
@@ -54,11 +58,12 @@ impl Lineage {
     /// Whether this log has an election in a place where the other has something else.
     pub(crate) fn has_split_from(&self, other: &Self) -> bool {
         let is_covered = |index: u64| other.since.is_some_and(|since| (since..=other.until).contains(&index));
-        self.elections.iter().filter(|(index, _)| is_covered(**index)).any(|(index, here)| {
-            other.elections.get(index).is_none_or(|there| {
-                here.term != there.term || here.at_ms.zip(there.at_ms).is_some_and(|(one, two)| one != two)
-            })
-        })
+        let differs = |ours: &Election, theirs: &Election| {
+            ours.term != theirs.term || ours.at_ms.zip(theirs.at_ms).is_some_and(|(one, two)| one != two)
+        };
+
+        let mut comparable = self.elections.iter().filter(|(index, _)| is_covered(**index));
+        comparable.any(|(index, ours)| other.elections.get(index).is_none_or(|theirs| differs(ours, theirs)))
     }
 }
 

@@ -22,18 +22,20 @@ impl Change {
             Self::Truncate { from } => (4, *from, [].as_slice()),
             Self::Purge { up_to, mark } => (5, *up_to, mark.as_slice()),
         };
+
         out.push(kind);
         out.extend_from_slice(&index.to_le_bytes());
         out.extend_from_slice(&(bytes.len() as u64).to_le_bytes());
         out.extend_from_slice(bytes);
     }
 
-    /// The first change, and what follows it.
+    /// Decodes the first change, and returns it with the bytes that follow it.
     fn decode(encoded: &[u8]) -> Option<(Self, &[u8])> {
         let (kind, rest) = encoded.split_first()?;
         let (index, rest) = rest.split_first_chunk::<8>()?;
         let (length, rest) = rest.split_first_chunk::<8>()?;
         let (bytes, rest) = rest.split_at_checked(usize::try_from(u64::from_le_bytes(*length)).ok()?)?;
+
         let index = u64::from_le_bytes(*index);
         let bytes = bytes.to_vec();
         let change = match *kind {

@@ -1,5 +1,5 @@
-//! A proposal as it is in the log. Its command stays text until it is applied, so a member can store and pass on entries of
-//! any version. This form is fixed for ever.
+//! A proposal as it is in the log. Its command stays text until it is applied, so a member can store and pass on
+//! entries of any version. This form is fixed for ever.
 
 use crate::codec;
 use crate::version::Version;
@@ -19,10 +19,10 @@ use thermidor_model::name::UnixMs;
 pub struct Logged {
     pub(crate) at_ms: UnixMs,
     pub(crate) command: Arc<RawValue>,
-    /// That of the leader which has added it.
+    /// The version of the leader that added the entry.
     #[serde(skip_serializing_if = "Version::is_frozen")]
     pub(crate) version: Version,
-    /// Whether it is the `Begin` of its version.
+    /// Whether the entry is the `Begin` of its version.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) begins: bool,
 }
@@ -52,22 +52,22 @@ impl TryFrom<Envelope> for Logged {
     }
 }
 
-/// The command of a `Begin`. Under this name the releases from 1b6871b6 to 0.2.0 can have it in their log, and stop when
-/// it is committed.
+/// The command of a `Begin`. Under this name the releases from 1b6871b6 to 0.2.0 can have it in their log, and stop
+/// when it is committed.
 #[derive(Serialize, Deserialize)]
 enum Begin<S> {
     RaiseFeatureLevel {
         level: u32,
-        /// The index of the entry before it.
+        /// The index of the entry before the `Begin`.
         after: u64,
-        /// The leader's state in the old format, without build contexts. Members may have run different programs before;
-        /// from here on all of them have this state.
+        /// The leader's state in the old format, without build contexts. Members may have run different programs
+        /// before; from here on all of them have this state.
         state: S,
     },
 }
 
 impl Logged {
-    /// Takes a [`Proposal`] as [`codec`] has encoded it.
+    /// Converts a [`Proposal`] that [`codec`] has encoded.
     pub(crate) fn of(encoded: &[u8], version: Version) -> Result<Self, codec::CodecError> {
         let Self { at_ms, command, .. } = codec::decode(encoded)?;
         Ok(Self { at_ms, command, version, begins: false })

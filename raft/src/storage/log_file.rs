@@ -1,5 +1,5 @@
-//! The log as a file that only grows. When it has grown enough, or entries were purged, another thread writes a shorter one with what is still
-//! valid, which then takes its place.
+//! The log as a file that only grows. When it has grown enough, or entries were purged, another thread writes a shorter
+//! file with what is still valid, which then takes its place.
 
 use super::disk_reserve::Reserve;
 use super::log_change::Change;
@@ -11,7 +11,8 @@ use thermidor_host::durable_file;
 
 pub(super) const NAME: &str = "log";
 pub(super) const SHORTER: &str = "log.shorter";
-/// A file is shortened when it has doubled and grown by this much more, bytes.
+
+/// A file is shortened when it has doubled and grown by this much more.
 const SLACK_BYTES: u64 = 4 << 20;
 
 pub(super) struct LogFile {
@@ -26,8 +27,8 @@ pub(super) struct LogFile {
 
 struct Shortening {
     thread: JoinHandle<io::Result<Records>>,
-    /// The changes that the thread does not read.
-    since: Vec<Change>,
+    /// The changes since the shortening began, which its thread does not read.
+    later_changes: Vec<Change>,
 }
 
 impl LogFile {
@@ -48,7 +49,7 @@ impl LogFile {
         // Purged entries may have values that were sealed since.
         self.has_purged |= changes.iter().any(|change| matches!(change, Change::Purge { .. }));
         if let Some(shortening) = &mut self.shortening {
-            shortening.since.extend(changes);
+            shortening.later_changes.extend(changes);
         }
         Ok(())
     }
@@ -66,13 +67,14 @@ impl LogFile {
     pub(super) fn shorten(&mut self) -> io::Result<()> {
         let ended = self.shortening.take_if(|shortening| shortening.thread.is_finished());
         let shorter = match ended {
-            Some(shortening) => self.complete(shortening),
+            Some(shortening) => self.complete_shortening(shortening),
             None if self.shortening.is_some() || !self.is_due() => return Ok(()),
-            None => match self.begin() {
+            None => match self.begin_shortening() {
                 Ok(()) => return Ok(()),
                 Err(e) => Err(e),
             },
         };
+
         match shorter {
             Ok(records) => {
                 std::fs::rename(self.dir.join(SHORTER), self.dir.join(NAME))?;
@@ -88,21 +90,21 @@ impl LogFile {
         Ok(())
     }
 
-    fn begin(&mut self) -> io::Result<()> {
+    fn begin_shortening(&mut self) -> io::Result<()> {
         self.has_purged = false;
         let read = self.records.reader()?;
         let path = self.dir.join(SHORTER);
         let reserve = self.reserve.clone();
         let write = move || Records::create(&path, read()?, &reserve);
         let thread = std::thread::Builder::new().name("raft-shorten".into()).spawn(write)?;
-        self.shortening = Some(Shortening { thread, since: Vec::new() });
+        self.shortening = Some(Shortening { thread, later_changes: Vec::new() });
         Ok(())
     }
 
-    /// The shorter file, with everything that the present one has.
-    fn complete(&self, shortening: Shortening) -> io::Result<Records> {
+    /// Returns the shorter file, with everything that the current file has.
+    fn complete_shortening(&self, shortening: Shortening) -> io::Result<Records> {
         let mut records = shortening.thread.join().map_err(|_| io::Error::other("its thread panicked"))??;
-        records.append(&shortening.since, &self.reserve)?;
+        records.append(&shortening.later_changes, &self.reserve)?;
         // These changes are acknowledged: with a record behind them, damage can't pass for a torn write.
         records.append(&[], &self.reserve)?;
         Ok(records)
@@ -146,6 +148,7 @@ mod tests {
             batches.push(batch);
             assert_eq!(Records::open(&log.dir.join(NAME)).unwrap().1, after(&batches));
         };
+
         log.shorten().unwrap();
         assert!(log.shortening.is_some());
         write(log, vec![Change::Truncate { from: 2 }, entry(2, 40), Change::Vote(b"3".to_vec())]);
@@ -153,6 +156,7 @@ mod tests {
             std::thread::sleep(std::time::Duration::from_millis(1));
             log.shorten().unwrap();
         }
+
         write(log, vec![entry(3, 40)]);
         log.shorten().unwrap();
         assert!(log.shortening.is_none(), "the next one is not due");

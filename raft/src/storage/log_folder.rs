@@ -12,20 +12,20 @@ use std::path::Path;
 use thermidor_host::durable_file;
 use thermidor_migrate::redb_log::{self, RedbLog};
 
-/// The file while it is created. It is the log from the moment at which one in redb is retired.
+/// The name of the file while it is created. It is the log from the moment at which a log in redb is retired.
 const PREPARED: &str = "log.converted";
 
 pub(super) struct LogFolder {
     log: LogFile,
     /// Why nothing more is written: after a failed write or flush it is unknown what the disk has.
     failure: Option<String>,
-    /// Last, so that it is released after the files are closed.
-    _lock: Lock,
+    /// The lock is the last field, so that it is released after the files are closed.
+    _lock: FolderLock,
 }
 
-struct Lock(File);
+struct FolderLock(File);
 
-impl Lock {
+impl FolderLock {
     fn take(dir: &Path) -> io::Result<Self> {
         let folder = File::open(dir)?;
         match flock(&folder, FlockOperation::NonBlockingLockExclusive) {
@@ -36,7 +36,7 @@ impl Lock {
     }
 }
 
-impl Drop for Lock {
+impl Drop for FolderLock {
     /// Closing is not enough: a child process that is just being started has the descriptor too.
     fn drop(&mut self) {
         if let Err(e) = flock(&self.0, FlockOperation::Unlock) {
@@ -48,18 +48,19 @@ impl Drop for Lock {
 impl LogFolder {
     /// Opens the log, or creates it.
     pub(super) fn open(dir: &Path, reserve: &Reserve) -> io::Result<(Self, Contents)> {
-        let lock = Lock::take(dir)?;
+        let lock = FolderLock::take(dir)?;
         let path = dir.join(log_file::NAME);
-        let named = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
+        let with_path = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", path.display()));
         if !path.try_exists()? {
             prepare(dir, reserve)?;
-            std::fs::rename(dir.join(PREPARED), &path).map_err(named)?;
+            std::fs::rename(dir.join(PREPARED), &path).map_err(with_path)?;
         }
+
         durable_file::remove_if_there(&dir.join(log_file::SHORTER))?;
         // A daemon may have been killed between a rename and its flush.
         durable_file::sync_dir(dir)?;
 
-        let (records, contents) = Records::open(&path).map_err(named)?;
+        let (records, contents) = Records::open(&path).map_err(with_path)?;
         let log = LogFile::new(dir, records, reserve.clone());
         Ok((Self { log, failure: None, _lock: lock }, contents))
     }
@@ -79,9 +80,10 @@ impl LogFolder {
     }
 
     fn unless_failed(&mut self, work: impl FnOnce(&mut LogFile) -> io::Result<()>) -> io::Result<()> {
-        if let Some(why) = &self.failure {
-            return Err(io::Error::other(why.clone()));
+        if let Some(reason) = &self.failure {
+            return Err(io::Error::other(reason.clone()));
         }
+
         let result = work(&mut self.log);
         if let Err(e) = &result {
             tracing::error!(error = %e, "can't write the home's log: this radiator stops taking part in consensus");
@@ -161,6 +163,7 @@ mod tests {
         for batch in history() {
             log.write(batch).unwrap();
         }
+
         assert!(open(dir.path()).is_err());
         assert_eq!(read(dir.path()).unwrap(), after(&history()));
         drop(log);
@@ -194,7 +197,7 @@ mod tests {
     fn an_interrupted_conversion_is_repeated_or_finished() {
         let whole = after(&history());
         let retired_by_a_release = Contents { vote: Some(vec![2]), entries: [].into(), ..after(&history()) };
-        // What is in redb, whether that file was replaced, and what was prepared.
+        // Each case has what is in redb, whether that file was replaced, and what was prepared.
         for (old, is_replaced, prepared) in [
             (&whole, false, after(&history()[..2])),
             (&whole, true, whole.clone()),
@@ -204,6 +207,7 @@ mod tests {
             drop(in_redb(dir.path(), old));
             Records::create(&dir.path().join(PREPARED), prepared, &Reserve::open(dir.path()).unwrap())
                 .unwrap();
+
             if is_replaced {
                 std::fs::write(dir.path().join(redb_log::NAME), redb_log::RETIRED).unwrap();
             }

@@ -12,16 +12,17 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use thermidor_host::durable_file;
 
-/// The head is this, the version, and the salt.
+/// The head of the file consists of these bytes, the version, and the salt.
 const MAGIC: &[u8] = b"thermidor log\n";
 const VERSION: u8 = 1;
 const SALT_BYTES: usize = 32;
-/// The head and each record begin at a multiple of this, bytes.
+
+/// The head and each record begin at a multiple of this many bytes.
 const BLOCK: usize = 4096;
 /// A record begins with the length of its changes (8 bytes) and its checksum.
 const PREFIX_BYTES: usize = 8 + blake3::OUT_LEN;
-/// How many zeros are written ahead at a time, bytes. A flush of blocks that were written before needs no commit of
-/// the file system's journal. A slow SD card must write this much between two heartbeats.
+/// How many zeros are written ahead at a time. A flush of blocks that were written before needs no commit of the file
+/// system's journal. A slow SD card must write this much between two heartbeats.
 const GROWTH_BYTES: u64 = 512 << 10;
 
 pub(super) struct Records {
@@ -41,8 +42,8 @@ fn damaged(at: u64) -> io::Error {
     invalid(format!("the log is damaged at byte {at}"))
 }
 
-/// The space of a record with so many bytes of changes.
-fn space(changes_bytes: usize) -> usize {
+/// Returns the size on disk of a record with so many bytes of changes.
+fn record_size(changes_bytes: usize) -> usize {
     (PREFIX_BYTES + changes_bytes).next_multiple_of(BLOCK)
 }
 
@@ -53,9 +54,12 @@ impl Records {
         let open = || OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path);
         let file = reserve.write_with_reserve(open)?;
         let mut records = Self { file, salt: rand::random(), end: BLOCK as u64, length: 0 };
+
         let head = [MAGIC, [VERSION].as_slice(), records.salt.as_slice()].concat();
-        let begun = records.write_at(&head, 0, reserve);
-        if let Err(e) = begun.and_then(|()| records.append(&contents.into_changes(), reserve)) {
+        let written = records
+            .write_at(&head, 0, reserve)
+            .and_then(|()| records.append(&contents.into_changes(), reserve));
+        if let Err(e) = written {
             durable_file::remove_if_there(path)?;
             return Err(e);
         }
@@ -69,13 +73,17 @@ impl Records {
         // flush failed and that the kernel will never write.
         file.sync_data()?;
         fadvise(&file, 0, None, Advice::DontNeed)?;
+
         let length = file.metadata()?.len();
         let mut records = Self { salt: read_salt(&file, length)?, file, end: 0, length };
         let (contents, end) = records.replay(length)?;
+
         // The first record was flushed before the file got its name.
         if end == BLOCK as u64 {
             return Err(damaged(end));
         }
+
+        // A valid record after the first invalid one shows damage, and not a torn write.
         for at in (end..length).step_by(BLOCK) {
             if records.record_at(at)?.is_some() {
                 return Err(damaged(end));
@@ -103,16 +111,19 @@ impl Records {
         let checksum = self.checksum(self.end, &record[PREFIX_BYTES..]);
         record[..8].copy_from_slice(&(changes_bytes as u64).to_le_bytes());
         record[8..PREFIX_BYTES].copy_from_slice(checksum.as_bytes());
-        record.resize(space(changes_bytes), 0);
+        record.resize(record_size(changes_bytes), 0);
+
         self.write_at(&record, self.end, reserve)?;
         let end = self.end + record.len() as u64;
         if end > self.length {
-            // Block by block: the kernel caches a longer write in larger units, and each record would dirty a whole one.
+            // The zeros are written block by block: the kernel caches a longer write in larger units, and each record
+            // would dirty a whole one.
             for at in (end..end + GROWTH_BYTES).step_by(BLOCK) {
                 self.write_at(&[0; BLOCK], at, reserve)?;
             }
             self.length = end + GROWTH_BYTES;
         }
+
         self.file.sync_data()?;
         self.end = end;
         Ok(())
@@ -148,34 +159,37 @@ impl Records {
             && let Some(changes) = self.record_at(at)?
         {
             contents.apply_encoded(&changes)?;
-            at += space(changes.len()) as u64;
+            at += record_size(changes.len()) as u64;
         }
         Ok((contents, at))
     }
 
-    /// The encoded changes of the record that begins there, if a valid one does.
+    /// Returns the encoded changes of the record that begins at byte `at`, if a valid one does.
     fn record_at(&self, at: u64) -> io::Result<Option<Vec<u8>>> {
         let changes_at = at + PREFIX_BYTES as u64;
-        let Some(left) = self.length.checked_sub(changes_at) else { return Ok(None) };
+        let Some(remaining) = self.length.checked_sub(changes_at) else { return Ok(None) };
+
         let mut length = [0; 8];
         let mut checksum = [0; blake3::OUT_LEN];
         self.file.read_exact_at(&mut length, at)?;
         self.file.read_exact_at(&mut checksum, at + 8)?;
         let length = u64::from_le_bytes(length);
-        if length > left {
+        if length > remaining {
             return Ok(None);
         }
+
         let mut changes = vec![0; length as usize];
         self.file.read_exact_at(&mut changes, changes_at)?;
         Ok((self.checksum(at, &changes) == blake3::Hash::from(checksum)).then_some(changes))
     }
 }
 
-/// Checks the head of a file of that length.
+/// Checks the head of a file of that length, and returns its salt.
 fn read_salt(file: &File, length: u64) -> io::Result<[u8; SALT_BYTES]> {
     if length < BLOCK as u64 {
         return Err(damaged(length));
     }
+
     let mut head = [0_u8; MAGIC.len() + 1 + SALT_BYTES];
     file.read_exact_at(&mut head, 0)?;
     let version = head[MAGIC.len()];
@@ -187,6 +201,7 @@ fn read_salt(file: &File, length: u64) -> io::Result<[u8; SALT_BYTES]> {
             "the log has version {version} and this program reads up to version {VERSION}: install the newer thermidor"
         )));
     }
+
     let mut salt = [0; SALT_BYTES];
     salt.copy_from_slice(&head[MAGIC.len() + 1..]);
     Ok(salt)
@@ -203,7 +218,7 @@ mod tests {
         _dir: tempfile::TempDir,
         path: PathBuf,
         reserve: Reserve,
-        /// Without the zeros after the last record.
+        /// The file's bytes, without the zeros after the last record.
         bytes: Vec<u8>,
         /// Where the first record ends, and that of each batch.
         ends: Vec<usize>,
@@ -212,13 +227,15 @@ mod tests {
     impl Written {
         fn new() -> Self {
             let dir = tempfile::tempdir().unwrap();
-            let (path, reserve) = (dir.path().join("log"), Reserve::open(dir.path()).unwrap());
+            let path = dir.path().join("log");
+            let reserve = Reserve::open(dir.path()).unwrap();
             let mut records = Records::create(&path, Contents::default(), &reserve).unwrap();
             let mut ends = vec![records.end as usize];
             for batch in history() {
                 records.append(&batch, &reserve).unwrap();
                 ends.push(records.end as usize);
             }
+
             let mut bytes = std::fs::read(&path).unwrap();
             assert_eq!(bytes.len(), ends[0] + GROWTH_BYTES as usize, "no batch made the file longer");
             bytes.truncate(records.end as usize);
@@ -285,6 +302,7 @@ mod tests {
             });
             let mut wiped = written.bytes.clone();
             wiped[begin..written.ends[history().len() - 1]].fill(0);
+
             for bytes in flipped.into_iter().chain([wiped]) {
                 let error = written.open_as(&bytes).err().unwrap();
                 assert_eq!(error.to_string(), format!("the log is damaged at byte {begin}"));
@@ -300,11 +318,13 @@ mod tests {
         for cut in [0, 20, BLOCK, BLOCK + 20] {
             assert!(written.open_as(&first[..cut]).is_err(), "{cut}");
         }
+
         for at in [0, MAGIC.len(), MAGIC.len() + 1, BLOCK, BLOCK + 8] {
             let mut bytes = first.to_vec();
             bytes[at] ^= 1;
             assert!(written.open_as(&bytes).is_err(), "{at}");
         }
+
         let mut newer = first.to_vec();
         newer[MAGIC.len()] = VERSION + 1;
         assert!(written.open_as(&newer).err().unwrap().to_string().ends_with("install the newer thermidor"));
@@ -326,6 +346,7 @@ mod tests {
         let read = records.reader().unwrap();
         records.append(&[entry(7, 20)], &written.reserve).unwrap();
         assert_eq!(read().unwrap(), contents);
+
         records.file.write_all_at(b"?", (written.bytes.len() + PREFIX_BYTES) as u64).unwrap();
         let read = records.reader().unwrap();
         assert!(read().is_err(), "even in the last record");

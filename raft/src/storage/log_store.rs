@@ -23,16 +23,19 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Jobs queued for the writer; when the queue is full (the disk is slower than the network), appends wait.
+/// The most jobs that are queued for the writer. When the queue is full (the disk is slower than the network), appends
+/// wait.
 const JOBS_MAX: usize = 4096;
 /// The most jobs written with one fsync.
 const BATCH_MAX: usize = 1024;
-/// Encoded bytes of the entries that are sent to a member at once. It confirms each batch, so on a slow line it keeps
-/// what it has when the line breaks. A longer entry is sent alone.
+
+/// The most encoded bytes of entries that are sent to a member at once. The member confirms each batch, so on a slow
+/// line it keeps what it has when the line breaks. A longer entry is sent alone.
 const SEND_MAX: usize = 512 << 10;
+
 /// How long a new commit index waits for entries to be written with. It must be on the disk before a container has
 /// changed because of it: a daemon that starts acts on the state of that index.
-const MARK_WAIT: Duration = Duration::from_millis(20);
+const COMMIT_MARK_DELAY: Duration = Duration::from_millis(20);
 
 /// Answers the caller once its job is durable.
 type Done = oneshot::Sender<io::Result<()>>;
@@ -48,7 +51,7 @@ enum Job {
 struct CachedEntry {
     /// Shared with the writer.
     entry: Arc<EntryOf<C>>,
-    /// Encoded length; 0 until the entry is written.
+    /// The encoded length, or 0 until the entry is written.
     bytes: usize,
 }
 
@@ -64,8 +67,8 @@ struct Memory {
     vote: Option<VoteOf<C>>,
     committed: Option<LogIdOf<C>>,
     purged: Option<LogIdOf<C>>,
-    /// The writer will look at the commit index within `MARK_WAIT`, so a new one need not wake it.
-    writer_will_look: bool,
+    /// The writer will check the commit index within `COMMIT_MARK_DELAY`, so a new index need not wake it.
+    writer_will_check: bool,
     /// Since when the writer waits for the disk.
     writing_since: Option<Instant>,
 }
@@ -82,33 +85,34 @@ impl Memory {
         if let Some(bytes) = contents.purged {
             memory.purged = codec::decode(&bytes)?;
         }
+
         for (index, bytes) in contents.entries {
-            memory
-                .entries
-                .insert(index, CachedEntry { entry: Arc::new(codec::decode(&bytes)?), bytes: bytes.len() });
+            let entry = Arc::new(codec::decode(&bytes)?);
+            memory.entries.insert(index, CachedEntry { entry, bytes: bytes.len() });
         }
-        // Earlier versions may have written a mark ahead of the entries. It says nothing about those that are here.
+
+        // Earlier versions may have written a mark ahead of the entries. Such a mark proves nothing about these.
         memory.committed = memory.committed.filter(|mark| memory.has_written(mark));
         Ok(memory)
     }
 
     /// Whether the writer has had this entry.
     fn has_written(&self, id: &LogIdOf<C>) -> bool {
-        let is_it = |kept: &CachedEntry| kept.entry.log_id() == *id && kept.bytes > 0;
-        self.entries.get(&id.index()).is_some_and(is_it)
+        let is_written = |cached: &CachedEntry| cached.entry.log_id() == *id && cached.bytes > 0;
+        self.entries.get(&id.index()).is_some_and(is_written)
             || self.purged.is_some_and(|purged| purged.index() >= id.index())
     }
 }
 
 /// A log as it is on the disk now.
 pub(super) struct LogCopy {
-    /// The oldest first.
+    /// The entries, oldest first.
     pub(super) entries: Vec<EntryOf<C>>,
     pub(super) committed: Option<LogIdOf<C>>,
 }
 
 impl LogCopy {
-    /// A daemon may have the log open meanwhile.
+    /// Reads the log in a folder. A daemon may have it open meanwhile.
     pub(super) fn read(dir: &Path) -> io::Result<Self> {
         let Memory { entries, committed, .. } = Memory::decode(log_folder::read(dir)?)?;
         Ok(Self { entries: entries.values().map(CachedEntry::to_entry).collect(), committed })
@@ -129,6 +133,7 @@ impl LogStore {
     pub fn open(dir: &Path, reserve: &Reserve) -> io::Result<Self> {
         let (folder, contents) = LogFolder::open(dir, reserve)?;
         let memory = Arc::new(Mutex::new(Memory::decode(contents)?));
+
         let (jobs, queue) = mpsc::sync_channel(JOBS_MAX);
         let commits = Arc::new(AtomicU64::new(0));
         let committed = memory.lock().committed;
@@ -154,23 +159,23 @@ impl LogStore {
     }
 
     /// Queues a job for the writer, without blocking the runtime when the queue is full.
-    async fn hand_over(&self, job: Job) -> io::Result<()> {
-        let gone = || io::Error::other("the thread that writes the log has ended");
+    async fn enqueue(&self, job: Job) -> io::Result<()> {
+        let writer_ended = || io::Error::other("the thread that writes the log has ended");
         match self.jobs.try_send(job) {
             Ok(()) => Ok(()),
-            Err(mpsc::TrySendError::Disconnected(_)) => Err(gone()),
+            Err(mpsc::TrySendError::Disconnected(_)) => Err(writer_ended()),
             Err(mpsc::TrySendError::Full(job)) => {
                 let jobs = self.jobs.clone();
                 let sent = tokio::task::spawn_blocking(move || jobs.send(job).map_err(|_| ()));
-                sent.await.map_err(io::Error::other)?.map_err(|()| gone())
+                sent.await.map_err(io::Error::other)?.map_err(|()| writer_ended())
             }
         }
     }
 
     async fn write(&self, job: impl FnOnce(Done) -> Job) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
-        self.hand_over(job(done)).await?;
-        answer.await.map_err(io::Error::other)?
+        let (done, result) = oneshot::channel();
+        self.enqueue(job(done)).await?;
+        result.await.map_err(io::Error::other)?
     }
 
     pub(crate) fn committed(&self) -> Option<LogIdOf<C>> {
@@ -184,7 +189,7 @@ impl LogStore {
 
     /// The version of the oldest proposal.
     pub(crate) fn oldest_version(&self) -> Option<Version> {
-        self.memory.lock().entries.values().find_map(|kept| match &kept.entry.payload {
+        self.memory.lock().entries.values().find_map(|cached| match &cached.entry.payload {
             EntryPayload::Normal(logged) => Some(logged.version),
             _ => None,
         })
@@ -202,7 +207,8 @@ struct Writer {
     commits: Arc<AtomicU64>,
     /// The commit index that was last written.
     committed: Option<LogIdOf<C>>,
-    /// The last record has something that was acknowledged. Until another follows, damage to it looks like a torn write.
+    /// The last record has something that was acknowledged. Until another follows, damage to it looks like a torn
+    /// write.
     needs_seal: bool,
 }
 
@@ -210,32 +216,34 @@ impl Writer {
     fn run(mut self, queue: &mpsc::Receiver<Job>) {
         let mut next = queue.recv().ok();
         while let Some(first) = next {
-            self.memory.lock().writer_will_look = true;
+            self.memory.lock().writer_will_check = true;
             let mut batch = Vec::new();
             for job in std::iter::once(first).chain(queue.try_iter()).take(BATCH_MAX) {
                 match job {
                     Job::Append(..) | Job::Change(..) => batch.push(job),
                     Job::Committed => {}
                     Job::Close => {
-                        self.write_and_answer(batch);
+                        self.write_and_respond(batch);
                         self.settle();
                         return;
                     }
                 }
             }
-            self.write_and_answer(batch);
+
+            self.write_and_respond(batch);
             self.on_disk(LogFolder::shorten);
-            next = queue.recv_timeout(MARK_WAIT).ok().or_else(|| {
+
+            next = queue.recv_timeout(COMMIT_MARK_DELAY).ok().or_else(|| {
                 self.settle();
                 self.next_job(queue)
             });
         }
     }
 
-    /// Finishes a shortening meanwhile, because an idle home writes nothing that would.
+    /// Waits for the next job, and finishes a shortening meanwhile, because an idle home writes nothing that would.
     fn next_job(&mut self, queue: &mpsc::Receiver<Job>) -> Option<Job> {
         while self.folder.is_shortening() {
-            match queue.recv_timeout(MARK_WAIT) {
+            match queue.recv_timeout(COMMIT_MARK_DELAY) {
                 Err(mpsc::RecvTimeoutError::Timeout) => self.on_disk(LogFolder::shorten),
                 received => return received.ok(),
             }
@@ -243,12 +251,13 @@ impl Writer {
         queue.recv().ok()
     }
 
-    fn write_and_answer(&mut self, batch: Vec<Job>) {
+    fn write_and_respond(&mut self, batch: Vec<Job>) {
         if batch.is_empty() {
             return;
         }
         let result = self.encode(&batch).and_then(|changes| self.commit(changes));
         let result = result.map_err(|e| (e.kind(), e.to_string()));
+
         for job in batch {
             let result = result.clone().map_err(|(kind, text)| io::Error::new(kind, text));
             match job {
@@ -259,9 +268,9 @@ impl Writer {
         }
     }
 
-    /// When no job has followed: writes the commit index alone, or an empty record as a seal.
+    /// Writes the commit index alone, or an empty record as a seal. This runs when no job has followed.
     fn settle(&mut self) {
-        self.memory.lock().writer_will_look = false;
+        self.memory.lock().writer_will_check = false;
         if (self.needs_seal || self.new_mark().is_some())
             && let Err(e) = self.commit(Vec::new())
         {
@@ -275,7 +284,7 @@ impl Writer {
         memory.committed.filter(|mark| Some(*mark) != self.committed && memory.has_written(mark))
     }
 
-    /// Entries are encoded here, since consensus waits for `append`.
+    /// Turns jobs into changes. Entries are encoded here and not in `append`, for which consensus waits.
     fn encode(&self, batch: &[Job]) -> io::Result<Vec<Change>> {
         let mut changes = Vec::new();
         for job in batch {
@@ -284,8 +293,8 @@ impl Writer {
                     for entry in added {
                         let index = entry.index();
                         let bytes = codec::encode(Arc::as_ref(entry))?;
-                        if let Some(kept) = self.memory.lock().entries.get_mut(&index) {
-                            kept.bytes = bytes.len();
+                        if let Some(cached) = self.memory.lock().entries.get_mut(&index) {
+                            cached.bytes = bytes.len();
                         }
                         changes.push(Change::Entry { index, bytes });
                     }
@@ -304,6 +313,7 @@ impl Writer {
         if mark.is_some() {
             changes.push(Change::Committed(codec::encode(&mark)?));
         }
+
         self.on_disk(|folder| folder.write(changes))?;
         self.committed = mark.or(self.committed);
         self.commits.fetch_add(1, Ordering::Relaxed);
@@ -325,18 +335,21 @@ impl RaftLogReader<C> for LogStore {
         range: RB,
     ) -> Result<Vec<EntryOf<C>>, io::Error> {
         let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
-        Ok(self.memory.lock().entries.range(bounds).map(|(_, kept)| kept.to_entry()).collect())
+        Ok(self.memory.lock().entries.range(bounds).map(|(_, cached)| cached.to_entry()).collect())
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<EntryOf<C>>, io::Error> {
         let memory = self.memory.lock();
+        let mut entries = Vec::new();
         let mut bytes = 0;
-        let fits = |(nth, (_, kept)): &(usize, (&u64, &CachedEntry))| {
-            bytes += kept.bytes;
-            *nth == 0 || bytes <= SEND_MAX
-        };
-        let entries = memory.entries.range(start..end).enumerate().take_while(fits);
-        Ok(entries.map(|(_, (_, kept))| kept.to_entry()).collect())
+        for (_, cached) in memory.entries.range(start..end) {
+            bytes += cached.bytes;
+            if !entries.is_empty() && bytes > SEND_MAX {
+                break;
+            }
+            entries.push(cached.to_entry());
+        }
+        Ok(entries)
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<C>>, io::Error> {
@@ -349,7 +362,7 @@ impl RaftLogStorage<C> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<C>, io::Error> {
         let memory = self.memory.lock();
-        let last = memory.entries.values().next_back().map(|kept| kept.entry.log_id());
+        let last = memory.entries.values().next_back().map(|cached| cached.entry.log_id());
         Ok(LogState { last_purged_log_id: memory.purged, last_log_id: last.or(memory.purged) })
     }
 
@@ -365,12 +378,12 @@ impl RaftLogStorage<C> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<C>>) -> Result<(), io::Error> {
-        let will_look = {
+        let will_check = {
             let mut memory = self.memory.lock();
             memory.committed = committed;
-            std::mem::replace(&mut memory.writer_will_look, true)
+            std::mem::replace(&mut memory.writer_will_check, true)
         };
-        if will_look { Ok(()) } else { self.hand_over(Job::Committed).await }
+        if will_check { Ok(()) } else { self.enqueue(Job::Committed).await }
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
@@ -383,10 +396,11 @@ impl RaftLogStorage<C> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let added: Vec<Arc<EntryOf<C>>> = entries.into_iter().map(Arc::new).collect();
-        let kept = added.iter().map(|entry| (entry.index(), CachedEntry { entry: entry.clone(), bytes: 0 }));
+        let cached =
+            added.iter().map(|entry| (entry.index(), CachedEntry { entry: entry.clone(), bytes: 0 }));
         // Entries must be readable on return; they are durable when `flushed` is called.
-        self.memory.lock().entries.extend(kept);
-        self.hand_over(Job::Append(added, flushed)).await
+        self.memory.lock().entries.extend(cached);
+        self.enqueue(Job::Append(added, flushed)).await
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<C>>) -> Result<(), io::Error> {
@@ -432,10 +446,10 @@ mod tests {
         mark
     }
 
-    async fn until(is_so: impl Fn() -> bool) {
+    async fn until(condition: impl Fn() -> bool) {
         let waiting = async {
-            while !is_so() {
-                tokio::time::sleep(MARK_WAIT).await;
+            while !condition() {
+                tokio::time::sleep(COMMIT_MARK_DELAY).await;
             }
         };
         tokio::time::timeout(Duration::from_secs(60), waiting).await.unwrap();
@@ -448,7 +462,7 @@ mod tests {
         {
             let dir = tempfile::tempdir().unwrap();
             let log = filled(dir.path()).await;
-            // Without a look at the entries, as earlier versions wrote it.
+            // The mark is written without a check of the entries, as earlier versions wrote it.
             let planted = Change::Committed(codec::encode(&Some(mark)).unwrap());
             log.write(|done| Job::Change(planted, done)).await.unwrap();
             log.close();
@@ -461,15 +475,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let after_crash = tempfile::tempdir().unwrap();
         let mut log = filled(dir.path()).await;
-        // The first while the writer still waits for more jobs, the second when it sleeps.
+
+        // The first mark comes while the writer still waits for more jobs, the second when it sleeps.
         for index in [2, 3] {
-            until(|| index == 2 || !log.memory.lock().writer_will_look).await;
+            until(|| index == 2 || !log.memory.lock().writer_will_check).await;
             let mark = Some(log_id::<C>(1, 1, index));
             log.save_committed(mark).await.unwrap();
             until(|| LogCopy::read(dir.path()).unwrap().committed == mark).await;
             std::fs::copy(dir.path().join("log"), after_crash.path().join("log")).unwrap();
             assert_eq!(mark_after_restart(after_crash.path()).await, mark);
         }
+
         log.save_committed(Some(log_id::<C>(1, 1, 9))).await.unwrap();
         log.save_vote(&VoteOf::<C>::new(2, 1)).await.unwrap();
         log.close();
@@ -480,12 +496,14 @@ mod tests {
     async fn damage_to_the_last_vote_is_an_error_and_no_forgotten_vote() {
         let dir = tempfile::tempdir().unwrap();
         filled(dir.path()).await.close();
+
         let path = dir.path().join("log");
         let mut bytes = std::fs::read(&path).unwrap();
         let vote = codec::encode(&Some(VoteOf::<C>::new(1, 1))).unwrap();
         let at = bytes.windows(vote.len()).position(|found| found == vote.as_slice()).unwrap();
         bytes[at] ^= 1;
         std::fs::write(&path, bytes).unwrap();
+
         let error = open(dir.path()).err().unwrap();
         assert!(error.to_string().contains("the log is damaged"), "{error}");
     }
@@ -499,6 +517,7 @@ mod tests {
             let entry = Arc::new(EntryOf::<C>::new_blank(log_id::<C>(1, 1, index)));
             log.memory.lock().entries.insert(index, CachedEntry { entry, bytes });
         }
+
         let mut sent = Vec::new();
         let mut next = 0;
         while next < 6 {
@@ -506,6 +525,7 @@ mod tests {
             next += batch.len() as u64;
             sent.push(batch.len());
         }
+
         assert_eq!(sent, [2, 1, 1, 2]);
         const { assert!(SEND_MAX < crate::rpc::frame::FRAME_MAX / 2, "a batch fits into a frame") };
         log.close();

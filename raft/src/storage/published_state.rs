@@ -1,5 +1,5 @@
-//! The applied state for the rest of the daemon. Readers always see the latest one. In a burst, the many tasks that wait
-//! for changes are woken once for several.
+//! The applied state for the rest of the daemon. Readers always see the latest one. In a burst, the many tasks that
+//! wait for changes are woken once for several.
 
 use crate::run_length::Run;
 use parking_lot::Mutex;
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// How long after a change in a burst the waiting tasks are woken.
-const WAKE_AFTER: Duration = Duration::from_millis(10);
+const WAKE_DELAY: Duration = Duration::from_millis(10);
 
 pub(super) struct PublishedState {
     sender: watch::Sender<Arc<State>>,
@@ -20,7 +20,7 @@ pub(super) struct PublishedState {
 #[derive(Default)]
 struct Pace {
     burst: Burst,
-    /// A task will wake the others.
+    /// Whether a task has been spawned that will wake the waiting ones.
     will_wake: bool,
 }
 
@@ -37,12 +37,14 @@ impl PublishedState {
         if Arc::ptr_eq(&self.sender.borrow(), &state) {
             return;
         }
+
         let mut pace = self.pace.lock();
-        let is_burst = pace.burst.note(now);
-        self.sender.send_if_modified(|shown| {
-            *shown = state;
+        let is_burst = pace.burst.record(now);
+        self.sender.send_if_modified(|published| {
+            *published = state;
             !is_burst
         });
+
         if is_burst && !pace.will_wake {
             pace.will_wake = true;
             tokio::spawn(self.clone().wake_later());
@@ -50,24 +52,24 @@ impl PublishedState {
     }
 
     async fn wake_later(self: Arc<Self>) {
-        tokio::time::sleep(WAKE_AFTER).await;
+        tokio::time::sleep(WAKE_DELAY).await;
         self.pace.lock().will_wake = false;
         self.sender.send_modify(|_| ());
     }
 }
 
-/// A longer pause ends a burst.
+/// A longer gap between two changes ends a burst.
 const BURST_GAP_MAX: Duration = Duration::from_millis(10);
 /// So many changes are no burst yet.
 const FEW_CHANGES: u32 = 32;
 
-/// Tells a long, close series of changes from the few that a home makes otherwise.
+/// Distinguishes a long, close series of changes from the few that a home makes otherwise.
 #[derive(Default)]
 struct Burst(Run);
 
 impl Burst {
     /// Counts a change, and returns whether it is part of a burst.
-    fn note(&mut self, now: Instant) -> bool {
+    fn record(&mut self, now: Instant) -> bool {
         self.0 = self.0.extended(now, BURST_GAP_MAX);
         self.0.length > FEW_CHANGES
     }
@@ -83,6 +85,7 @@ mod tests {
         let mut seen = published.subscribe();
         let now = Instant::now();
         let mut next_event = 1000;
+
         for expected in [FEW_CHANGES, 0] {
             let mut woken = 0;
             for _ in 0..3 * FEW_CHANGES {
@@ -100,8 +103,8 @@ mod tests {
     fn a_burst_begins_after_many_close_changes_and_ends_with_a_pause() {
         let mut burst = Burst::default();
         let start = Instant::now();
-        assert!((0..FEW_CHANGES).all(|nth| !burst.note(start + BURST_GAP_MAX * nth)));
-        assert!(burst.note(start + BURST_GAP_MAX * FEW_CHANGES));
-        assert!(!burst.note(start + BURST_GAP_MAX * (FEW_CHANGES + 2)));
+        assert!((0..FEW_CHANGES).all(|nth| !burst.record(start + BURST_GAP_MAX * nth)));
+        assert!(burst.record(start + BURST_GAP_MAX * FEW_CHANGES));
+        assert!(!burst.record(start + BURST_GAP_MAX * (FEW_CHANGES + 2)));
     }
 }

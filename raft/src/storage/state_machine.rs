@@ -5,7 +5,7 @@ use crate::storage::lineage::Lineage;
 use crate::storage::log_entry::Logged;
 use crate::storage::log_store::LogStore;
 use crate::storage::published_state::PublishedState;
-use crate::storage::stored::{SNAPSHOT, Stored};
+use crate::storage::stored::{SNAPSHOT, StoredState};
 use crate::type_config::C;
 use crate::version::Version;
 use bytes::Bytes;
@@ -25,7 +25,7 @@ use tokio::time::Instant;
 /// The state machine. Clones share it.
 #[derive(Clone)]
 pub struct StateMachine {
-    held: Arc<Mutex<Stored>>,
+    stored: Arc<Mutex<StoredState>>,
     /// The last log entry in the snapshot file; locked while the file is written.
     saved: Arc<Mutex<Option<LogIdOf<C>>>>,
     file: PathBuf,
@@ -42,11 +42,12 @@ impl StateMachine {
     /// snapshot uses the reserve.
     pub fn open(dir: &Path, log: &LogStore, reserve: Reserve, program: Version) -> io::Result<Self> {
         let file = dir.join(SNAPSHOT);
-        let stored = Stored::read(&file, program)?.unwrap_or_else(|| Stored::empty(Version::FROZEN));
+        let stored =
+            StoredState::read(&file, program)?.unwrap_or_else(|| StoredState::empty(Version::FROZEN));
         let published = PublishedState::new(stored.state.clone());
         Ok(Self {
             saved: Arc::new(Mutex::new(stored.applied)),
-            held: Arc::new(Mutex::new(stored)),
+            stored: Arc::new(Mutex::new(stored)),
             file,
             reserve,
             published,
@@ -57,22 +58,23 @@ impl StateMachine {
 
     /// The version with which the home has last begun.
     pub(crate) fn version(&self) -> Version {
-        self.held.lock().version()
+        self.stored.lock().version()
     }
 
     pub(crate) fn applied_index(&self) -> u64 {
-        self.held.lock().applied.map_or(0, |id| id.index)
+        self.stored.lock().applied.map_or(0, |id| id.index)
     }
 
     /// The `Begin` of this program's version, to follow the entry with that index.
     pub(crate) fn begin_entry(&self, after: u64) -> io::Result<Logged> {
-        let stored = self.held.lock().clone();
+        let stored = self.stored.lock().clone();
         Logged::begin(self.program, after, &stored.stored_state()?)
     }
 
-    /// Replaying and migrating take long, so this blocks. A `Begin` is in the snapshot before anything is done because of it.
+    /// Applies entries during a trial. Replaying and migrating take long, so this blocks. A `Begin` is in the snapshot
+    /// before anything is done because of it.
     fn apply_on_trial(&self, entries: Vec<EntryOf<C>>) -> io::Result<()> {
-        let mut stored = self.held.lock().clone();
+        let mut stored = self.stored.lock().clone();
         let before = stored.version();
         for entry in entries {
             stored.apply(entry, self.program)?;
@@ -84,7 +86,7 @@ impl StateMachine {
         if stored.version() != before {
             self.save(stored.applied, &stored.to_bytes()?)?;
         }
-        *self.held.lock() = stored;
+        *self.stored.lock() = stored;
         Ok(())
     }
 
@@ -94,7 +96,7 @@ impl StateMachine {
     }
 
     pub(crate) fn lineage(&self) -> Lineage {
-        self.held.lock().lineage.clone()
+        self.stored.lock().lineage.clone()
     }
 
     /// Writes a snapshot, unless the file holds a newer one.
@@ -113,7 +115,7 @@ impl RaftSnapshotBuilder<C> for StateMachine {
     type SnapshotData = Bytes;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<C, Bytes>, io::Error> {
-        let stored = self.held.lock().clone();
+        let stored = self.stored.lock().clone();
         let machine = self.clone();
         let building = tokio::task::spawn_blocking(move || {
             let bytes = stored.to_bytes()?;
@@ -129,33 +131,35 @@ impl RaftStateMachine<C> for StateMachine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogIdOf<C>>, StoredMembershipOf<C>), io::Error> {
-        let held = self.held.lock();
-        Ok((held.applied, held.membership.clone()))
+        let stored = self.stored.lock();
+        Ok((stored.applied, stored.membership.clone()))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<C>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         if self.version() == self.program {
             while let Some((entry, responder)) = entries.try_next().await? {
-                let outcome = self.held.lock().apply(entry, self.program)?;
-                answers.extend(responder.map(|responder| (responder, outcome)));
+                let outcome = self.stored.lock().apply(entry, self.program)?;
+                if let Some(responder) = responder {
+                    responses.push((responder, outcome));
+                }
             }
         } else {
-            // A member on trial takes no proposal, so nobody waits for what one has done.
+            // A member on trial takes no proposal, so nobody waits for the outcome of one.
             let (entries, responders): (Vec<_>, Vec<_>) = entries.try_collect().await?;
             let machine = self.clone();
             let applying = tokio::task::spawn_blocking(move || machine.apply_on_trial(entries));
             applying.await.map_err(io::Error::other)??;
-            answers.extend(responders.into_iter().flatten().map(|responder| (responder, Outcome::Done)));
+            responses.extend(responders.into_iter().flatten().map(|responder| (responder, Outcome::Done)));
         }
 
-        // Published before the callers are answered, so that a caller with an answer sees its effect in the state.
-        let state = self.held.lock().state.clone();
+        // The state is published first, so that a caller that has its response sees the effect in the state.
+        let state = self.stored.lock().state.clone();
         self.published.publish(state, Instant::now());
-        for (responder, outcome) in answers {
+        for (responder, outcome) in responses {
             responder.send(outcome);
         }
         Ok(())
@@ -168,13 +172,14 @@ impl RaftStateMachine<C> for StateMachine {
     async fn install_snapshot(&mut self, _meta: &SnapshotMetaOf<C>, bytes: Bytes) -> Result<(), io::Error> {
         let machine = self.clone();
         let installing = tokio::task::spawn_blocking(move || {
-            let stored = Stored::from_bytes(&bytes, machine.program)?;
+            let stored = StoredState::from_bytes(&bytes, machine.program)?;
             machine.save(stored.applied, &bytes)?;
             Ok::<_, io::Error>(stored)
         });
         let stored = installing.await.map_err(io::Error::other)??;
+
         self.published.publish(stored.state.clone(), Instant::now());
-        *self.held.lock() = stored;
+        *self.stored.lock() = stored;
         Ok(())
     }
 
@@ -183,7 +188,7 @@ impl RaftStateMachine<C> for StateMachine {
         let program = self.program;
         let reading = tokio::task::spawn_blocking(move || {
             let Some(bytes) = durable_file::read_if_there(&file)? else { return Ok(None) };
-            let stored = Stored::from_bytes(&bytes, program)?;
+            let stored = StoredState::from_bytes(&bytes, program)?;
             let snapshot = SnapshotOf::<C, Bytes> { meta: stored.meta(), snapshot: Bytes::from(bytes) };
             Ok(stored.applied.map(|_| snapshot))
         });

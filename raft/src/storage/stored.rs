@@ -1,5 +1,5 @@
-//! The state that a log leads to, and its snapshot. What a command does is decided in `thermidor_model` alone, and for the logs
-//! of 0.2.0 and before in `thermidor_migrate`.
+//! The state that a log leads to, and its snapshot. What a command does is decided in `thermidor_model` alone, and for
+//! the logs of 0.2.0 and before in `thermidor_migrate`.
 
 use super::lineage::Lineage;
 use super::log_entry::Logged;
@@ -22,15 +22,16 @@ use thermidor_model::{Outcome, State};
 /// The name of the snapshot's file.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
+/// Everything that the applied entries of a log have led to.
 #[derive(Clone)]
-pub(crate) struct Stored {
+pub(crate) struct StoredState {
     pub(crate) applied: Option<LogIdOf<C>>,
     pub(crate) membership: StoredMembershipOf<C>,
     pub(crate) state: Arc<State>,
     pub(super) lineage: Lineage,
     /// The version with which the home has last begun.
     version: Version,
-    /// While that is [`Version::FROZEN`]: the state as the old program has it. `state` is migrated from this.
+    /// The state as the old program has it, while the version is [`Version::FROZEN`]. `state` is migrated from this.
     old_state: Option<Arc<RawValue>>,
     /// Old proposals, with their indexes, that are not in `old_state` yet.
     unreplayed: Vec<(u64, Logged)>,
@@ -48,7 +49,7 @@ struct Snapshot<S> {
     version: Version,
 }
 
-/// What can be read of any version's snapshot.
+/// Returns the version of a snapshot, which can be read whichever version wrote it.
 pub(super) fn version_of_snapshot(bytes: &[u8]) -> io::Result<Version> {
     Ok(codec::decode::<Snapshot<serde::de::IgnoredAny>>(bytes)?.version)
 }
@@ -67,8 +68,8 @@ fn migrated(old: &RawValue) -> io::Result<State> {
     Ok(thermidor_migrate::state(old)?)
 }
 
-impl Stored {
-    /// What comes before the first entry of a log.
+impl StoredState {
+    /// Returns the state before the first entry of a log.
     pub(crate) fn empty(version: Version) -> Self {
         Self {
             applied: None,
@@ -81,14 +82,14 @@ impl Stored {
         }
     }
 
-    /// Gives a new member its first snapshot. A log without one is that of 0.2.0 or an earlier release, and those refuse
-    /// a folder with this one.
+    /// Gives a new member its first snapshot. A log without a snapshot is from 0.2.0 or an earlier release, and those
+    /// releases refuse a folder with this one.
     pub(crate) fn create(dir: &Path, version: Version) -> io::Result<()> {
         durable_file::make_dir(dir)?;
         durable_file::write_atomic(&dir.join(SNAPSHOT), &Self::empty(version).to_bytes()?)
     }
 
-    /// Refuses the snapshot of a newer version than `program`.
+    /// Decodes a snapshot. The snapshot of a newer version than `program` is refused.
     pub(super) fn from_bytes(bytes: &[u8], program: Version) -> io::Result<Self> {
         let Snapshot::<Arc<RawValue>> { applied, membership, state, lineage, version } =
             codec::decode(bytes)?;
@@ -113,6 +114,7 @@ impl Stored {
         let any_round = Version { format: FORMAT, round: u32::MAX };
         let snapshot = Self::read(&dir.join(SNAPSHOT), any_round)?;
         let mut stored = snapshot.unwrap_or_else(|| Self::empty(Version::FROZEN));
+
         for entry in entries {
             if Some(entry.log_id) > stored.applied {
                 stored.apply(entry, any_round)?;
@@ -122,7 +124,7 @@ impl Stored {
         Ok(stored)
     }
 
-    /// In the format of its version, so that the old program can go on with it after a trial.
+    /// Encodes a snapshot in the format of its version, so that the old program can go on with it after a trial.
     pub(crate) fn to_bytes(&self) -> io::Result<Vec<u8>> {
         let membership = self.membership.clone();
         let lineage = self.lineage.clone();
@@ -151,14 +153,14 @@ impl Stored {
         self.version
     }
 
-    /// From now on the state is that version's.
+    /// Makes the state that of `version` from now on.
     pub(crate) fn begin_with(&mut self, version: Version) {
         self.version = version;
         self.old_state = None;
     }
 
-    /// Applies one entry; old proposals wait for [`Self::replay`]. The state is copied only if another thread still reads
-    /// it, and then once for many entries.
+    /// Applies one entry; old proposals wait for [`Self::replay`]. The state is copied only if another thread still
+    /// reads it, and then once for many entries.
     pub(super) fn apply(&mut self, entry: EntryOf<C>, program: Version) -> io::Result<Outcome> {
         if let EntryPayload::Normal(logged) = &entry.payload {
             refuse_newer(logged.version, program)?;
@@ -202,12 +204,16 @@ impl Stored {
         if self.unreplayed.is_empty() {
             return Ok(());
         }
+
         let unreplayed = std::mem::take(&mut self.unreplayed);
-        let proposals = Vec::from_iter(unreplayed.iter().map(|(index, logged)| OldProposal {
-            index: *index,
-            at_ms: logged.at_ms,
-            command: &logged.command,
-        }));
+        let proposals: Vec<_> = unreplayed
+            .iter()
+            .map(|(index, logged)| OldProposal {
+                index: *index,
+                at_ms: logged.at_ms,
+                command: &logged.command,
+            })
+            .collect();
         let old = thermidor_migrate::replay(self.old_state.as_deref(), &proposals)?;
 
         self.state = Arc::new(migrated(&old)?);

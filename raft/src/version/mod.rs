@@ -1,5 +1,5 @@
-//! A home runs one version. Members of different versions don't hear each other, but for the few requests that lead from
-//! one version to the next. DESIGN.md has the rules.
+//! A home runs one version. Members of different versions refuse each other's requests, except for the few that lead
+//! from one version to the next. DESIGN.md has the rules.
 
 mod replay;
 pub(crate) mod trial;
@@ -22,7 +22,7 @@ use thermidor_model::state::FORMAT;
 )]
 #[display("{format}.{round}")]
 pub struct Version {
-    /// Each release has its own.
+    /// The format of the state. Each release has its own.
     pub format: u32,
     /// How often the home has switched between programs of this format.
     pub round: u32,
@@ -82,7 +82,7 @@ impl VersionFile {
     }
 }
 
-/// A copy of the program that writes the log. The next release has it replay that.
+/// Returns the path of the copy of the program that writes the log. The next release has that copy replay the log.
 pub fn kept_program(data: &Path) -> PathBuf {
     data.join("program")
 }

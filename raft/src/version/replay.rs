@@ -1,5 +1,5 @@
-//! Only the program that wrote a log knows what its commands mean. So the next release runs this one as a child process,
-//! and has it replay them. Both ends of that exchange are fixed for ever.
+//! Only the program that wrote a log knows what its commands mean. So the next release runs this program as a child
+//! process, and has it replay them. Both ends of that exchange are fixed for ever.
 
 use crate::storage::log_entry::Logged;
 use serde::Deserialize;
@@ -7,7 +7,7 @@ use std::io::{self, Read, Write};
 use thermidor_model::State;
 
 #[derive(Deserialize)]
-struct Replay {
+struct ReplayInput {
     state: State,
     proposals: Vec<Logged>,
 }
@@ -18,7 +18,7 @@ pub fn replay_main() -> io::Result<()> {
 }
 
 fn replay(input: impl Read, mut output: impl Write) -> io::Result<()> {
-    let Replay { mut state, proposals } = serde_json::from_reader(input)?;
+    let ReplayInput { mut state, proposals } = serde_json::from_reader(input)?;
     for logged in proposals {
         state.apply(&logged.proposal()?);
     }

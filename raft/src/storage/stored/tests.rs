@@ -13,7 +13,7 @@ fn invite(text: &str) -> Command {
     Command::Invite { token_hash: text.into(), expires_ms: 1_000 }
 }
 
-/// As 0.2.0 has it in its log.
+/// Returns a command as 0.2.0 has it in its log.
 fn old(command: Value) -> Logged {
     serde_json::from_str(&json!({ "at_ms": 1, "command": command }).to_string()).unwrap()
 }
@@ -22,18 +22,18 @@ fn new(command: Command, version: Version) -> Logged {
     Logged::of(&codec::encode(&Proposal { at_ms: 2, command }).unwrap(), version).unwrap()
 }
 
-fn apply(stored: &mut Stored, logged: Logged) -> io::Result<()> {
+fn apply(stored: &mut StoredState, logged: Logged) -> io::Result<()> {
     let log_id = log_id::<C>(1, 1, stored.applied.map_or(0, |id| id.index + 1));
     stored.apply(EntryOf::<C> { log_id, payload: EntryPayload::Normal(logged) }, THIS)?;
     stored.replay()
 }
 
-fn invited(stored: &Stored) -> Vec<&str> {
+fn invited(stored: &StoredState) -> Vec<&str> {
     stored.state.tokens.keys().map(String::as_str).collect()
 }
 
-fn old_home() -> Stored {
-    let mut stored = Stored::empty(Version::FROZEN);
+fn old_home() -> StoredState {
+    let mut stored = StoredState::empty(Version::FROZEN);
     let found = json!({ "Found": {
         "home": "maison", "radiator": "salon", "address": "192.0.2.1:7470", "authority_pem": "pem",
         "timing": Timing::default(), "feature_level": 11,
@@ -43,7 +43,7 @@ fn old_home() -> Stored {
     stored
 }
 
-fn begin_after(leader: &Stored, version: Version) -> Logged {
+fn begin_after(leader: &StoredState, version: Version) -> Logged {
     Logged::begin(version, leader.applied.unwrap().index, &leader.stored_state().unwrap()).unwrap()
 }
 
@@ -58,7 +58,7 @@ fn a_trial_knows_the_home_and_writes_only_what_the_old_program_reads() {
 
     let snapshot = stored.to_bytes().unwrap();
     assert_eq!(as_json(&snapshot)["state"]["feature_level"], 11);
-    let mut restarted = Stored::from_bytes(&snapshot, THIS).unwrap();
+    let mut restarted = StoredState::from_bytes(&snapshot, THIS).unwrap();
     assert_eq!((restarted.version(), &restarted.state), (Version::FROZEN, &stored.state));
     apply(&mut restarted, old(json!(invite("the tail")))).unwrap();
     assert_eq!(invited(&restarted), ["before", "the tail"]);
@@ -85,6 +85,7 @@ fn every_member_begins_with_the_leaders_state_and_ignores_what_an_old_leader_add
         }
         assert_eq!((member.version(), invited(member)), (THIS, vec!["after", "before", "its words"]));
     }
+
     assert_eq!(leader.to_bytes().unwrap(), other.to_bytes().unwrap());
     assert_eq!(as_json(&leader.to_bytes().unwrap())["state"]["feature_level"], FORMAT);
 }
@@ -103,9 +104,10 @@ fn a_program_stops_at_the_begin_of_a_newer_one_and_refuses_its_snapshot() {
         let mut stored = old_home();
         let begin = begin_after(&stored, newer);
         let before = stored.applied;
+
         let refusals = [
             apply(&mut stored, begin).unwrap_err(),
-            Stored::from_bytes(&Stored::empty(newer).to_bytes().unwrap(), THIS).err().unwrap(),
+            StoredState::from_bytes(&StoredState::empty(newer).to_bytes().unwrap(), THIS).err().unwrap(),
         ];
         assert!(
             refusals.iter().all(|e| e.to_string().ends_with("install the newer thermidor")),
@@ -117,5 +119,5 @@ fn a_program_stops_at_the_begin_of_a_newer_one_and_refuses_its_snapshot() {
 
 #[test]
 fn a_new_member_makes_no_state_of_another_versions_entries() {
-    assert!(apply(&mut Stored::empty(THIS), old(json!(invite("old")))).is_err());
+    assert!(apply(&mut StoredState::empty(THIS), old(json!(invite("old")))).is_err());
 }
