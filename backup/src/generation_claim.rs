@@ -10,23 +10,23 @@ use thermidor_model::name::{HomeName, UnixMs};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LaterGeneration {
     pub generation: u64,
-    /// When it began, by its own clock, in ms since the Unix epoch; 0 is unknown.
+    /// When the generation began, by its own clock, in milliseconds since the Unix epoch; 0 if that is unknown.
     pub since: UnixMs,
 }
 
 /// Why a claim is ignored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClaimError {
-    /// This home's kit did not sign it.
+    /// This home's kit did not sign the claim.
     #[error(transparent)]
     NotBelieved(#[from] SignatureError),
-    /// It is signed, but for another vault, or another home has the same kit.
+    /// The claim is signed, but for another vault, or another home has the same kit.
     #[error("the claim was made by {home} for {vault}")]
     Elsewhere { home: HomeName, vault: HomeName },
-    /// This home signed it, but it is another kind of statement.
+    /// This home signed the statement, but it is not a claim.
     #[error("the statement is not a claim about a generation")]
     Other,
-    /// It is about the present generation or an earlier one, for example an old claim that is repeated.
+    /// The claim is about the present generation or an earlier one, for example because an old one is repeated.
     #[error("the claim is about generation {0}, which is not later than this one")]
     NotLater(u64),
 }
@@ -41,20 +41,21 @@ pub fn sign(
     signer.sign(&Statement::about_home(between, generation, generation, StatementBody::Mine { since }))
 }
 
-/// Verifies a claim that a vault has sent; `own` is the present generation. Only a later one is returned.
+/// Verifies a claim that a vault has sent, and returns its generation if that is later than `own_generation`.
 pub fn verify(
     signed: &SignedStatement,
     key: &HomeKey,
     between: &HomeAndVault,
-    own: u64,
+    own_generation: u64,
 ) -> Result<LaterGeneration, ClaimError> {
     let statement = key.verify(signed)?;
     let StatementBody::Mine { since } = statement.says else { return Err(ClaimError::Other) };
     let Statement { home, vault, generation, .. } = statement;
+
     if home != between.home || vault != between.vault {
         return Err(ClaimError::Elsewhere { home, vault });
     }
-    if generation <= own {
+    if generation <= own_generation {
         return Err(ClaimError::NotLater(generation));
     }
     Ok(LaterGeneration { generation, since })
@@ -81,13 +82,13 @@ mod tests {
     fn only_claims_of_a_later_generation_are_accepted() {
         let key = signer(7).public();
         let later = LaterGeneration { generation: 3, since: 99 };
-        let word = sign(&signer(7), &between(), later).unwrap();
+        let claim = sign(&signer(7), &between(), later).unwrap();
         for own in [1, 2] {
-            assert_eq!(verify(&word, &key, &between(), own), Ok(later));
+            assert_eq!(verify(&claim, &key, &between(), own), Ok(later));
         }
         // An equal generation is this home's own claim; a lower one is an old claim.
         for own in [3, 4, u64::MAX] {
-            assert_eq!(verify(&word, &key, &between(), own), Err(ClaimError::NotLater(3)));
+            assert_eq!(verify(&claim, &key, &between(), own), Err(ClaimError::NotLater(3)));
         }
     }
 
@@ -95,7 +96,7 @@ mod tests {
     fn forged_and_changed_generation_claims_are_refused() {
         let key = signer(7).public();
         let later = LaterGeneration { generation: 3, since: 99 };
-        // A hostile friend that signs with its own key, or changes a claim.
+        // A hostile friend signs with its own key, or changes a claim.
         let forged = sign(&signer(8), &between(), later).unwrap();
         let signature = Err(ClaimError::NotBelieved(SignatureError::Signature));
         assert_eq!(verify(&forged, &key, &between(), 1), signature);
@@ -105,15 +106,17 @@ mod tests {
         assert_eq!(verify(&changed, &key, &between(), 1), signature);
         let bare = SignedStatement { signature: String::new(), ..changed };
         assert_eq!(verify(&bare, &key, &between(), 1), signature);
-        // A claim of another home, or for another vault.
-        let word = sign(&signer(7), &between(), later).unwrap();
+
+        // The claim belongs to another home, or to another vault.
+        let claim = sign(&signer(7), &between(), later).unwrap();
         let other_home = HomeAndVault { home: name("chalet"), ..between() };
         let other_vault = HomeAndVault { vault: name("carol"), ..between() };
         for other in [other_home, other_vault] {
-            let heard = verify(&word, &key, &other, 1);
-            assert!(matches!(heard, Err(ClaimError::Elsewhere { .. })), "{heard:?}");
+            let verified = verify(&claim, &key, &other, 1);
+            assert!(matches!(verified, Err(ClaimError::Elsewhere { .. })), "{verified:?}");
         }
-        // Another statement with the home's own signature that names a later generation.
+
+        // Another kind of statement has the home's own signature, and names a later generation.
         let head = Statement {
             version: VERSION,
             home: name("maison"),

@@ -20,11 +20,11 @@ use thermidor_model::State;
 use thermidor_model::state::{FORMAT, STATE_VERSION};
 use zeroize::Zeroizing;
 
-/// Folder of its repository in a friend's vault. No service can have this name.
+/// The folder of the export's repository in a friend's vault. No service can have this name.
 pub const FOLDER: &str = thermidor_model::backup::HOME_ITSELF;
-/// The file in its snapshots.
+/// The name of the file in the export's snapshots.
 pub const FILE: &str = "home.json";
-/// Version of the file.
+/// The version of the file's format.
 const VERSION: u32 = 1;
 /// The largest file that is read, in bytes.
 const FILE_MAX: u64 = 256 << 20;
@@ -34,9 +34,9 @@ const FILE_MAX: u64 = 256 << 20;
 pub struct HomeExport {
     /// The replicated state. Its secrets are encrypted with the home keys.
     pub state: State,
-    /// By their numbers.
+    /// The home keys, by their numbers.
     pub home_keys: BTreeMap<u64, Zeroizing<[u8; 32]>>,
-    /// Private key of the home's certificate authority, PEM.
+    /// The private key of the home's certificate authority, as PEM.
     pub authority_key_pem: Zeroizing<String>,
 }
 
@@ -48,7 +48,7 @@ pub enum ExportError {
     TooLarge,
     #[error("the home's export is damaged")]
     Damaged(#[source] serde_json::Error),
-    /// It is valid JSON with invalid content.
+    /// The file is valid JSON with invalid content.
     #[error("the home's export is damaged: {0}")]
     Unsound(&'static str),
     #[error("the home's export has version {0}, this program reads up to {1}: install the newer thermidor")]
@@ -66,7 +66,7 @@ pub enum ExportError {
 #[derive(Serialize, Deserialize)]
 struct File {
     version: u32,
-    /// As generic JSON, so that the hash in the encrypted keys is right for files of other versions too.
+    /// The state is kept as generic JSON, so that the hash in the encrypted keys is right for other versions too.
     state: Value,
     #[serde(deserialize_with = "each_once")]
     home_keys: BTreeMap<u64, Sealed>,
@@ -79,7 +79,7 @@ struct Sealed {
     bytes: String,
 }
 
-/// The home keys by number. If a damaged file has a number twice, one of the two keys would be lost.
+/// Deserializes the home keys, and refuses a number that occurs twice: one of its two keys would be lost.
 fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<u64, Sealed>, D::Error> {
     struct HomeKeysVisitor;
 
@@ -105,40 +105,45 @@ fn each_once<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<u64,
 }
 
 /// The additional data of an encrypted key: its name, and the hash of the state.
-fn bound_to(what: &str, state: &Value) -> Result<Vec<u8>, ExportError> {
+fn additional_data(key_name: &str, state: &Value) -> Result<Vec<u8>, ExportError> {
     let state = serde_json::to_vec(state).map_err(ExportError::Damaged)?;
-    let mut bound = format!("thermidor {FOLDER} 1\0{what}\0").into_bytes();
-    bound.extend_from_slice(digest(&SHA256, &state).as_ref());
-    Ok(bound)
+    let mut aad = format!("thermidor {FOLDER} 1\0{key_name}\0").into_bytes();
+    aad.extend_from_slice(digest(&SHA256, &state).as_ref());
+    Ok(aad)
 }
 
 fn cipher(key: &[u8; 32]) -> Result<LessSafeKey, CryptoFailed> {
     Ok(LessSafeKey::new(UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| CryptoFailed)?))
 }
 
-fn seal(key: &[u8; 32], bound: &[u8], clear: &[u8]) -> Result<Sealed, CryptoFailed> {
+fn seal(key: &[u8; 32], aad: &[u8], plaintext: &[u8]) -> Result<Sealed, CryptoFailed> {
     let mut nonce = [0; NONCE_LEN];
     SystemRandom::new().fill(&mut nonce).map_err(|_| CryptoFailed)?;
-    let mut bytes = Zeroizing::new(clear.to_vec());
+
+    let mut bytes = Zeroizing::new(plaintext.to_vec());
     let tag = cipher(key)?
-        .seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(bound), &mut bytes)
+        .seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut bytes)
         .map_err(|_| CryptoFailed)?;
     bytes.extend_from_slice(tag.as_ref());
-    let text = |bytes: &[u8]| BASE64_STANDARD_NO_PAD.encode(bytes);
-    Ok(Sealed { nonce: text(&nonce), bytes: text(&bytes) })
+
+    Ok(Sealed {
+        nonce: BASE64_STANDARD_NO_PAD.encode(nonce),
+        bytes: BASE64_STANDARD_NO_PAD.encode(&bytes[..]),
+    })
 }
 
-fn open(key: &[u8; 32], bound: &[u8], sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, ExportError> {
+fn open(key: &[u8; 32], aad: &[u8], sealed: &Sealed) -> Result<Zeroizing<Vec<u8>>, ExportError> {
     let unsound = || ExportError::Unsound("an encrypted key is not valid base64");
-    let bytes = |text: &str| BASE64_STANDARD_NO_PAD.decode(text).map_err(|_| unsound());
-    let nonce: [u8; NONCE_LEN] = bytes(&sealed.nonce)?.try_into().map_err(|_| unsound())?;
-    let mut clear = Zeroizing::new(bytes(&sealed.bytes)?);
+    let decode = |text: &str| BASE64_STANDARD_NO_PAD.decode(text).map_err(|_| unsound());
+    let nonce: [u8; NONCE_LEN] = decode(&sealed.nonce)?.try_into().map_err(|_| unsound())?;
+
+    let mut plaintext = Zeroizing::new(decode(&sealed.bytes)?);
     let length = cipher(key)?
-        .open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(bound), &mut clear)
+        .open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut plaintext)
         .map_err(|_| ExportError::Words)?
         .len();
-    clear.truncate(length);
-    Ok(clear)
+    plaintext.truncate(length);
+    Ok(plaintext)
 }
 
 /// Creates an empty folder that only its owner can read, for files before a backup or after a restore. Deletes an
@@ -148,18 +153,37 @@ pub fn make_private(dir: &Path) -> io::Result<()> {
     durable_file::make_dir(dir)
 }
 
+/// Converts the state of an export, which an earlier version may have written, to the present format.
+fn decode_state(state: &Value) -> Result<State, ExportError> {
+    let version = state.get("version").and_then(Value::as_u64).and_then(|v| u32::try_from(v).ok());
+    let version = version.ok_or(ExportError::Unsound("the state has no version"))?;
+    if version > STATE_VERSION {
+        return Err(ExportError::Newer(version, STATE_VERSION));
+    }
+
+    let stored = serde_json::value::to_raw_value(state).map_err(ExportError::Damaged)?;
+    thermidor_migrate::state(&stored).map_err(|e| match e {
+        MigrateError::Newer(format) | MigrateError::NotFrozen(format) => ExportError::Newer(format, FORMAT),
+        MigrateError::DamagedState(source) | MigrateError::DamagedEntry { source, .. } => {
+            ExportError::Damaged(source)
+        }
+    })
+}
+
 impl HomeExport {
-    /// The file's content. The keys get new nonces each time, so two exports of the same state differ.
+    /// Returns the file's content. The keys get new nonces each time, so two exports of the same state differ.
     pub fn write(&self, kit: &Kit) -> Result<Vec<u8>, ExportError> {
         let state = serde_json::to_value(&self.state).map_err(ExportError::Damaged)?;
         let home_seal = kit.home_seal()?;
         let home_keys = self.home_keys.iter().map(|(number, key)| {
-            let bound = bound_to(&format!("home key {number}"), &state)?;
-            Ok((*number, seal(&home_seal, &bound, &key[..])?))
+            let aad = additional_data(&format!("home key {number}"), &state)?;
+            Ok((*number, seal(&home_seal, &aad, &key[..])?))
         });
         let home_keys = home_keys.collect::<Result<_, ExportError>>()?;
-        let bound = bound_to("authority key", &state)?;
-        let authority_key = seal(&*kit.authority_seal()?, &bound, self.authority_key_pem.as_bytes())?;
+
+        let aad = additional_data("authority key", &state)?;
+        let authority_key = seal(&*kit.authority_seal()?, &aad, self.authority_key_pem.as_bytes())?;
+
         let file = File { version: VERSION, state, home_keys, authority_key };
         serde_json::to_vec(&file).map_err(ExportError::Damaged)
     }
@@ -171,6 +195,7 @@ impl HomeExport {
         struct Version {
             version: u32,
         }
+
         let Version { version } = serde_json::from_slice(bytes).map_err(ExportError::Damaged)?;
         if version > VERSION {
             return Err(ExportError::Newer(version, VERSION));
@@ -178,38 +203,25 @@ impl HomeExport {
         if version == 0 {
             return Err(ExportError::Unsound("version 0 was never written"));
         }
+
         let file: File = serde_json::from_slice(bytes).map_err(ExportError::Damaged)?;
         let home_seal = kit.home_seal()?;
         let mut home_keys = BTreeMap::new();
         for (number, sealed) in &file.home_keys {
-            let bound = bound_to(&format!("home key {number}"), &file.state)?;
-            let key = open(&home_seal, &bound, sealed)?;
+            let aad = additional_data(&format!("home key {number}"), &file.state)?;
+            let key = open(&home_seal, &aad, sealed)?;
             let key = <[u8; 32]>::try_from(&key[..]);
             let key = key.map_err(|_| ExportError::Unsound("a home key is not 32 bytes long"))?;
             home_keys.insert(*number, Zeroizing::new(key));
         }
-        let bound = bound_to("authority key", &file.state)?;
-        let authority = open(&*kit.authority_seal()?, &bound, &file.authority_key)?;
+
+        let aad = additional_data("authority key", &file.state)?;
+        let authority = open(&*kit.authority_seal()?, &aad, &file.authority_key)?;
         let authority = String::from_utf8(authority.to_vec());
         let authority =
             authority.map_err(|_| ExportError::Unsound("the authority's key is not valid text"))?;
-        let version = file.state.get("version").and_then(Value::as_u64).and_then(|v| u32::try_from(v).ok());
-        match version {
-            Some(version) if version > STATE_VERSION => {
-                return Err(ExportError::Newer(version, STATE_VERSION));
-            }
-            Some(_) => {}
-            None => return Err(ExportError::Unsound("the state has no version")),
-        }
-        let stored = serde_json::value::to_raw_value(&file.state).map_err(ExportError::Damaged)?;
-        let state = thermidor_migrate::state(&stored).map_err(|e| match e {
-            MigrateError::Newer(format) | MigrateError::NotFrozen(format) => {
-                ExportError::Newer(format, FORMAT)
-            }
-            MigrateError::DamagedState(source) | MigrateError::DamagedEntry { source, .. } => {
-                ExportError::Damaged(source)
-            }
-        })?;
+
+        let state = decode_state(&file.state)?;
         Ok(Self { state, home_keys, authority_key_pem: Zeroizing::new(authority) })
     }
 
@@ -252,6 +264,7 @@ mod tests {
         assert_eq!(read.home_keys, export().home_keys);
         assert_eq!(read.authority_key_pem, export().authority_key_pem);
         assert_ne!(written, export().write(&kit).unwrap(), "no nonce is used twice");
+
         let text = String::from_utf8(written).unwrap();
         assert!(!text.contains("PRIVATE KEY"), "the authority's key is sealed");
         assert!(text.contains("\"home\":\"maison\""), "the rest is plain, for restic encrypts it");
@@ -283,15 +296,18 @@ mod tests {
         for end in [0, 1, written.len() / 2, written.len() - 1] {
             assert!(HomeExport::read(&written[..end], &kit).is_err(), "cut at {end}");
         }
+
         for at in (0..written.len()).step_by(53) {
             let mut changed = written.clone();
             changed[at] ^= 1;
             assert!(HomeExport::read(&changed, &kit).is_err(), "byte {at}: {}", changed[at] as char);
         }
+
         let mut file: Value = serde_json::from_slice(&written).unwrap();
         file["state"]["generation"] = 77.into();
         let changed = serde_json::to_vec(&file).unwrap();
         assert!(matches!(HomeExport::read(&changed, &kit), Err(ExportError::Words)), "another generation");
+
         let mut file: Value = serde_json::from_slice(&written).unwrap();
         file["home_keys"]["1"] = file["home_keys"]["0"].clone();
         let changed = serde_json::to_vec(&file).unwrap();
@@ -312,14 +328,15 @@ mod tests {
         let rewritten = |change: &dyn Fn(&mut Value)| {
             let mut state = serde_json::to_value(export().state).unwrap();
             change(&mut state);
-            let sealed = |what: &str, key: &[u8; 32], clear: &[u8]| {
-                seal(key, &bound_to(what, &state).unwrap(), clear).unwrap()
+            let sealed = |key_name: &str, key: &[u8; 32], plaintext: &[u8]| {
+                seal(key, &additional_data(key_name, &state).unwrap(), plaintext).unwrap()
             };
             let home_keys = [(0, sealed("home key 0", &kit.home_seal().unwrap(), &[5; 32]))].into();
             let authority_key = sealed("authority key", &kit.authority_seal().unwrap(), b"pem");
             let file = File { version: VERSION, state, home_keys, authority_key };
             HomeExport::read(&serde_json::to_vec(&file).unwrap(), &kit)
         };
+
         let read = rewritten(&|state| state["cellar"] = "wine".into()).ok().unwrap();
         assert_eq!(read.state, export().state);
         let newer = rewritten(&|state| state["version"] = (STATE_VERSION + 1).into()).err().unwrap();

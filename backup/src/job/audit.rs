@@ -9,21 +9,22 @@ use thermidor_model::backup::{BackupRecord, DOUBTS_MAX};
 use thermidor_model::name::UnixMs;
 
 impl VaultJob<'_> {
-    /// Sends some retention challenges; `was` is the record so far, `now` the clock.
-    pub async fn audit(&self, was: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
-        let mut record = was.clone();
-        let done = self.ask_challenges(&mut record, now()).await;
-        complete_record(record, was, done, now())
+    /// Sends some retention challenges. `previous` is the record so far, and `now` is the clock.
+    pub async fn audit(&self, previous: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
+        let mut record = previous.clone();
+        let result = self.send_challenges(&mut record, now()).await;
+        complete_record(record, previous, result, now())
     }
 
-    async fn ask_challenges(&self, record: &mut BackupRecord, now: UnixMs) -> Result<(), JobError> {
+    async fn send_challenges(&self, record: &mut BackupRecord, now: UnixMs) -> Result<(), JobError> {
         let Some(mark) = &record.head else { return Ok(()) };
         let folder = self.folder()?;
-        let unusable = |e| JobError::Stock(self.challenges.clone(), e);
-        let mut store = ChallengeStore::read(&self.challenges).map_err(unusable)?;
+        let store_error = |e| JobError::Stock(self.challenges.clone(), e);
+        let mut store = ChallengeStore::read(&self.challenges).map_err(store_error)?;
         let mut client = self.vault_client().await?;
-        let in_doubt = record.asked.as_ref().is_some_and(|asked| !asked.doubtful.is_empty());
-        if store.head() != mark.number || in_doubt {
+
+        let has_doubtful_packs = record.asked.as_ref().is_some_and(|asked| !asked.doubtful.is_empty());
+        if store.head() != mark.number || has_doubtful_packs {
             // Another radiator has signed a head since, and may have had packs deleted.
             let known = self.last_head(&mut client, &folder, record).await?;
             if let (Some(head), Some(mark)) = (known, &record.head) {
@@ -31,23 +32,27 @@ impl VaultJob<'_> {
                 self.verify_doubtful_packs(&mut client, &folder, record, &head).await?;
             }
         }
+
+        // The challenges leave the store before they are sent, so that none is used twice.
         let mut taken = store.take(&mut rand::rng()).into_iter();
-        store.write(&self.challenges).map_err(unusable)?;
+        store.write(&self.challenges).map_err(store_error)?;
+
         let mut kept = 0;
         let mut wrong = Vec::new();
-        let mut broken = None;
+        let mut connection_error = None;
         for challenge in taken.by_ref() {
             match client.challenge(&folder, &challenge).await {
                 Ok(Outcome::Kept) => kept += 1,
                 Ok(Outcome::Wrong(name)) => wrong.push((name, Finding::Changed(name))),
-                Ok(Outcome::Unanswered(name, why)) => wrong.push((name, Finding::Withheld(name, why))),
+                Ok(Outcome::Unanswered(name, reason)) => wrong.push((name, Finding::Withheld(name, reason))),
                 Err(e) => {
-                    broken = Some(e);
+                    connection_error = Some(e);
                     break;
                 }
             }
         }
         self.ignore_deleted(&folder, record, &mut wrong).await;
+
         let asked = record.asked.get_or_insert_default();
         asked.ranges += kept + wrong.len() as u64;
         asked.kept += kept;
@@ -56,14 +61,16 @@ impl VaultJob<'_> {
                 asked.doubtful.insert(name.to_string());
             }
         }
+
         let findings = wrong.into_iter().map(|(_, finding)| finding).collect();
-        if let Some(e) = broken {
+        if let Some(e) = connection_error {
             // The vault has not seen the rest, so they can still be used.
             store.put_back(taken);
-            store.write(&self.challenges).map_err(unusable)?;
+            store.write(&self.challenges).map_err(store_error)?;
             self.ensure_none_missing(findings)?;
             return Err(e.into());
         }
+
         asked.at = now;
         self.ensure_none_missing(findings)
     }
@@ -79,11 +86,12 @@ impl VaultJob<'_> {
         if wrong.is_empty() {
             return;
         }
-        let shown = async {
+
+        let fetch_head = async {
             let mut client = self.vault_client().await?;
             self.last_head(&mut client, folder, record).await
         };
-        match shown.await {
+        match fetch_head.await {
             Ok(Some(head)) => wrong.retain(|(name, _)| head.names(BlobKind::Data).contains(name)),
             Ok(None) => {}
             Err(error) => {
@@ -102,8 +110,9 @@ impl VaultJob<'_> {
         head: &Head,
     ) -> Result<(), JobError> {
         let Some(asked) = &mut record.asked else { return Ok(()) };
-        let there = head.names(BlobKind::Data);
-        asked.doubtful.retain(|text| BlobName::read(text).is_some_and(|name| there.contains(&name)));
+        let packs = head.names(BlobKind::Data);
+        asked.doubtful.retain(|text| BlobName::read(text).is_some_and(|name| packs.contains(&name)));
+
         while let Some(name) = asked.doubtful.first().and_then(|text| BlobName::read(text)) {
             let finding = match client.is_blob_intact(folder, BlobKind::Data, name).await {
                 Ok(true) => {
@@ -120,7 +129,7 @@ impl VaultJob<'_> {
         Ok(())
     }
 
-    /// The stored challenges. An unreadable file is logged, and counts as empty.
+    /// Returns the stored challenges. An unreadable file is logged, and counts as empty.
     pub(crate) fn challenge_store(&self) -> ChallengeStore {
         ChallengeStore::read(&self.challenges).unwrap_or_else(|error| {
             tracing::warn!(path = %self.challenges.display(), %error, "can't read the challenges");
@@ -134,6 +143,7 @@ impl VaultJob<'_> {
         if self.folder().is_ok_and(|folder| folder.is_spread()) {
             return;
         }
+
         let mut store = self.challenge_store();
         change(&mut store);
         if let Err(error) = store.write(&self.challenges) {

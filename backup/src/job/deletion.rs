@@ -1,5 +1,5 @@
-//! Deletes blobs at a vault: signs the head without them, and sends a signed list. The list is bound to the content that
-//! it was computed from, and cut to what the vault accepts now. The rest is computed again later.
+//! Deletes blobs at a vault: signs the head without them, and sends a signed list. The list is bound to the content
+//! that it was computed from, and cut to what the vault accepts now. The rest is computed again later.
 
 use super::tidying::UNFINISHED;
 use super::{JobError, VaultJob};
@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
 
-/// An unfinished deletion goes on when the vault accepts this part of the home's data, since each attempt rewrites the
-/// index.
-const WORTHWHILE_PART: u64 = 10;
+/// An unfinished deletion goes on only when the vault accepts the home's used bytes divided by this number, since each
+/// attempt rewrites the index.
+const WORTHWHILE_DIVISOR: u64 = 10;
 
 /// What was announced for deletion, and what has to wait.
 pub(super) struct Announced {
@@ -29,7 +29,7 @@ impl VaultJob<'_> {
     /// Whether the vault accepts enough deletions to go on with an unfinished one.
     pub(super) async fn accepts_deletions(&self) -> Result<bool, JobError> {
         let capacity = self.vault_client().await?.capacity().await?;
-        Ok(capacity.deletable >= capacity.used / WORTHWHILE_PART)
+        Ok(capacity.deletable >= capacity.used / WORTHWHILE_DIVISOR)
     }
 
     pub(super) async fn is_append_only(&self) -> Result<bool, JobError> {
@@ -43,29 +43,33 @@ impl VaultJob<'_> {
     /// Deletes these snapshots, and all data that no other one needs. Returns whether anything was announced.
     pub(super) async fn prune(
         &self,
-        going: &BTreeSet<BlobName>,
+        snapshots: &BTreeSet<BlobName>,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<bool, JobError> {
         self.ensure_deletable().await?;
         let repository = self.repository(None)?;
         let capacity = self.vault_client().await?.capacity().await?;
-        // What is packed again needs room, and frees some only once the old packs are on a list.
+
+        // Repacking needs room, and frees some only once the old packs are on a deletion list.
         let repack_max = (capacity.room() / 2).min(capacity.deletable);
         let repack_max = repack_max.min(self.metered_repack_max().await?.unwrap_or(u64::MAX));
         let plan = match self
-            .unlocking(&repository, || self.restic.plan_prune(&repository, going, Some(repack_max)))
+            .unlocking(&repository, || self.restic.plan_prune(&repository, snapshots, Some(repack_max)))
             .await
         {
             Err(ResticError::NoRoom) if repack_max != 0 => {
-                self.unlocking(&repository, || self.restic.plan_prune(&repository, going, Some(0))).await?
+                self.unlocking(&repository, || self.restic.plan_prune(&repository, snapshots, Some(0)))
+                    .await?
             }
             plan => plan?,
         };
+
         let listing = self.unlocked_listing().await?;
         if !plan.is_valid_for(&listing.head(now())) {
             return Err(JobError::InUse);
         }
+
         let announced = self.delete_first_part(&listing, &plan.blobs, false, record, now).await?;
         record.tidied = if announced.waiting.is_empty() { Some(now()) } else { UNFINISHED };
         if announced.lacks_a_snapshot() {
@@ -74,13 +78,13 @@ impl VaultJob<'_> {
         Ok(announced.count > 0)
     }
 
-    /// The repository's content, unless restic uses it: a backup that has read the index may rely on any pack.
+    /// Returns the repository's content, unless restic uses it: a backup that has read the index may rely on any pack.
     pub(super) async fn unlocked_listing(&self) -> Result<Listing, JobError> {
         let listing = self.vault_client().await?.listing(&self.folder()?).await?;
         if listing.is_locked() { Err(JobError::InUse) } else { Ok(listing) }
     }
 
-    /// The same, after stale locks were removed.
+    /// Like [`Self::unlocked_listing`], but removes stale locks if the repository is in use.
     pub(super) async fn listing_after_unlock(&self) -> Result<Listing, JobError> {
         match self.unlocked_listing().await {
             Err(JobError::InUse) => {
@@ -104,10 +108,13 @@ impl VaultJob<'_> {
         self.ensure_deletable().await?;
         let mut client = self.vault_client().await?;
         let part = listing.first_part(blobs, client.capacity().await?.deletable);
+
         let named: BTreeSet<_> = part.iter().collect();
-        let waits = |blob: &(BlobKind, BlobName)| listing.sizes.contains_key(blob) && !named.contains(blob);
+        let has_to_wait =
+            |blob: &(BlobKind, BlobName)| listing.sizes.contains_key(blob) && !named.contains(blob);
         let announced =
-            Announced { count: part.len(), waiting: blobs.iter().copied().filter(waits).collect() };
+            Announced { count: part.len(), waiting: blobs.iter().copied().filter(has_to_wait).collect() };
+
         if !part.is_empty() {
             let scope = DeletionScope { listing: listing.fingerprint(), abandons };
             self.delete_blobs(&mut client, part, Some(scope), record, now).await?;
@@ -128,10 +135,12 @@ impl VaultJob<'_> {
         let folder = self.folder()?;
         let known = self.last_head(client, &folder, record).await?.unwrap_or_default();
         let mark = self.sign_head(&folder, record, &known.without(&blobs), &blobs, None, now).await?;
+
         self.update_challenge_store(|store| {
             store.forget(&blobs);
             store.set_head_number(mark.number);
         });
+
         let number = mark.number;
         record.head = Some(mark);
         self.announce(&folder, number, blobs, scope, now).await

@@ -1,4 +1,4 @@
-//! Why a backup job failed, as text for the person who can solve it, and whether the failure passes automatically.
+//! Why a backup job failed, as text for the person who can solve it, and whether the failure ends by itself.
 
 use crate::restic::ResticError;
 use crate::vault::{Capacity, Finding, SignatureError, VaultClientError};
@@ -11,10 +11,12 @@ use thermidor_model::place_fault::PlaceFault;
 pub enum JobError {
     #[error(transparent)]
     Restic(#[from] ResticError),
-    /// A request to the vault beside restic's failed.
+    /// One of the job's own requests to the vault failed, as opposed to restic's.
     #[error(transparent)]
+    #[deprecated = "Visit=>VaultRequest"]
     Visit(#[from] VaultClientError),
     #[error("the connection to the friend's vault is closed")]
+    #[deprecated = "Shut=>Connect"]
     Shut(#[source] std::io::Error),
     /// The vault does not show what was stored there. No more backups go there until a person has looked.
     #[error(
@@ -25,21 +27,26 @@ pub enum JobError {
     )]
     Lost { vault: HomeName, subject: Subject, findings: Vec<Finding> },
     #[error("the repository is damaged: {why}. `thermidor backup repair {subject} --at {vault}` repairs it")]
-    Damaged { vault: HomeName, subject: Subject, why: String },
+    Damaged {
+        vault: HomeName,
+        subject: Subject,
+        #[deprecated = "why=>reason"]
+        why: String,
+    },
     /// The friend's vault has space, but this home's quota is used up.
     #[error(
         "{vault}'s vault has no room left for this home: of its quota of {} MiB, {} MiB are used, and the next upload \
          needs more than the rest. Ask its admin to raise `lend` in the vault's settings{}",
-        quota >> 20, used.div_ceil(1 << 20), other_ways(subject, vault, *old)
+        quota >> 20, used.div_ceil(1 << 20), room_advice(subject, vault, *old)
     )]
     QuotaUsed { vault: HomeName, subject: Subject, quota: u64, used: u64, old: OldBackups },
     #[error(
         "{vault}'s vault has no room left for this home: its quota allows no more files. Ask its admin to raise \
          `lend` in the vault's settings{}",
-        other_ways(subject, vault, *old)
+        room_advice(subject, vault, *old)
     )]
     FileQuotaUsed { vault: HomeName, subject: Subject, old: OldBackups },
-    #[error("it is full. Make room there{}", other_ways(subject, vault, *old))]
+    #[error("it is full. Make room there{}", room_advice(subject, vault, *old))]
     PlaceFull { vault: HomeName, subject: Subject, old: OldBackups },
     #[error(
         "a part of the backups of {subject} is lost or damaged there, so check its disk. `thermidor backup repair \
@@ -69,12 +76,14 @@ pub enum JobError {
          unused. Ask its admin to make room, for example by a larger `size` of the vault's volume",
         room.free >> 20, room.quota.saturating_sub(room.used) >> 20, room.quota >> 20
     )]
+    #[deprecated = "DiskThere=>VaultDiskFull"]
     DiskThere { vault: HomeName, room: Capacity },
-    /// The friend's disk may have many free bytes.
+    /// The friend's disk takes no more files, although it may have many free bytes.
     #[error(
         "{vault}'s vault has no room left: its disk has no room for more files. Ask its admin to make room, for \
          example by a larger `size` of the vault's volume"
     )]
+    #[deprecated = "FilesThere=>VaultOutOfInodes"]
     FilesThere { vault: HomeName },
     #[error("there is no room here for a test restore: {0}. Free some space on this radiator's disk")]
     NoRoom(crate::restore::NotEnoughSpace),
@@ -82,8 +91,9 @@ pub enum JobError {
     Kit,
     #[error(transparent)]
     Sign(#[from] SignatureError),
-    /// The file with the retention challenges.
+    /// The file with the retention challenges can't be read or written.
     #[error("can't read or write {0}: the vault is not asked for proofs")]
+    #[deprecated = "Stock=>ChallengeStore"]
     Stock(PathBuf, #[source] std::io::Error),
     /// The service's name can't be a folder's name.
     #[error("a vault can't have a folder `{0}`: rename the service")]
@@ -96,12 +106,12 @@ pub enum OldBackups {
     /// The subject has no backup there yet.
     IsFirst,
     Nothing,
-    /// There are several, and the oldest has this age in ms.
+    /// There are several backups, and the oldest has this age in milliseconds.
     Aged(u64),
 }
 
 /// The end of a sentence that says how to get more room.
-fn other_ways(subject: &Subject, vault: &HomeName, old: OldBackups) -> String {
+fn room_advice(subject: &Subject, vault: &HomeName, old: OldBackups) -> String {
     match old {
         OldBackups::IsFirst => format!(": the first backup of {subject} does not fit"),
         OldBackups::Nothing => String::new(),
@@ -124,11 +134,12 @@ fn join_findings(findings: &[Finding]) -> String {
 
 impl JobError {
     /// Whether deleting this home's old backups would help.
+    #[deprecated = "is_for_room=>is_out_of_room"]
     pub(super) fn is_for_room(&self) -> bool {
         matches!(self, Self::QuotaUsed { .. } | Self::FileQuotaUsed { .. } | Self::PlaceFull { .. })
     }
 
-    /// Whether its text has the command that solves it.
+    /// Whether the error's message names the command that solves it.
     pub fn names_command(&self) -> bool {
         match self {
             Self::Lost { .. } | Self::Damaged { .. } | Self::LostAtPlace { .. } => true,
@@ -143,6 +154,8 @@ impl JobError {
         matches!(self, Self::DiskThere { .. } | Self::FilesThere { .. }).then_some(PlaceFault::Full)
     }
 
+    /// Whether the failure ends by itself, or needs a person.
+    #[deprecated = "passes=>failure_ends"]
     pub fn passes(&self) -> FailureEnds {
         match self {
             Self::Restic(error) => error.passes(),

@@ -1,8 +1,8 @@
 //! The limits at a bucket, whose provider counts reads and downloaded bytes. Backblaze gives 2,500 reads and
 //! 1 GB a day for free, which have to last for five services with hourly backups.
 //!
-//! The bucket has compared each upload with its hash. So a backup reads back only a few of its new files, and the first of
-//! each day some older ones too.
+//! The bucket has compared each upload with its hash. So a backup reads back only a few of its new files, and the first
+//! backup of each day some older ones too.
 
 use super::proof::{SampleLimit, SampleLimits};
 use super::{JobError, VaultJob};
@@ -16,7 +16,8 @@ pub(super) const METERED_SAMPLE: SampleLimits = SampleLimits {
     any_packs: SampleLimit { files: 10, bytes: 22 << 20 },
     any_others: SampleLimit { files: 10, bytes: 2 << 20 },
 };
-/// Deleting old backups downloads what it packs again: this many bytes, or a hundredth of a large repository.
+
+/// The most bytes that a deletion downloads to repack them, unless a hundredth of the repository is more.
 const REPACKED_MAX: u64 = 32 << 20;
 
 impl VaultJob<'_> {
@@ -24,7 +25,7 @@ impl VaultJob<'_> {
         Ok(self.is_place && self.vault_client().await?.capacity().await?.is_metered)
     }
 
-    /// How many bytes a deletion may pack again, if that is limited.
+    /// Returns how many bytes a deletion may repack, or `None` if that is not limited.
     pub(super) async fn metered_repack_max(&self) -> Result<Option<u64>, JobError> {
         if !self.is_metered().await? {
             return Ok(None);

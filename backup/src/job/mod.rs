@@ -1,6 +1,6 @@
 //! A backup job: one subject (a service, or the home itself) at one friend. It compares what the vault shows with what
-//! was stored there, makes a snapshot, signs the vault's new content, and reads a part back. The result is a `BackupRecord`,
-//! also after a failure.
+//! was stored there, makes a snapshot, signs the vault's new content, and reads a part back. The result is a
+//! `BackupRecord`, also after a failure.
 
 pub(crate) mod audit;
 mod deletion;
@@ -41,15 +41,17 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 const DAY_MS: u64 = 24 * 3_600_000;
-/// How long to wait for each answer of the vault, apart from restic's.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// A place deletes thousands of files before it answers, and has a timeout for each.
-const PLACE_PATIENCE: Duration = Duration::from_secs(6 * 3600);
+
+/// How long the job waits for each response of the vault. restic's requests are not affected.
+const VAULT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A place deletes thousands of files before it responds, and has its own timeout for each.
+const PLACE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 /// One subject at one friend, and what is needed to back it up.
 pub struct VaultJob<'a> {
     pub restic: &'a Restic,
     /// The local address that leads to the vault.
+    #[deprecated = "at=>address"]
     pub at: SocketAddr,
     pub kit: &'a Kit,
     pub home: HomeName,
@@ -59,7 +61,7 @@ pub struct VaultJob<'a> {
     pub is_place: bool,
     pub subject: Subject,
     /// The name of the subject's folder in the vault, and its tag in restic. It stays when a service gets another name:
-    /// restic deletes old snapshots of each tag apart.
+    /// restic deletes the old snapshots of each tag separately.
     pub folder_name: String,
     /// This radiator's file with the retention challenges for this subject and friend.
     pub challenges: PathBuf,
@@ -68,18 +70,18 @@ pub struct VaultJob<'a> {
 /// What a backup reads.
 pub struct FrozenFiles<'a> {
     pub dir: &'a Path,
-    /// When they were frozen.
+    /// When the files were frozen.
     pub taken: UnixMs,
-    /// Their place among the subject's backups, as far as the home's records know.
+    /// The position of this backup among the subject's backups, as far as the home's records know.
     pub order: Option<BackupOrder>,
-    /// The radiator that has them.
+    /// The radiator that has the files.
     pub by: NodeId,
     /// False if a person has asked for the backup.
     pub is_scheduled: bool,
     pub progress: &'a watch::Sender<Progress>,
-    /// Where the replicated volumes among them were.
+    /// The positions of the replicated volumes when they were frozen.
     pub positions: &'a [VolumePosition],
-    /// The images that have written them.
+    /// The images that have written the files.
     pub images: &'a [PartImage],
     /// Patterns for `VOLUME/PATH` that are left out.
     pub exclude: &'a [String],
@@ -88,9 +90,9 @@ pub struct FrozenFiles<'a> {
 /// What a repair has deleted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Repaired {
-    /// Files that did not match their names.
+    /// The number of files that did not match their names.
     pub damaged_files: usize,
-    /// The times of the snapshots that could not be healed, the oldest first; `None`: it could not be read.
+    /// The times of the snapshots that could not be healed, the oldest first; `None` for an unreadable snapshot.
     pub lost_snapshots: Vec<Option<UnixMs>>,
 }
 
@@ -110,7 +112,7 @@ struct MadeBackup {
 }
 
 impl VaultJob<'_> {
-    /// The subject's repository in this vault, now or at a past time in s since the Unix epoch.
+    /// Returns the subject's repository in this vault, as it is now or at a past time in seconds since the Unix epoch.
     pub fn repository(&self, as_of: Option<u64>) -> Result<Repository, JobError> {
         let folder = self.folder()?;
         let key: Secret = self.kit.password(&self.vault, &folder).map_err(|_| JobError::Kit)?;
@@ -121,36 +123,38 @@ impl VaultJob<'_> {
         Folder::new(&self.folder_name).ok_or_else(|| JobError::Folder(self.folder_name.clone()))
     }
 
-    /// Backs up frozen files, and proves the backup. `was` is the record so far, `now` the clock.
+    /// Backs up frozen files, and proves the backup. `previous` is the record so far, and `now` is the clock.
     pub async fn back_up_files(
         &self,
         files: &FrozenFiles<'_>,
-        was: &BackupRecord,
+        previous: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
-        let mut record = was.clone();
-        let is_routine = proof::is_routine(was, files);
-        let done = self.make_and_prove(files, is_routine, &mut record, &now).await;
-        complete_record(record, was, done, now())
+        let mut record = previous.clone();
+        let is_routine = proof::is_routine(previous, files);
+        let result = self.make_and_prove(files, is_routine, &mut record, &now).await;
+        complete_record(record, previous, result, now())
     }
 
-    /// The same with the deletion of what has expired: once a day after the backup, and before another attempt if the
-    /// quota is used up.
+    /// Like [`Self::back_up_files`], but also deletes what has expired: once a day after the backup, and before another
+    /// attempt if the quota is used up.
     pub async fn back_up_and_tidy(
         &self,
         files: &FrozenFiles<'_>,
         keep: &RetentionPolicy,
-        was: &BackupRecord,
+        previous: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
-        let mut record = was.clone();
+        let mut record = previous.clone();
         // The daily deletion always follows a proof with random packs.
-        let mut is_routine = proof::is_routine(was, files) && !tidying::is_untidy(was, now());
-        let mut done = self.make_and_prove(files, is_routine, &mut record, &now).await;
-        if done.as_ref().is_err_and(JobError::is_for_room) && record.made.is_some() {
+        let mut is_routine = proof::is_routine(previous, files) && !tidying::is_untidy(previous, now());
+        let mut result = self.make_and_prove(files, is_routine, &mut record, &now).await;
+
+        // If the quota is used up, delete what has expired and try once more.
+        if result.as_ref().is_err_and(JobError::is_for_room) && record.made.is_some() {
             is_routine = false;
             match self.make_room(keep, &mut record, &now).await {
-                Ok(true) => done = self.make_and_prove(files, is_routine, &mut record, &now).await,
+                Ok(true) => result = self.make_and_prove(files, is_routine, &mut record, &now).await,
                 Ok(false) => {}
                 // The used-up quota is what a person has to know.
                 Err(e) => {
@@ -158,25 +162,23 @@ impl VaultJob<'_> {
                 }
             }
         }
-        let mut record = complete_record(record, was, done, now());
-        let may_have_jumped = was.made.is_some_and(|made| keep.is_pause(made.abs_diff(files.taken)));
-        // `keep` does not know of this shrinking yet.
-        let has_shrunk = record.shrinking_since(was).is_some();
-        if record.failure.is_none()
-            && !is_routine
-            && !may_have_jumped
-            && !has_shrunk
-            && tidying::is_untidy(&record, now())
-        {
+        let mut record = complete_record(record, previous, result, now());
+
+        let may_have_jumped = previous.made.is_some_and(|made| keep.is_pause(made.abs_diff(files.taken)));
+        // `keep` does not know yet whether this backup is much smaller than the last.
+        let has_shrunk = record.shrinking_since(previous).is_some();
+        let may_delete = record.failure.is_none() && !is_routine && !may_have_jumped && !has_shrunk;
+        if may_delete && tidying::is_untidy(&record, now()) {
             record = self.delete_old_snapshots(keep, &record, &now).await;
         }
+
         if record.failure.is_none() && !keep.old_keys {
             record = self.delete_old_keys(&record, &now).await;
         }
         record
     }
 
-    /// Returns whether there is more room than before.
+    /// Deletes expired backups. Returns whether there is more room than before.
     async fn make_room(
         &self,
         keep: &RetentionPolicy,
@@ -197,24 +199,25 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
-        let done = async {
+        let attempt = async {
             let made = self.make(files, FilesRead::Changed, record, now).await?;
             record.stored_bytes = Some(made.listing.stored_bytes());
             Box::pin(self.prove_new(made, files.taken, is_routine, record)).await
         };
-        let mut done = self.explain(done.await).await;
+        let mut result = self.explain(attempt.await).await;
+
         if let Err(
             JobError::QuotaUsed { old, .. }
             | JobError::FileQuotaUsed { old, .. }
             | JobError::PlaceFull { old, .. },
-        ) = &mut done
+        ) = &mut result
         {
             *old = if record.made.is_none() { OldBackups::IsFirst } else { self.old_backups(now()).await };
         }
-        done
+        result
     }
 
-    /// What a person could delete to make room.
+    /// Returns what a person could delete to make room.
     async fn old_backups(&self, now: UnixMs) -> OldBackups {
         let listed = async { Ok::<_, JobError>(self.restic.snapshots(&self.repository(None)?).await?) };
         match listed.await.as_deref() {
@@ -223,7 +226,7 @@ impl VaultJob<'_> {
         }
     }
 
-    /// How many snapshots the repository has.
+    /// Returns how many snapshots the repository has.
     pub async fn snapshot_count(&self) -> Result<usize, JobError> {
         match self.vault_client().await?.snapshots(&self.folder()?).await {
             Err(e) if e.is_not_found() => Ok(0),
@@ -233,12 +236,13 @@ impl VaultJob<'_> {
 
     /// Proves the last backup: compares what the vault shows, reads random parts of the repository back, and reads
     /// doubtful packs completely.
-    pub async fn prove(&self, was: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
-        let mut record = was.clone();
-        let done = self.compare_and_read_back(&mut record, now()).await;
+    pub async fn prove(&self, previous: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
+        let mut record = previous.clone();
+        let result = self.compare_and_read_back(&mut record, now()).await;
+
         // The backup may have been confirmed since it was made. A time in the future comes from a wrong clock.
-        record.proven = record.proven.max(was.proven.filter(|proven| *proven <= now()));
-        complete_record(record, was, self.explain(done).await, now())
+        record.proven = record.proven.max(previous.proven.filter(|proven| *proven <= now()));
+        complete_record(record, previous, self.explain(result).await, now())
     }
 
     /// Reading back alone would not notice a vault that was rolled back to an earlier state, so the content is compared
@@ -250,10 +254,10 @@ impl VaultJob<'_> {
 
     /// Adds to restic's errors what a person can do. restic reports only that there is no space, so the vault is asked
     /// which limit is the reason.
-    async fn explain(&self, done: Result<(), JobError>) -> Result<(), JobError> {
+    async fn explain(&self, result: Result<(), JobError>) -> Result<(), JobError> {
         let vault = self.vault.clone();
         let subject = self.subject.clone();
-        match done {
+        match result {
             Err(
                 JobError::Restic(ResticError::NoRoom)
                 | JobError::Visit(VaultClientError::Refused {
@@ -268,30 +272,33 @@ impl VaultJob<'_> {
             }
             other => return other,
         }
+
         let room = match self.vault_client().await {
             Ok(mut client) => client.capacity().await,
             Err(e) => {
-                return done.inspect_err(|_| tracing::debug!("can't ask the vault for the reason: {e}"));
+                return result.inspect_err(|_| tracing::debug!("can't ask the vault for the reason: {e}"));
             }
         };
-        match room.map(|room| (room.reached_limit(), room)) {
-            Ok((Some(ReachedLimit::Quota), room)) => Err(JobError::QuotaUsed {
-                vault,
-                subject,
-                quota: room.quota,
-                used: room.used,
-                old: OldBackups::Nothing,
-            }),
-            Ok((Some(ReachedLimit::FileQuota), _)) => {
-                Err(JobError::FileQuotaUsed { vault, subject, old: OldBackups::Nothing })
+        let room = match room {
+            Ok(room) => room,
+            Err(e) => {
+                return result.inspect_err(|_| tracing::debug!("the vault does not report the reason: {e}"));
             }
-            Ok((Some(ReachedLimit::Disk), room)) => Err(JobError::DiskThere { vault, room }),
-            Ok((Some(ReachedLimit::Files), _)) => Err(JobError::FilesThere { vault }),
-            Ok((None, _)) => done,
-            Err(e) => done.inspect_err(|_| tracing::debug!("the vault does not report the reason: {e}")),
+        };
+
+        let old = OldBackups::Nothing;
+        match room.reached_limit() {
+            Some(ReachedLimit::Quota) => {
+                Err(JobError::QuotaUsed { vault, subject, quota: room.quota, used: room.used, old })
+            }
+            Some(ReachedLimit::FileQuota) => Err(JobError::FileQuotaUsed { vault, subject, old }),
+            Some(ReachedLimit::Disk) => Err(JobError::DiskThere { vault, room }),
+            Some(ReachedLimit::Files) => Err(JobError::FilesThere { vault }),
+            None => result,
         }
     }
 
+    /// Makes a snapshot and signs the next head. The backup is not proved yet.
     async fn make(
         &self,
         files: &FrozenFiles<'_>,
@@ -302,21 +309,18 @@ impl VaultJob<'_> {
         let FrozenFiles { dir, taken, mut order, by, progress, .. } = *files;
         let repository = self.repository(None)?;
         let folder = self.folder()?;
-        let noted = record.head.clone();
+
+        let recorded_head = record.head.clone();
         let known = self.compare(&folder, record, now()).await?;
+
         // The vault may have backups that the record does not know.
-        let is_recorded = noted.is_some() && noted == record.head;
-        if let Some(planned) = order.filter(|_| !is_recorded) {
+        let is_recorded = recorded_head.is_some() && recorded_head == record.head;
+        if !is_recorded && let Some(planned) = order {
             order = Some(planned.after(self.last_order(&repository).await?));
         }
-        // The locks of a lost home may be too young to count as stale, or look so by a new machine's clock.
-        let last_generation = record.order.map_or(1, |last| last.generation);
-        if order.is_some_and(|order| order.generation > last_generation) {
-            match self.restic.unlock_all(&repository).await {
-                Ok(()) | Err(ResticError::Missing) => {}
-                Err(e) => return Err(e.into()),
-            }
-        }
+
+        self.remove_locks_of_earlier_generation(&repository, order, record).await?;
+
         let store = match (&known, &record.head) {
             (Some(head), Some(mark)) => {
                 let mut store = self.challenge_store();
@@ -326,9 +330,11 @@ impl VaultJob<'_> {
             // A new repository: challenges about an earlier one are of no use.
             _ => ChallengeStore::default(),
         };
+
         // While the backup runs, the home has the data of new packs: challenges are drawn from them now.
-        let watch = SamplingProxy::begin(&repository, store).await?;
-        let seen = watch.repository();
+        let proxy = SamplingProxy::begin(&repository, store).await?;
+        let proxied = proxy.repository();
+
         let parent = record.snapshot.as_deref().and_then(SnapshotId::new);
         let source = Source {
             dir: dir.to_owned(),
@@ -340,16 +346,18 @@ impl VaultJob<'_> {
             images: files.images.to_vec(),
             exclude: files.exclude.to_vec(),
         };
-        let made = match self.snapshot(seen, &source, read, progress).await {
+
+        let made = match self.snapshot(proxied, &source, read, progress).await {
             Err(ResticError::Missing) if record.head.is_none() => {
                 self.restic.init(&repository).await?;
-                self.snapshot(seen, &source, read, progress).await
+                self.snapshot(proxied, &source, read, progress).await
             }
             Err(ResticError::NoSnapshot) => {
-                self.snapshot(seen, &Source { parent: None, ..source }, read, progress).await
+                self.snapshot(proxied, &Source { parent: None, ..source }, read, progress).await
             }
             made => made,
         };
+
         let known = known.unwrap_or_default();
         let made = match made {
             Err(ResticError::Incomplete { snapshot, count, first }) => {
@@ -366,6 +374,8 @@ impl VaultJob<'_> {
             }
             made => made?,
         };
+
+        // The snapshot is recorded even if its head can't be signed.
         record.made = Some(taken);
         record.content = None;
         record.order = order;
@@ -375,14 +385,16 @@ impl VaultJob<'_> {
         let size = BackupSize { files: made.files, bytes: made.bytes };
         record.size = Some(size);
         if !self.restic.stores_summaries() {
-            sizes::note(&mut record.sizes, &known, &made.snapshot, size);
+            sizes::record(&mut record.sizes, &known, &made.snapshot, size);
         }
+
         let (mark, listing) = self.list_and_sign_head(&folder, record, &known, &[], None, now).await?;
-        let mut store = watch.challenge_store();
+        let mut store = proxy.challenge_store();
         store.set_head_number(mark.number);
-        self.update_challenge_store(|there| *there = store);
+        self.update_challenge_store(|stored| *stored = store);
         record.head = Some(mark);
         record.by = Some(by);
+
         Ok(MadeBackup {
             snapshot,
             parent,
@@ -393,7 +405,26 @@ impl VaultJob<'_> {
         })
     }
 
-    /// The highest order in the repository.
+    /// Removes all locks before the first backup of a new generation. The locks of a lost home may be too young to
+    /// count as stale, or look so by a new machine's clock.
+    async fn remove_locks_of_earlier_generation(
+        &self,
+        repository: &Repository,
+        order: Option<BackupOrder>,
+        record: &BackupRecord,
+    ) -> Result<(), ResticError> {
+        let last_generation = record.order.map_or(1, |last| last.generation);
+        if order.is_none_or(|order| order.generation <= last_generation) {
+            return Ok(());
+        }
+
+        match self.restic.unlock_all(repository).await {
+            Ok(()) | Err(ResticError::Missing) => Ok(()),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// Returns the highest order in the repository.
     async fn last_order(&self, repository: &Repository) -> Result<Option<BackupOrder>, ResticError> {
         match self.restic.snapshots(repository).await {
             Ok(all) => Ok(all.iter().filter_map(Snapshot::order).max()),
@@ -426,7 +457,7 @@ impl VaultJob<'_> {
     ) -> Result<T, ResticError> {
         match run().await {
             Err(ResticError::Locked(_)) => {}
-            done => return done,
+            result => return result,
         }
         self.restic.unlock(repository).await?;
         run().await
@@ -434,25 +465,25 @@ impl VaultJob<'_> {
 
     pub(crate) async fn vault_client(&self) -> Result<VaultClient, JobError> {
         let stream = TcpStream::connect(self.at).await.map_err(JobError::Shut)?;
-        let patience = if self.is_place { PLACE_PATIENCE } else { PATIENCE };
-        Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), patience).await?)
+        let timeout = if self.is_place { PLACE_TIMEOUT } else { VAULT_TIMEOUT };
+        Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), timeout).await?)
     }
 }
 
 /// Completes a record with the result of a job. `schedule::settle` decides whether a success ends an earlier failure.
 pub(crate) fn complete_record(
     mut record: BackupRecord,
-    was: &BackupRecord,
-    done: Result<(), JobError>,
+    previous: &BackupRecord,
+    result: Result<(), JobError>,
     now: UnixMs,
 ) -> BackupRecord {
-    record.failure = match done {
+    record.failure = match result {
         Ok(()) => None,
         Err(error) => Some(BackupFailure {
             quota_used: error.is_for_room(),
             place_fault: error.place_fault(),
             names_command: error.names_command(),
-            ..BackupFailure::next(was.failure.as_ref(), now, error.passes(), error.to_string())
+            ..BackupFailure::next(previous.failure.as_ref(), now, error.passes(), error.to_string())
         }),
     };
     record

@@ -16,21 +16,22 @@ use thermidor_model::backup::{BackupRecord, FailureEnds};
 use thermidor_model::name::UnixMs;
 
 const WEEK_MS: u64 = 7 * DAY_MS;
-/// A backup after a longer pause is no routine: two daily backups can fall on the same day.
+/// A backup after a longer pause is not routine, because two daily backups can fall on the same day.
 const PAUSE_MAX_MS: u64 = DAY_MS / 4;
+
 /// How much `restic check` reads back, in MiB.
 const CHECK_MIB: u32 = 32;
 /// A backup without new content that adds no more bytes than this leaves no retention challenges.
 const TINY_BACKUP_MAX: u64 = 512 << 10;
 
-/// The most that is read back of one sort of files.
+/// The most that is read back of one kind of file.
 #[derive(Clone, Copy)]
 pub(super) struct SampleLimit {
     pub files: usize,
     pub bytes: u64,
 }
 
-/// The others are snapshots and index files.
+/// The limits of a proof's sample. The "others" are snapshots and index files.
 #[derive(Clone, Copy)]
 pub(super) struct SampleLimits {
     pub new_packs: SampleLimit,
@@ -47,11 +48,15 @@ const SAMPLE: SampleLimits = SampleLimits {
 };
 
 /// Whether a backup needs only the proof of what it changes.
-pub(super) fn is_routine(was: &BackupRecord, files: &FrozenFiles<'_>) -> bool {
-    let Some(proven) = was.proven else { return false };
+pub(super) fn is_routine(record: &BackupRecord, files: &FrozenFiles<'_>) -> bool {
+    let Some(proven) = record.proven else { return false };
     let is_recent = proven / DAY_MS == files.taken / DAY_MS
         && (1..=PAUSE_MAX_MS).contains(&files.taken.saturating_sub(proven));
-    files.is_scheduled && was.by == Some(files.by) && is_recent && is_sound(was) && !is_pruned_since(was)
+    files.is_scheduled
+        && record.by == Some(files.by)
+        && is_recent
+        && is_sound(record)
+        && !is_pruned_since(record)
 }
 
 /// Whether old backups were deleted since the last one was made.
@@ -64,7 +69,7 @@ pub(super) fn is_sound(record: &BackupRecord) -> bool {
     record.made.is_some() && record.made <= record.proven && record.failure.is_none()
 }
 
-/// Whether no backup has been proved yet in the day or week in which this one was taken.
+/// Whether no backup has been proved yet in the day or week that contains `taken`.
 fn is_first_in(period_ms: u64, record: &BackupRecord, taken: UnixMs) -> bool {
     record.proven.is_none_or(|proven| proven / period_ms != taken / period_ms)
 }
@@ -82,14 +87,16 @@ impl VaultJob<'_> {
         // In a new repository the proof of this backup covers all.
         let has_other_backups = made.listing.sizes_of(BlobKind::Snapshots).count() > 1;
         let checks_all = has_other_backups && (!made.is_recorded || is_first_in(WEEK_MS, record, taken));
+
         // A small sample must not end a failure that a larger one has found.
-        let needs_person = record.failure.as_ref().is_some_and(|it| it.passes == FailureEnds::ByAPerson);
+        let needs_person =
+            record.failure.as_ref().is_some_and(|failure| failure.passes == FailureEnds::ByAPerson);
         if needs_person || (checks_all && !is_metered) {
             return self.check_all(record).await;
         }
 
-        let added =
-            Vec::from_iter(made.listing.sizes.keys().copied().filter(|file| is_new(&made.before, file)));
+        let added: Vec<_> =
+            made.listing.sizes.keys().copied().filter(|file| is_new(&made.before, file)).collect();
         let added_bytes = added.iter().map(|file| made.listing.sizes[file]).fold(0, u64::saturating_add);
         if is_routine && made.is_unchanged && added_bytes <= TINY_BACKUP_MAX {
             // Challenges about these tiny packs would crowd out those about the files' data.
@@ -104,6 +111,7 @@ impl VaultJob<'_> {
             limits: if is_metered { METERED_SAMPLE } else { SAMPLE },
             reads_old_files: if is_metered { is_first_in(DAY_MS, record, taken) } else { !is_routine },
         };
+
         let repository = self.repository(None)?;
         let index_files = proof.listing.sizes_of(BlobKind::Index).collect();
         // Later backups rely on the index and the folders at the place, so those are downloaded once a day.
@@ -111,6 +119,7 @@ impl VaultJob<'_> {
         let prove = |session: &mut ReadSession| proof.run(session);
         let read = self.restic.with_proof_session(&repository, index_files, uses_cache, prove).await;
         let checked = read.and_then(|sample| self.record_sample(sample, record));
+
         if !is_metered {
             return self.record_proof(record, checked).await;
         }
@@ -130,7 +139,9 @@ impl VaultJob<'_> {
             SampleResult::Intact(challenges) => {
                 let mut random = rand::rng();
                 self.update_challenge_store(|store| {
-                    challenges.into_iter().for_each(|challenge| store.add(challenge, &mut random));
+                    for challenge in challenges {
+                        store.add(challenge, &mut random);
+                    }
                 });
                 Ok(())
             }
@@ -143,12 +154,13 @@ impl VaultJob<'_> {
 
     /// Has restic fetch and check the structure of all backups, and read random packs.
     pub(super) async fn check_all(&self, record: &mut BackupRecord) -> Result<(), JobError> {
-        let watch = SamplingProxy::begin(&self.repository(None)?, self.challenge_store()).await?;
-        let seen = watch.repository();
-        let checked = self.unlocking(seen, || self.restic.check(seen, CHECK_MIB)).await;
+        let proxy = SamplingProxy::begin(&self.repository(None)?, self.challenge_store()).await?;
+        let proxied = proxy.repository();
+        let checked = self.unlocking(proxied, || self.restic.check(proxied, CHECK_MIB)).await;
         self.record_proof(record, checked).await?;
+
         // The packs that were read match their names, so their challenges can be kept.
-        self.update_challenge_store(|there| *there = watch.challenge_store());
+        self.update_challenge_store(|stored| *stored = proxy.challenge_store());
         Ok(())
     }
 
@@ -157,13 +169,14 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         checked: Result<(), ResticError>,
     ) -> Result<(), JobError> {
-        // Only the first time, since the vault has to read everything for it.
+        // Damaged packs are searched only after the first failure, since the vault has to read everything for it.
         if matches!(checked, Err(ResticError::Damaged(_)))
             && record.failure.as_ref().is_none_or(|failure| failure.passes == FailureEnds::ByItself)
             && let Err(e) = self.doubt_damaged_packs(record).await
         {
             tracing::warn!(subject = %self.subject, vault = %self.vault, "can't look for damaged packs: {e}");
         }
+
         checked?;
         record.proven = record.made;
         Ok(())
@@ -183,7 +196,7 @@ struct SnapshotProof {
 }
 
 enum SampleResult {
-    /// With challenges about the older packs that were read. New ones got theirs when they were sent.
+    /// Has challenges about the older packs that were read. New packs got theirs when they were sent.
     Intact(Vec<Challenge>),
     DamagedPack(BlobName, ResticError),
 }
@@ -230,17 +243,17 @@ fn is_new(before: &Head, (kind, name): &(BlobKind, BlobName)) -> bool {
 fn draw(
     stored: &Listing,
     kinds: &[BlobKind],
-    mut left: SampleLimit,
+    mut remaining: SampleLimit,
     is_wanted: impl Fn(&(BlobKind, BlobName)) -> bool,
 ) -> Vec<(BlobKind, BlobName)> {
     let candidates = stored.sizes.iter().filter(|(file, _)| kinds.contains(&file.0) && is_wanted(file));
-    let mut candidates = Vec::from_iter(candidates);
+    let mut candidates: Vec<_> = candidates.collect();
     candidates.shuffle(&mut rand::rng());
 
     let mut drawn = Vec::new();
     for (file, size) in candidates {
-        if drawn.len() < left.files && *size <= left.bytes {
-            left.bytes -= size;
+        if drawn.len() < remaining.files && *size <= remaining.bytes {
+            remaining.bytes -= size;
             drawn.push(*file);
         }
     }
@@ -273,10 +286,12 @@ mod tests {
             images: &[],
             exclude: &[],
         };
+
         let sampled: Vec<u64> =
             (1..=72).filter(|&hour| !is_routine(&proved(hour - 1), &files(hour))).collect();
         assert_eq!(sampled, [24, 48, 72]);
-        for (case, was, files) in [
+
+        for (case, record, files) in [
             ("the first", BackupRecord::default(), files(2)),
             ("daily", proved(0), files(23)),
             ("the clock went back", proved(3), files(2)),
@@ -286,7 +301,7 @@ mod tests {
             ("pruned", BackupRecord { tidied: Some(at(2)), ..proved(1) }, files(3)),
             ("failed", proved(1).after_failure(at(2), FailureEnds::ByItself, "away".into()), files(3)),
         ] {
-            assert!(!is_routine(&was, &files), "{case}");
+            assert!(!is_routine(&record, &files), "{case}");
         }
     }
 }

@@ -10,8 +10,8 @@ use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
 
 impl VaultJob<'_> {
-    /// Adds this kit's password to the repository that `before` opens. Returns whether there is a repository.
-    pub async fn add_password(&self, before: &Kit) -> Result<bool, JobError> {
+    /// Adds this kit's password to the repository that `old_kit` opens. Returns whether there is a repository.
+    pub async fn add_password(&self, old_kit: &Kit) -> Result<bool, JobError> {
         let repository = self.repository(None)?;
         match self.restic.keys(&repository).await {
             Ok(_) => return Ok(true),
@@ -19,61 +19,65 @@ impl VaultJob<'_> {
             Err(ResticError::WrongPassword) => {}
             Err(e) => return Err(e.into()),
         }
-        let opened = self.repository_opened_by(before)?;
+
+        let opened = self.repository_opened_by(old_kit)?;
         self.unlocking(&opened, || self.restic.add_key(&opened, &repository.key)).await?;
-        // Makes sure that the new key works.
+        // Listing the keys makes sure that the new one works.
         self.restic.keys(&repository).await?;
         Ok(true)
     }
 
-    /// The same at a friend that has confirmed this kit. That has cut off all jobs of `before`, which can't remove their
-    /// locks, and may go on retrying for minutes.
-    pub async fn add_password_despite_locks(&self, before: &Kit) -> Result<bool, JobError> {
-        match self.add_password(before).await {
+    /// Like [`Self::add_password`], for a friend that has confirmed this kit. The confirmation has cut off all jobs of
+    /// `old_kit`, which can't remove their locks, and may go on retrying for minutes.
+    pub async fn add_password_despite_locks(&self, old_kit: &Kit) -> Result<bool, JobError> {
+        match self.add_password(old_kit).await {
             Err(JobError::Restic(ResticError::Locked(_))) => {}
-            done => return done,
+            result => return result,
         }
+
         match self.restic.unlock_all(&self.repository(None)?).await {
             Err(ResticError::WrongPassword) => {
-                self.restic.unlock_all(&self.repository_opened_by(before)?).await?
+                self.restic.unlock_all(&self.repository_opened_by(old_kit)?).await?
             }
-            done => done?,
+            result => result?,
         }
-        self.add_password(before).await
+        self.add_password(old_kit).await
     }
 
-    /// Signs the last head of `before` again with this kit, then deletes all keys but this kit's. Missing files are
+    /// Signs the last head of `old_kit` again with this kit, then deletes all keys but this kit's. Missing files are
     /// reported as in any job. If the vault refuses the deletion for now, the keys' names stay in the record, and the
     /// next backup sends the list again.
     pub async fn replace_kit(
         &self,
-        before: &Kit,
-        was: &BackupRecord,
+        old_kit: &Kit,
+        previous: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
-        let mut record = was.clone();
-        let done = async {
-            self.resign_head(before, &mut record, &now).await?;
+        let mut record = previous.clone();
+        let replace = async {
+            self.resign_head(old_kit, &mut record, &now).await?;
             record.old_keys = self.other_keys(now()).await?.iter().map(ToString::to_string).collect();
             Ok(())
         };
-        match done.await {
-            // Until the home's next export only the old kit can recover from a place, so it must open everything there.
+
+        match replace.await {
+            // Until the home's next export only the old kit can recover from a place, so it must open everything.
             Ok(()) if self.is_place => record,
             // An earlier failure stays until the next backup has succeeded.
             Ok(()) => self.delete_old_keys(&record, now).await,
-            Err(error) => complete_record(record, was, Err(error), now()),
+            Err(error) => complete_record(record, previous, Err(error), now()),
         }
     }
 
     /// Announces the deletion of the keys that are still in the record. Those that the vault no longer shows are gone.
-    pub async fn delete_old_keys(&self, was: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
-        if was.old_keys.is_empty() {
-            return was.clone();
+    pub async fn delete_old_keys(&self, previous: &BackupRecord, now: impl Fn() -> UnixMs) -> BackupRecord {
+        if previous.old_keys.is_empty() {
+            return previous.clone();
         }
-        let mut record = was.clone();
-        if let Err(why) = self.announce_keys(&mut record, &now).await {
-            tracing::warn!(subject = %self.subject, friend = %self.vault, "old keys stay until the next backup: {why}");
+
+        let mut record = previous.clone();
+        if let Err(error) = self.announce_keys(&mut record, &now).await {
+            tracing::warn!(subject = %self.subject, friend = %self.vault, "old keys stay until the next backup: {error}");
         }
         record
     }
@@ -86,28 +90,30 @@ impl VaultJob<'_> {
     /// Checks that the vault shows the last recorded head, signed with either kit, and signs it with this one.
     async fn resign_head(
         &self,
-        before: &Kit,
+        old_kit: &Kit,
         record: &mut BackupRecord,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
         if record.head.is_none() {
             return Ok(());
         }
+
         let folder = self.folder()?;
         let mut client = self.vault_client().await?;
         let known = match self.last_head(&mut client, &folder, record).await {
             Ok(_) => return Ok(()),
             Err(JobError::Visit(VaultClientError::Forged(_))) => {
-                self.last_head_signed_by(&mut client, &folder, record, &before.signer()?.public()).await?
+                self.last_head_signed_by(&mut client, &folder, record, &old_kit.signer()?.public()).await?
             }
             Err(e) => return Err(e),
         };
+
         let known = known.unwrap_or_default();
         record.head = Some(self.sign_head(&folder, record, &known, &[], None, now).await?);
         Ok(())
     }
 
-    /// All keys in the vault except the one of this kit.
+    /// Returns all keys in the vault except that of this kit.
     async fn other_keys(&self, now: UnixMs) -> Result<Vec<BlobName>, JobError> {
         let keys = self.restic.keys(&self.repository(None)?).await?;
         let ours = keys.into_iter().find(|key| key.current).ok_or(JobError::Kit)?;
@@ -123,11 +129,12 @@ impl VaultJob<'_> {
         self.ensure_deletable().await?;
         let mut client = self.vault_client().await?;
         let listed = client.list(&self.folder()?, now()).await?;
-        let gone =
+
+        let blobs =
             listed.names(BlobKind::Keys).iter().filter(|name| record.old_keys.contains(&name.to_string()));
-        let gone: Vec<_> = gone.map(|name| (BlobKind::Keys, *name)).collect();
-        if !gone.is_empty() {
-            self.delete_blobs(&mut client, gone, None, record, now).await?;
+        let blobs: Vec<_> = blobs.map(|name| (BlobKind::Keys, *name)).collect();
+        if !blobs.is_empty() {
+            self.delete_blobs(&mut client, blobs, None, record, now).await?;
         }
         record.old_keys.clear();
         Ok(())

@@ -16,13 +16,13 @@ impl VaultJob<'_> {
     pub async fn repair(
         &self,
         files: &FrozenFiles<'_>,
-        was: &BackupRecord,
+        previous: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> (BackupRecord, Repaired) {
-        let mut record = was.clone();
+        let mut record = previous.clone();
         let mut repaired = Repaired::default();
-        let done = self.repair_steps(files, &mut record, &mut repaired, &now).await;
-        (complete_record(record, was, self.explain(done).await, now()), repaired)
+        let result = self.repair_steps(files, &mut record, &mut repaired, &now).await;
+        (complete_record(record, previous, self.explain(result).await, now()), repaired)
     }
 
     async fn repair_steps(
@@ -32,21 +32,25 @@ impl VaultJob<'_> {
         repaired: &mut Repaired,
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
-        let Some(listing) = self.listing_if_there().await? else {
+        let Some(listing) = self.listing_if_exists().await? else {
             *record = BackupRecord::default();
             self.make(files, FilesRead::All, record, now).await?;
             return self.check_all(record).await;
         };
+
         self.ensure_deletable().await?;
         let damaged = self.damaged_blobs(&listing, record).await?;
         repaired.damaged_files = damaged.len();
+
         // From here on the loss is accepted.
         record.head = Some(self.sign_head(&self.folder()?, record, &Head::default(), &[], None, now).await?);
+
         let of_kind =
             |wanted| damaged.iter().copied().filter(|(kind, _)| *kind == wanted).collect::<Vec<_>>();
         let snapshots = of_kind(BlobKind::Snapshots);
         let packs = of_kind(BlobKind::Data);
 
+        // Copy what is intact out of the damaged packs, and write an index without them.
         let repository = self.repository(None)?;
         let (damaged_packs, intact_packs): (BTreeSet<_>, BTreeSet<_>) =
             listing.names(BlobKind::Data).partition(|name| packs.contains(&(BlobKind::Data, *name)));
@@ -54,12 +58,16 @@ impl VaultJob<'_> {
         let replaced =
             self.unlocking(&repository, || self.restic.rebuild_index(&repository, &damaged)).await?;
         self.delete_all(&replaced, record, now).await?;
+
         // No index names a damaged pack any more.
         self.update_challenge_store(|store| store.forget(&damaged));
-        record.asked.iter_mut().for_each(|asked| asked.doubtful.clear());
+        if let Some(asked) = &mut record.asked {
+            asked.doubtful.clear();
+        }
         self.make(files, FilesRead::All, record, now).await?;
 
-        // Only now: a repository must keep a snapshot, and one pack may have been more than the vault's share.
+        // Damaged files are deleted only now: a repository must keep a snapshot, and one pack may have been more than
+        // the share that the vault accepts for deletion.
         self.delete_all(&snapshots, record, now).await?;
         repaired.lost_snapshots.extend(snapshots.iter().map(|_| None));
         repaired.lost_snapshots.extend(self.replace_broken_snapshots(record, now).await?);
@@ -70,7 +78,7 @@ impl VaultJob<'_> {
         self.check_all(record).await
     }
 
-    /// The vault reads each file itself. Doubtful packs are fetched.
+    /// Returns the damaged files. The vault reads each file itself, and doubtful packs are also downloaded.
     async fn damaged_blobs(
         &self,
         listing: &Listing,
@@ -81,6 +89,7 @@ impl VaultJob<'_> {
         let is_doubtful = |name: BlobName| {
             record.asked.as_ref().is_some_and(|asked| asked.doubtful.contains(&name.to_string()))
         };
+
         let mut damaged = Vec::new();
         for &(kind, name) in listing.sizes.keys().filter(|(kind, _)| *kind != BlobKind::Keys) {
             let mut is_intact = client.verify_blob(&folder, kind, name).await?;
@@ -98,6 +107,7 @@ impl VaultJob<'_> {
                 damaged.push((kind, name));
             }
         }
+
         // A disk may have failed only for a while. What the vault calls intact by now counts once it was fetched.
         let mut lasting = Vec::new();
         for (kind, name) in damaged {
@@ -139,7 +149,7 @@ impl VaultJob<'_> {
             return Ok(Vec::new());
         }
 
-        // A replacement is signed if its original was. Otherwise it would pass for an interrupted backup, and be deleted.
+        // A replacement is signed if its original was. Otherwise it would be deleted as an interrupted backup.
         let folder = self.folder()?;
         let mut head =
             self.last_head(&mut self.vault_client().await?, &folder, record).await?.unwrap_or_default();
@@ -161,7 +171,7 @@ impl VaultJob<'_> {
         Ok(times)
     }
 
-    /// The snapshots that repairs could not heal completely, the oldest first.
+    /// Returns the snapshots that repairs could not heal completely, the oldest first.
     pub async fn damaged_snapshots(&self) -> Result<Vec<Snapshot>, JobError> {
         let mut all = self.restic.snapshots(&self.repository(None)?).await?;
         all.retain(Snapshot::is_damaged);
@@ -177,6 +187,7 @@ impl VaultJob<'_> {
         if blobs.is_empty() {
             return Ok(());
         }
+
         let listing = self.unlocked_listing().await?;
         let announced = self.delete_first_part(&listing, blobs, false, record, now).await?;
         if announced.waiting.is_empty() { Ok(()) } else { Err(JobError::DeletionsWait(self.vault.clone())) }

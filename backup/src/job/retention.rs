@@ -18,12 +18,12 @@ impl VaultJob<'_> {
     pub async fn delete_old_snapshots(
         &self,
         keep: &RetentionPolicy,
-        was: &BackupRecord,
+        previous: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> BackupRecord {
-        let mut record = was.clone();
-        let done = self.delete_expired(keep, &mut record, &now).await.map(drop);
-        complete_record(record, was, self.explain(done).await, now())
+        let mut record = previous.clone();
+        let result = self.delete_expired(keep, &mut record, &now).await.map(drop);
+        complete_record(record, previous, self.explain(result).await, now())
     }
 
     /// Returns whether anything was announced for deletion.
@@ -35,58 +35,64 @@ impl VaultJob<'_> {
     ) -> Result<bool, JobError> {
         let repository = self.repository(None)?;
         let folder = self.folder()?;
+
         if self.is_append_only().await? {
             record.tidied = Some(now());
             return Ok(false);
         }
         if is_unfinished(record) && !self.accepts_deletions().await? {
-            // Its warning would stay after the clocks were set.
+            // Otherwise the warning about the clocks would stay after they were set.
             record.clock_ahead_ms = None;
             return Ok(false);
         }
-        let ms = now();
-        let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+
+        let now_ms = now();
+        let at = i64::try_from(now_ms).ok().and_then(|now_ms| Timestamp::from_millisecond(now_ms).ok());
         let at = at.ok_or_else(|| ResticError::Unreadable("the clock".into()))?;
         let mut client = self.vault_client().await?;
         let head = self.last_head(&mut client, &folder, record).await?;
+
         // A doubtful clock must not delete anything, nor stop the backups.
-        let Some(there) = self.clock_there(ms).await else {
+        let Some(vault_time) = self.vault_clock(now_ms).await else {
             tracing::warn!(subject = %self.subject, vault = %self.vault, "old snapshots stay: the vault does not tell its time");
             return Ok(false);
         };
-        record.clock_ahead_ms = far_ahead_ms(there, ms);
+        record.clock_ahead_ms = far_ahead_ms(vault_time, now_ms);
         if let Some(warning) = record.clock_problem(&self.vault) {
             tracing::warn!(subject = %self.subject, "{warning}");
             return Ok(false);
         }
-        let aside = match &head {
-            Some(head) => self.snapshots_to_ignore(head, there, keep, record, ms).await?,
+
+        let ignored = match &head {
+            Some(head) => self.snapshots_to_ignore(head, vault_time, keep, record, now_ms).await?,
             None => IgnoredSnapshots::default(),
         };
-        let expired = || self.restic.expired_snapshots(&repository, keep, at, &aside);
-        let mut going = match self.unlocking(&repository, expired).await {
+        let expired = || self.restic.expired_snapshots(&repository, keep, at, &ignored);
+        let mut to_delete = match self.unlocking(&repository, expired).await {
             Err(e @ ResticError::Future(_)) => {
                 tracing::warn!(subject = %self.subject, vault = %self.vault, "{e}");
                 return Ok(false);
             }
-            going => going?,
+            to_delete => to_delete?,
         };
-        if !going.is_empty() && (!keep.kept.is_empty() || keep.all_before_generation.is_some()) {
+
+        if !to_delete.is_empty() && (!keep.kept.is_empty() || keep.all_before_generation.is_some()) {
             let all = self.restic.snapshots(&repository).await?;
-            spare_kept(&mut going, &all, &keep.kept, head.as_ref());
+            spare_kept(&mut to_delete, &all, &keep.kept, head.as_ref());
             if let Some(generation) = keep.all_before_generation {
                 let earlier = all.iter().filter(|snapshot| !snapshot.is_of_generation(generation));
                 for name in earlier.filter_map(|snapshot| BlobName::read(snapshot.id.as_str())) {
-                    going.remove(&name);
+                    to_delete.remove(&name);
                 }
             }
         }
-        if going.is_empty() && !is_unfinished(record) {
+
+        if to_delete.is_empty() && !is_unfinished(record) {
             record.tidied = Some(now());
             return Ok(false);
         }
-        match self.prune(&going, record, now).await {
-            // A later run does it.
+        match self.prune(&to_delete, record, now).await {
+            // A later run will delete them.
             Err(e @ (JobError::InUse | JobError::DeletionsWait(_))) => {
                 tracing::info!(subject = %self.subject, vault = %self.vault, "old snapshots stay: {e}");
                 Ok(false)
@@ -95,7 +101,7 @@ impl VaultJob<'_> {
         }
     }
 
-    /// The snapshots that are kept for a cutoff, the newest first.
+    /// Returns the snapshots that are kept for a cutoff, the newest first.
     pub async fn kept_before(
         &self,
         cutoff: Cutoff,
@@ -104,75 +110,81 @@ impl VaultJob<'_> {
         let head =
             self.last_head(&mut self.vault_client().await?, &self.folder()?, &mut record.clone()).await?;
         let all = self.restic.snapshots(&self.repository(None)?).await?;
-        Ok(kept_snapshots(&all, &[cutoff], |it| is_complete(it, head.as_ref()))
-            .into_iter()
-            .cloned()
-            .collect())
+        let kept = kept_snapshots(&all, &[cutoff], |snapshot| is_complete(snapshot, head.as_ref()));
+        Ok(kept.into_iter().cloned().collect())
     }
 
-    /// A place has no clock of its own: see [`RetentionPolicy::pause_max_ms`].
-    async fn clock_there(&self, now: UnixMs) -> Option<UnixMs> {
+    /// Returns the vault's time. A place has no clock of its own: see [`RetentionPolicy::pause_max_ms`].
+    async fn vault_clock(&self, now: UnixMs) -> Option<UnixMs> {
         if self.is_place { Some(now) } else { VaultClient::clock_at(self.at, &self.home, &self.vault).await }
     }
 
-    /// The vault's time, if it confirms this radiator's. By a clock that is ahead every backup looks old.
+    /// Returns the vault's time, if it confirms this radiator's. By a clock that is ahead, every backup looks old.
     pub(super) async fn confirm_clock(&self, now: UnixMs) -> Result<UnixMs, JobError> {
-        let there = self.clock_there(now).await;
-        let there = there.filter(|there| there.abs_diff(now) <= CLOCKS_APART_MAX_MS);
-        there.ok_or_else(|| JobError::ClockUnconfirmed(self.vault.clone()))
+        let vault_time = self.vault_clock(now).await;
+        let vault_time = vault_time.filter(|vault_time| vault_time.abs_diff(now) <= CLOCKS_APART_MAX_MS);
+        vault_time.ok_or_else(|| JobError::ClockUnconfirmed(self.vault.clone()))
     }
 
-    /// Snapshots that must not decide which others are deleted. An incomplete one must not replace a complete one: it
-    /// is kept for the days of which everything is kept, and deleted if a complete one followed. One with a time in the
-    /// future was made while a clock was ahead: it is kept as long as daily ones, counted from its arrival in the
-    /// vault, whose clock shows `there`. Once its time has come, it still must not pass for newer than the last one.
+    /// Returns the snapshots that must not decide which others are deleted.
+    ///
+    /// An incomplete snapshot must not replace a complete one. It is kept for the days of which everything is kept, and
+    /// then deleted if a complete one followed.
+    ///
+    /// A snapshot with a time in the future was made while a clock was ahead. It is kept as long as daily ones, counted
+    /// from its arrival in the vault. Once its time has come, it still must not pass for newer than the last snapshot.
     async fn snapshots_to_ignore(
         &self,
         signed: &Head,
-        there: UnixMs,
+        vault_time: UnixMs,
         keep: &RetentionPolicy,
         record: &BackupRecord,
         now: UnixMs,
     ) -> Result<IgnoredSnapshots, JobError> {
-        let mut aside = IgnoredSnapshots::default();
+        let mut ignored = IgnoredSnapshots::default();
         let mut misdated = BTreeSet::new();
         let all = self.restic.snapshots(&self.repository(None)?).await?;
         let is_last = |id: &str| record.snapshot.as_deref().is_some_and(|last| id.starts_with(last));
-        let Some(last) = all.iter().find(|snapshot| is_last(snapshot.id.as_str())) else { return Ok(aside) };
+        let Some(last) = all.iter().find(|snapshot| is_last(snapshot.id.as_str())) else {
+            return Ok(ignored);
+        };
+
         for snapshot in all.iter().filter(|snapshot| snapshot.id != last.id) {
             let Some(name) = BlobName::read(snapshot.id.as_str()) else { continue };
             if snapshot.is_ahead(now) {
-                aside.stay.insert(name);
+                ignored.stay.insert(name);
             } else if !signed.snapshots().contains(&name) {
                 let made = u64::try_from(snapshot.time.as_millisecond()).unwrap_or_default();
                 let is_over = snapshot.time < last.time && now.saturating_sub(made) >= days(keep.all_days);
-                let set = if is_over { &mut aside.go } else { &mut aside.stay };
+                let set = if is_over { &mut ignored.go } else { &mut ignored.stay };
                 set.insert(name);
             } else if snapshot.time > last.time {
                 misdated.insert(name);
             }
         }
-        if !aside.stay.is_empty() {
-            let before = there.saturating_sub(days(keep.daily_days)) / 1000;
+
+        if !ignored.stay.is_empty() {
+            let before = vault_time.saturating_sub(days(keep.daily_days)) / 1000;
             let old = self.vault_client().await?.snapshots_as_of(&self.folder()?, before).await?;
-            aside.go.extend(aside.stay.intersection(&old));
-            aside.stay.retain(|name| !old.contains(name));
+            ignored.go.extend(ignored.stay.intersection(&old));
+            ignored.stay.retain(|name| !old.contains(name));
         }
-        // These never expire by their arrival: the wrong time may be the last one's.
-        aside.stay.extend(misdated);
-        Ok(aside)
+
+        // Misdated snapshots never expire by their arrival, since it may be the last snapshot whose time is wrong.
+        ignored.stay.extend(misdated);
+        Ok(ignored)
     }
 }
 
-/// Takes the snapshots that are kept for these cutoffs out of `going`.
+/// Takes the snapshots that are kept for these cutoffs out of `to_delete`.
 pub(super) fn spare_kept(
-    going: &mut BTreeSet<BlobName>,
+    to_delete: &mut BTreeSet<BlobName>,
     all: &[Snapshot],
     kept: &[Cutoff],
     head: Option<&Head>,
 ) {
     let kept = kept_snapshots(all, kept, |snapshot| is_complete(snapshot, head));
-    going.retain(|name| kept.iter().all(|snapshot| snapshot.id.as_str() != name.to_string()));
+    to_delete.retain(|name| kept.iter().all(|snapshot| snapshot.id.as_str() != name.to_string()));
 }
 
 fn is_complete(snapshot: &Snapshot, signed: Option<&Head>) -> bool {

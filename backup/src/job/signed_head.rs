@@ -8,8 +8,8 @@ use crate::vault::{
 use thermidor_model::backup::{BackupRecord, HeadMark};
 use thermidor_model::name::UnixMs;
 
-/// How often to sign again if another radiator has sent a head meanwhile.
-const REFUSED_MAX: u32 = 2;
+/// How often a statement is signed again if another radiator has sent one meanwhile.
+const RETRIES_MAX: u32 = 2;
 
 impl VaultJob<'_> {
     /// Checks that everything from the last backup still exists, and reads doubtful packs. Returns the last signed
@@ -27,7 +27,7 @@ impl VaultJob<'_> {
         Ok(self.compare_with_listing(&mut client, folder, record, now).await?.map(|(head, _)| head))
     }
 
-    /// The same, with the files that the vault has listed.
+    /// Like [`Self::compare`], but also returns the files that the vault has listed.
     pub(super) async fn compare_with_listing(
         &self,
         client: &mut VaultClient,
@@ -36,18 +36,20 @@ impl VaultJob<'_> {
         now: UnixMs,
     ) -> Result<Option<(Head, Listing)>, JobError> {
         let Some(known) = self.last_head(client, folder, record).await? else { return Ok(None) };
+
         let kinds = Vec::from_iter(BlobKind::ALL.into_iter().filter(|kind| *kind != BlobKind::Locks));
         let listed = match client.listing_of(folder, &kinds).await {
             Err(e) if e.is_not_found() && self.is_place => Listing::default(),
             listed => listed?,
         };
+
         self.ensure_none_missing(known.compare(&listed.head(now)))?;
         self.verify_doubtful_packs(client, folder, record, &known).await?;
         Ok(Some((known, listed)))
     }
 
-    /// The last signed head, as the vault shows it and this home's record confirms it. If it is a later one of this
-    /// home, the record is updated at once: the next backup may fail before it signs another.
+    /// Returns the last signed head, as the vault shows it and this home's record confirms it. If it is a later head of
+    /// this home, the record is updated at once: the next backup may fail before it signs another.
     pub(crate) async fn last_head(
         &self,
         client: &mut VaultClient,
@@ -57,7 +59,7 @@ impl VaultJob<'_> {
         self.last_head_signed_by(client, folder, record, &self.kit.signer()?.public()).await
     }
 
-    /// The same for a head that was signed with `key`.
+    /// Like [`Self::last_head`], for a head that was signed with `key`.
     pub(super) async fn last_head_signed_by(
         &self,
         client: &mut VaultClient,
@@ -65,11 +67,13 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         key: &HomeKey,
     ) -> Result<Option<Head>, JobError> {
-        let Some(noted) = &record.head else { return Ok(None) };
+        let Some(recorded) = &record.head else { return Ok(None) };
         let finding = match client.head(folder, key).await? {
             None => Finding::HeadMissing,
-            Some((shown, _)) if shown < noted.number => Finding::HeadOlder { shown, known: noted.number },
-            Some((number, head)) if is_ours(noted, number, &head, record)? => {
+            Some((shown, _)) if shown < recorded.number => {
+                Finding::HeadOlder { shown, known: recorded.number }
+            }
+            Some((number, head)) if is_ours(recorded, number, &head, record)? => {
                 record.head = Some(HeadMark { number, hash: hash(&head)? });
                 return Ok(Some(head));
             }
@@ -93,7 +97,7 @@ impl VaultJob<'_> {
         Ok(self.list_and_sign_head(folder, record, expected, deleted, partial, now).await?.0)
     }
 
-    /// The same, and returns the listing too.
+    /// Like [`Self::sign_head`], but also returns the listing.
     pub(super) async fn list_and_sign_head(
         &self,
         folder: &Folder,
@@ -106,22 +110,24 @@ impl VaultJob<'_> {
         // All radiators send statements to this vault, and their numbers must rise. The clock gives such a number,
         // unless a clock was ahead once; then the vault's refusal contains the last number.
         let mut number = next_number(record.head.as_ref().map(|mark| mark.number), now());
-        let mut refused = 0;
+        let mut retries = 0;
         loop {
             let mut client = self.vault_client().await?;
-            // In this order the listing has all that its files refer to, although another radiator may be adding some.
+            // In this order the listing has all that its files refer to, even if another radiator is adding some.
             let kinds = [BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys];
             let listing = client.listing_of(folder, &kinds).await?;
             let mut head = listing.head(now()).without(deleted);
             self.ensure_none_missing(expected.compare(&head))?;
+
             self.drop_incomplete(&mut client, folder, &mut head, (expected, record, partial)).await?;
             let hash = hash(&head)?;
             let signed = self.sign_statement(folder, number, StatementBody::Head(head), None)?;
+
             match client.send_head(folder, &signed).await {
                 Ok(()) => return Ok((HeadMark { number, hash }, listing)),
                 // Another radiator was faster and may have added something, so the listing is read again.
-                Err(e @ VaultClientError::Refused { .. }) if refused < REFUSED_MAX => {
-                    refused += 1;
+                Err(e @ VaultClientError::Refused { .. }) if retries < RETRIES_MAX => {
+                    retries += 1;
                     number = next_number(e.last_accepted_number().or(Some(number)), now());
                 }
                 Err(e) => return Err(e.into()),
@@ -138,25 +144,29 @@ impl VaultJob<'_> {
         head: &mut Head,
         (expected, record, partial): (&Head, &BackupRecord, Option<&str>),
     ) -> Result<(), JobError> {
-        let is = |name: &BlobName, id: Option<&str>| id.is_some_and(|id| name.to_string().starts_with(id));
+        let has_id =
+            |name: &BlobName, id: Option<&str>| id.is_some_and(|id| name.to_string().starts_with(id));
         let is_known =
-            |name: &BlobName| expected.snapshots().contains(name) || is(name, record.snapshot.as_deref());
+            |name: &BlobName| expected.snapshots().contains(name) || has_id(name, record.snapshot.as_deref());
         if head.snapshots().iter().all(is_known) {
             return Ok(());
         }
+
         // Another radiator may have signed its own snapshots meanwhile, and so may this home before it was recovered.
         let signed = match client.head(folder, &self.kit.signer()?.public()).await {
             Ok(signed) => signed.map(|(_, head)| head),
             Err(VaultClientError::Forged(_)) => None,
             Err(e) => return Err(e.into()),
         };
+
         // Without an earlier head, or with one of a previous kit, there is nothing to compare with: all snapshots
         // count.
         let is_head_known = signed.is_some() || !expected.snapshots().is_empty();
         let signed = signed.unwrap_or_default();
         if let Some(names) = head.blobs.get_mut(&BlobKind::Snapshots) {
             names.retain(|name| {
-                !is(name, partial) && (!is_head_known || is_known(name) || signed.snapshots().contains(name))
+                !has_id(name, partial)
+                    && (!is_head_known || is_known(name) || signed.snapshots().contains(name))
             });
         }
         Ok(())
@@ -172,7 +182,7 @@ impl VaultJob<'_> {
         now: &impl Fn() -> UnixMs,
     ) -> Result<(), JobError> {
         let mut number = next_number(Some(head), now());
-        let mut refused = 0;
+        let mut retries = 0;
         loop {
             let list =
                 self.sign_statement(folder, number, StatementBody::Delete(blobs.clone()), scope.clone())?;
@@ -181,8 +191,8 @@ impl VaultJob<'_> {
                 Err(e) if e.is_outdated_list() => return Err(JobError::InUse),
                 Err(e) => match e.last_accepted_number() {
                     // Another statement was sent for another service meanwhile.
-                    Some(last) if refused < REFUSED_MAX => {
-                        refused += 1;
+                    Some(last) if retries < RETRIES_MAX => {
+                        retries += 1;
                         number = next_number(Some(last), now());
                     }
                     _ => return Err(e.into()),
@@ -214,7 +224,9 @@ impl VaultJob<'_> {
         let vault = self.vault.clone();
         let subject = self.subject.clone();
         if self.is_place {
-            findings.iter().for_each(|finding| tracing::warn!(%subject, place = %vault, "{finding}"));
+            for finding in &findings {
+                tracing::warn!(%subject, place = %vault, "{finding}");
+            }
             return JobError::LostAtPlace { vault, subject };
         }
         JobError::Lost { vault, subject, findings }
@@ -225,6 +237,7 @@ impl VaultJob<'_> {
     }
 }
 
+/// Returns the number of the next statement: the time, unless that is not above the last number.
 pub(super) fn next_number(last: Option<u64>, now: UnixMs) -> u64 {
     last.map_or(0, |last| last.saturating_add(1)).max(now)
 }

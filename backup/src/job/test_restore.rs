@@ -10,7 +10,7 @@ use thermidor_model::backup::BackupRecord;
 /// The result of a test restore.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TestRestoreResult {
-    /// All were compared with the repository.
+    /// The number of restored files, all of which were compared with the repository.
     pub files: u64,
     pub bytes: u64,
     /// The bytes of the whole snapshot, if only a part was restored.
@@ -25,11 +25,11 @@ impl VaultJob<'_> {
         dir: &Path,
         space: DiskSpace,
         budget: u64,
-        was: &BackupRecord,
+        record: &BackupRecord,
     ) -> Result<TestRestoreResult, JobError> {
-        let restored = self.restore_and_count(dir, space, budget, was).await;
+        let restored = self.restore_and_count(dir, space, budget, record).await;
 
-        // restic words a missing piece like a trouble of this radiator, or waits for it. Its check tells them apart.
+        // restic reports missing data like a problem of this radiator, or waits for it. Its check tells them apart.
         if let Err(JobError::Restic(ResticError::Failed(_) | ResticError::Stuck(_))) = restored
             && let Err(damage @ ResticError::Damaged(_)) = self.restic.check(&self.repository(None)?, 0).await
         {
@@ -43,17 +43,19 @@ impl VaultJob<'_> {
         dir: &Path,
         space: DiskSpace,
         budget: u64,
-        was: &BackupRecord,
+        record: &BackupRecord,
     ) -> Result<TestRestoreResult, JobError> {
-        let snapshot = was.snapshot.as_deref().and_then(SnapshotId::new);
+        let snapshot = record.snapshot.as_deref().and_then(SnapshotId::new);
         let snapshot = snapshot.ok_or(JobError::Restic(ResticError::NoSnapshot))?;
         let repository = self.repository(None)?;
         let measured = self.restic.measure(&repository, &snapshot, None).await?;
-        let part_of = Some(measured.bytes).filter(|bytes| *bytes > budget);
+
+        let part_of = (measured.bytes > budget).then_some(measured.bytes);
         if part_of.is_some() {
             let drawn = self.restic.draw_files(&repository, &snapshot, budget).await?;
             restore::check_space(&drawn.size, space).map_err(JobError::NoRoom)?;
             self.restic.restore_drawn(&repository, &snapshot, &drawn, dir).await?;
+
             // restic restores only whole files, so the rest of the budget goes to random packs. A bucket has its
             // daily sample instead.
             if drawn.skips_large_files && !self.is_metered().await? {
@@ -65,27 +67,28 @@ impl VaultJob<'_> {
             let wanted = Restore { snapshot, target: dir.to_owned(), only: None, verify: true };
             self.restic.restore(&repository, &wanted).await?;
         }
-        let place = dir.to_owned();
-        let counted = tokio::task::spawn_blocking(move || count(&place)).await;
-        let failed = |e| JobError::Restic(ResticError::Io(dir.to_owned(), e));
-        let counted = counted.map_err(|e| failed(std::io::Error::other(e)))?.map_err(failed)?;
+
+        let folder = dir.to_owned();
+        let counted = tokio::task::spawn_blocking(move || count_files(&folder)).await;
+        let io_error = |e| JobError::Restic(ResticError::Io(dir.to_owned(), e));
+        let counted = counted.map_err(|e| io_error(std::io::Error::other(e)))?.map_err(io_error)?;
         Ok(TestRestoreResult { part_of, ..counted })
     }
 }
 
 /// Counts the files below a folder. Blocks on the disk.
-fn count(dir: &Path) -> std::io::Result<TestRestoreResult> {
+fn count_files(dir: &Path) -> std::io::Result<TestRestoreResult> {
     let mut total = TestRestoreResult::default();
     let mut folders = vec![dir.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder)? {
             let entry = entry?;
-            let about = entry.metadata()?;
-            if about.is_dir() {
+            let metadata = entry.metadata()?;
+            if metadata.is_dir() {
                 folders.push(entry.path());
-            } else if about.is_file() {
+            } else if metadata.is_file() {
                 total.files += 1;
-                total.bytes += about.len();
+                total.bytes += metadata.len();
             }
         }
     }

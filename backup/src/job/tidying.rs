@@ -1,10 +1,10 @@
-//! What is to be deleted from a repository, and when: requests of a person, and what a record's `tidied` means. Pure.
+//! What is to be deleted from a repository, and when: requests of a person, and what a record's `tidied` means.
 
 use thermidor_model::backup::BackupRecord;
 use thermidor_model::name::UnixMs;
 use thermidor_model::timing::CLOCKS_APART_MAX_MS;
 
-/// The value of `tidied` while unused data waits for a later list. Every version takes it for long ago.
+/// The value of `tidied` while unused data waits for a later list. Every version reads it as a time long ago.
 pub(super) const UNFINISHED: Option<UnixMs> = Some(0);
 
 /// What to delete.
@@ -18,6 +18,7 @@ pub enum Forget {
     Rest,
 }
 
+/// Returns the length of `count` days in milliseconds.
 pub(super) fn days(count: u32) -> u64 {
     u64::from(count) * 24 * 3_600_000
 }
@@ -33,11 +34,11 @@ pub(super) fn is_untidy(record: &BackupRecord, now: UnixMs) -> bool {
     record.clock_ahead_ms.is_some() || record.tidied.is_none_or(|at| now.abs_diff(at) >= days(1))
 }
 
-/// How far a vault's clock is ahead of this radiator's, if they are too far apart to confirm each other.
-pub(super) fn far_ahead_ms(there: UnixMs, here: UnixMs) -> Option<i64> {
-    let apart = there.abs_diff(here);
+/// Returns how far a vault's clock is ahead of this radiator's, if they are too far apart to confirm each other.
+pub(super) fn far_ahead_ms(vault_time: UnixMs, own_time: UnixMs) -> Option<i64> {
+    let apart = vault_time.abs_diff(own_time);
     let ahead = i64::try_from(apart).unwrap_or(i64::MAX);
-    (apart > CLOCKS_APART_MAX_MS).then_some(if there > here { ahead } else { -ahead })
+    (apart > CLOCKS_APART_MAX_MS).then_some(if vault_time > own_time { ahead } else { -ahead })
 }
 
 #[cfg(test)]

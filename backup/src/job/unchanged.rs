@@ -1,7 +1,7 @@
 //! Skips a backup of files that have not changed, and confirms the last one instead.
 //!
-//! The first backup of a day is never skipped, nor the one after a prune. So the deeper proofs, the deletion of old backups and all that counts
-//! days need not know of this.
+//! The first backup of a day is never skipped, nor the one after a prune. So the deeper proofs, the deletion of old
+//! backups and everything that counts days need not know about skipping.
 
 use super::{DAY_MS, JobError, VaultJob, complete_record, proof, tidying};
 use crate::vault::BlobKind;
@@ -10,20 +10,20 @@ use thermidor_model::name::UnixMs;
 
 impl VaultJob<'_> {
     /// Takes the place of a scheduled backup of files that were frozen at `taken`, if the last one has the same
-    /// [`content`](BackupRecord::content). It starts no restic. `None`: a backup has to be made.
+    /// [`content`](BackupRecord::content). Does not start restic. Returns `None` if a backup has to be made.
     pub async fn confirm_unchanged(
         &self,
         content: &str,
         taken: UnixMs,
-        was: &BackupRecord,
+        previous: &BackupRecord,
         now: impl Fn() -> UnixMs,
     ) -> Option<BackupRecord> {
-        if !may_skip(was, content, taken) {
+        if !may_skip(previous, content, taken) {
             return None;
         }
 
-        let mut record = was.clone();
-        let done = match self.has_last_backup(&mut record, now()).await {
+        let mut record = previous.clone();
+        let result = match self.has_last_backup(&mut record, now()).await {
             Ok(true) => {
                 record.proven = Some(taken);
                 Ok(())
@@ -31,7 +31,7 @@ impl VaultJob<'_> {
             Ok(false) => return None,
             Err(error) => Err(error),
         };
-        Some(complete_record(record, was, done, now()))
+        Some(complete_record(record, previous, result, now()))
     }
 
     /// Whether the vault has all that it was given, can be opened, and has the recorded backup as its last one.
@@ -43,10 +43,12 @@ impl VaultJob<'_> {
         else {
             return Ok(false);
         };
+
         // A later head has a backup that was never recorded, and that a restore would take.
         if record.head != noted {
             return Ok(false);
         }
+
         let Some(id) = &record.snapshot else { return Ok(false) };
         let Some(snapshot) = head.snapshots().iter().find(|name| name.to_string().starts_with(id)) else {
             return Ok(false);
@@ -67,13 +69,13 @@ impl VaultJob<'_> {
     }
 }
 
-fn may_skip(was: &BackupRecord, content: &str, taken: UnixMs) -> bool {
-    let is_same = was.content.as_deref() == Some(content);
-    let is_made_today = was.made.is_some_and(|made| made / DAY_MS == taken / DAY_MS);
-    let is_later = was.proven < Some(taken);
-    let has_deletions_due = tidying::is_untidy(was, taken) || !was.old_keys.is_empty();
+fn may_skip(previous: &BackupRecord, content: &str, taken: UnixMs) -> bool {
+    let is_same = previous.content.as_deref() == Some(content);
+    let is_made_today = previous.made.is_some_and(|made| made / DAY_MS == taken / DAY_MS);
+    let is_later = previous.proven < Some(taken);
+    let has_deletions_due = tidying::is_untidy(previous, taken) || !previous.old_keys.is_empty();
     // A prune rewrites files, and only the proof of a real backup reads those.
-    let is_proved = proof::is_sound(was) && !proof::is_pruned_since(was);
+    let is_proved = proof::is_sound(previous) && !proof::is_pruned_since(previous);
     is_same && is_proved && is_made_today && is_later && !has_deletions_due
 }
 
@@ -87,10 +89,10 @@ mod tests {
         let at = |hour: u64| Some(100 * DAY_MS + hour * DAY_MS / 24);
         let content = Some("same".to_owned());
         let sound = BackupRecord { made: at(2), proven: at(5), tidied: at(1), content, ..Default::default() };
-        let skips = |was: &BackupRecord, hour| may_skip(was, "same", at(hour).unwrap());
+        let skips = |previous: &BackupRecord, hour| may_skip(previous, "same", at(hour).unwrap());
         assert!(skips(&sound, 6) && skips(&sound, 23));
 
-        for (case, was, hour) in [
+        for (case, previous, hour) in [
             ("the next day", sound.clone(), 24),
             ("the clock went back", sound.clone(), 4),
             ("other content", BackupRecord { content: Some("other".into()), ..sound.clone() }, 6),
@@ -101,7 +103,7 @@ mod tests {
             ("untidy", BackupRecord { tidied: None, ..sound.clone() }, 6),
             ("old keys", BackupRecord { old_keys: ["key".into()].into(), ..sound.clone() }, 6),
         ] {
-            assert!(!skips(&was, hour), "{case}");
+            assert!(!skips(&previous, hour), "{case}");
         }
     }
 }

@@ -8,9 +8,10 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 const WORDS: usize = 3;
-/// Random bits; the other eight are their checksum. A guess is right with a chance of one in 33 million.
-const DRAWN: u32 = 25;
+/// The number of random bits; the other eight are their checksum. A guess is right with a chance of one in 33 million.
+const RANDOM_BITS: u32 = 25;
 
+/// A pairing code: the random bits, and their checksum.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Code(u32, u8);
@@ -28,19 +29,19 @@ pub enum InvalidCode {
     Count(usize),
     #[error(transparent)]
     Unknown(#[from] word_list::UnknownWord),
-    /// Known words that don't match the checksum.
+    /// The words are known, but don't match the checksum.
     #[error("the code is wrong: a word was misheard, or the words are in another order")]
     Checksum,
 }
 
 impl Code {
     pub fn generate() -> Self {
-        Self::of(rand::random::<u32>() >> (32 - DRAWN))
+        Self::of(rand::random::<u32>() >> (32 - RANDOM_BITS))
     }
 
-    fn of(drawn: u32) -> Self {
-        let sum = digest(&SHA256, &[b"thermidor code 1".as_slice(), &drawn.to_be_bytes()].concat());
-        Self(drawn, sum.as_ref()[0])
+    fn of(random: u32) -> Self {
+        let checksum = digest(&SHA256, &[b"thermidor code 1".as_slice(), &random.to_be_bytes()].concat());
+        Self(random, checksum.as_ref()[0])
     }
 
     /// Reads a typed code: words in upper or lower case, at least their first four letters, with any separators.
@@ -49,16 +50,18 @@ impl Code {
         if given.len() != WORDS {
             return Err(InvalidCode::Count(given.len()));
         }
-        let mut all: u64 = 0;
+
+        let mut bits: u64 = 0;
         for (position, word) in (1..).zip(given) {
             let number =
                 word_list::number(word).ok_or_else(|| word_list::UnknownWord::new(position, word))?;
-            all = all << 11 | u64::from(number);
+            bits = bits << 11 | u64::from(number);
         }
-        let drawn = (all >> 8) as u32;
-        let sum = all as u8;
-        let code = Self::of(drawn);
-        if code.1 == sum { Ok(code) } else { Err(InvalidCode::Checksum) }
+
+        let random = (bits >> 8) as u32;
+        let checksum = bits as u8;
+        let code = Self::of(random);
+        if code.1 == checksum { Ok(code) } else { Err(InvalidCode::Checksum) }
     }
 
     /// The password of the key exchange.
@@ -69,8 +72,8 @@ impl Code {
 
 impl fmt::Display for Code {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = u64::from(self.0) << 8 | u64::from(self.1);
-        let word = |shift: u32| word_list::word((all >> shift & 2047) as u16);
+        let bits = u64::from(self.0) << 8 | u64::from(self.1);
+        let word = |shift: u32| word_list::word((bits >> shift & 2047) as u16);
         write!(f, "{}-{}-{}", word(22), word(11), word(0))
     }
 }
@@ -91,17 +94,17 @@ impl TryFrom<String> for Code {
 /// A code that was given out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
-    /// Format of this record.
+    /// The version of this record's format.
     pub version: u8,
     pub code: Code,
-    /// Valid until this time, in ms since the Unix epoch.
+    /// When the code expires, in milliseconds since the Unix epoch.
     pub until: u64,
 }
 
 impl Invitation {
     pub const VERSION: u8 = 1;
 
-    /// A new code that is valid for `ttl_ms`.
+    /// Generates a code that is valid for `ttl_ms`.
     pub fn generate(now: u64, ttl_ms: u64) -> Self {
         Self { version: Self::VERSION, code: Code::generate(), until: now.saturating_add(ttl_ms) }
     }
@@ -126,9 +129,13 @@ mod tests {
             assert_eq!(Code::read(&short.join(" ")), Ok(code.clone()));
             assert!(!format!("{code:?}").contains(text.split('-').next().unwrap()));
         }
+
         assert_eq!(Code::read("abandon ability"), Err(InvalidCode::Count(2)));
-        let why = Code::read("abandon abilty able").unwrap_err().to_string();
-        assert!(why.starts_with("word 2, `abilty`") && why.contains("perhaps `ability`"), "{why}");
+        let message = Code::read("abandon abilty able").unwrap_err().to_string();
+        assert!(
+            message.starts_with("word 2, `abilty`") && message.contains("perhaps `ability`"),
+            "{message}"
+        );
     }
 
     #[test]
@@ -147,9 +154,9 @@ mod tests {
 
     #[test]
     fn an_invitation_ends() {
-        let it = Invitation::generate(1000, 60_000);
-        assert!(!it.has_expired(60_999) && it.has_expired(61_000));
-        let text = serde_json::to_string(&it).unwrap();
-        assert_eq!(serde_json::from_str::<Invitation>(&text).unwrap(), it);
+        let invitation = Invitation::generate(1000, 60_000);
+        assert!(!invitation.has_expired(60_999) && invitation.has_expired(61_000));
+        let text = serde_json::to_string(&invitation).unwrap();
+        assert_eq!(serde_json::from_str::<Invitation>(&text).unwrap(), invitation);
     }
 }

@@ -12,24 +12,24 @@ const ADDRESSES_MAX: usize = 16;
 /// Maximum length of an address, in bytes.
 const ADDRESS_MAX: usize = 255;
 
-/// Follows the JSON. Without it, a home of version 0.2.0 would refuse to give this one another name.
+/// The byte that follows the JSON. Without it, a home of version 0.2.0 would refuse to give this home another name.
 const END: u8 = b'\n';
 
 /// A home's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
-    /// Format of this record.
+    /// The version of this record's format.
     pub version: u8,
     pub home: HomeName,
-    /// Raised when the home is recovered or rescued.
+    /// The home's generation, which rises when it is recovered or rescued.
     pub generation: u64,
-    /// Verifies its statements to vaults.
+    /// The key that verifies the home's statements to vaults.
     pub key: HomeKey,
-    /// Identifies the home in TLS.
+    /// The key that identifies the home in TLS.
     pub transport: TransportKey,
-    /// Host and port, the best address first.
+    /// The home's addresses as host and port, the best first.
     pub addresses: Vec<String>,
-    /// What it calls the other home, if not by that home's own name.
+    /// What this home calls the other one, if not by that home's own name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls_you: Option<HomeName>,
 }
@@ -43,7 +43,7 @@ pub enum IntroductionError {
     Version(u8),
     #[error("{}", FriendRefusal::SameName(.0.clone()).problem())]
     SameName(HomeName),
-    /// This home's [`Objection`](super::Objection).
+    /// This home has an [`Objection`](super::Objection).
     #[error("{}", .0.problem())]
     Objected(FriendRefusal),
     #[error("this is the home itself: it can't be its own friend")]
@@ -69,26 +69,29 @@ impl Introduction {
 
     /// Reads and checks a friend's introduction; `own` is this home's.
     pub(super) fn read(text: &[u8], own: &Self) -> Result<Self, IntroductionError> {
-        let it: Self =
+        let friend: Self =
             serde_json::from_slice(text).map_err(|e| IntroductionError::Unreadable(e.to_string()))?;
-        if it.version != Self::VERSION {
-            return Err(IntroductionError::Version(it.version));
+        if friend.version != Self::VERSION {
+            return Err(IntroductionError::Version(friend.version));
         }
-        if it.key == own.key || it.transport == own.transport {
+        if friend.key == own.key || friend.transport == own.transport {
             return Err(IntroductionError::Myself);
         }
-        for (naming, named) in [(own, &it), (&it, own)] {
+
+        // Neither home may call the other by its own name.
+        for (naming, named) in [(own, &friend), (&friend, own)] {
             let name = naming.name_for(named);
             if *name == naming.home {
                 return Err(IntroductionError::SameName(name.clone()));
             }
         }
-        let is_one = |text: &String| {
+
+        let is_address = |text: &String| {
             (1..=ADDRESS_MAX).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic())
         };
-        if it.addresses.len() > ADDRESSES_MAX || !it.addresses.iter().all(is_one) {
+        if friend.addresses.len() > ADDRESSES_MAX || !friend.addresses.iter().all(is_address) {
             return Err(IntroductionError::Address);
         }
-        Ok(it)
+        Ok(friend)
     }
 }

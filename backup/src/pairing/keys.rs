@@ -30,8 +30,8 @@ impl Side {
     }
 }
 
-/// Words that two people compare. They have 44 bits: somebody in between who knows the code would have to try that many
-/// keys while the people wait.
+/// The number of words that two people compare. They have 44 bits: somebody in between who knows the code would have to
+/// try that many keys while the people wait.
 const WORDS: usize = 4;
 
 struct Length(usize);
@@ -46,14 +46,14 @@ impl KeyType for Length {
 pub(super) struct PairingKeys(Prk);
 
 impl PairingKeys {
-    /// From the result of the key exchange, which depends on every message in it.
+    /// Derives the keys from the result of the key exchange, which depends on every message in it.
     pub fn new(shared: &[u8]) -> Self {
         Self(Salt::new(HKDF_SHA256, b"thermidor pairing 1").extract(shared))
     }
 
-    fn expand<const N: usize>(&self, what: &[u8], side: &[u8]) -> Result<Zeroizing<[u8; N]>, Unspecified> {
+    fn expand<const N: usize>(&self, label: &[u8], side: &[u8]) -> Result<Zeroizing<[u8; N]>, Unspecified> {
         let mut key = Zeroizing::new([0; N]);
-        self.0.expand(&[what, side], Length(N))?.fill(&mut key[..])?;
+        self.0.expand(&[label, side], Length(N))?.fill(&mut key[..])?;
         Ok(key)
     }
 
@@ -62,23 +62,23 @@ impl PairingKeys {
         self.expand::<32>(b"proof ", side.name()).map(|proof| *proof)
     }
 
-    fn letter(&self, side: Side, which: &[u8]) -> Result<LessSafeKey, Unspecified> {
-        let key = self.expand::<32>(which, side.name())?;
+    fn message_key(&self, side: Side, label: &[u8]) -> Result<LessSafeKey, Unspecified> {
+        let key = self.expand::<32>(label, side.name())?;
         UnboundKey::new(&CHACHA20_POLY1305, &key[..]).map(LessSafeKey::new)
     }
 
-    /// Encrypts a message of a side. To be called once for each `which`, since the nonce is constant.
-    pub fn seal(&self, side: Side, which: &[u8], text: &[u8]) -> Result<Vec<u8>, Unspecified> {
+    /// Encrypts a message of a side. It must be called only once for each `label`, since the nonce is constant.
+    pub fn seal(&self, side: Side, label: &[u8], text: &[u8]) -> Result<Vec<u8>, Unspecified> {
         let mut sealed = text.to_vec();
         let nonce = Nonce::assume_unique_for_key([0; 12]);
-        self.letter(side, which)?.seal_in_place_append_tag(nonce, Aad::empty(), &mut sealed)?;
+        self.message_key(side, label)?.seal_in_place_append_tag(nonce, Aad::empty(), &mut sealed)?;
         Ok(sealed)
     }
 
-    pub fn open(&self, side: Side, which: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Unspecified> {
+    pub fn open(&self, side: Side, label: &[u8], sealed: &[u8]) -> Result<Vec<u8>, Unspecified> {
         let mut text = sealed.to_vec();
         let nonce = Nonce::assume_unique_for_key([0; 12]);
-        let length = self.letter(side, which)?.open_in_place(nonce, Aad::empty(), &mut text)?.len();
+        let length = self.message_key(side, label)?.open_in_place(nonce, Aad::empty(), &mut text)?.len();
         text.truncate(length);
         Ok(text)
     }

@@ -1,5 +1,5 @@
 //! Pairing: two homes become friends. One person gives out a code, the other types it; both homes prove that they know
-//! it (SPAKE2), and only then introduce themselves. A code allows one guess. No I/O here: `Pairing` receives and
+//! it (SPAKE2), and only then introduce themselves. A code allows one guess. `Pairing` does no I/O: it receives and
 //! returns frames, and `run` drives it over any stream and records durably that a code is used.
 
 mod code;
@@ -29,17 +29,19 @@ const TAKEN: &[u8] = b"taken";
 /// The first byte of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum FrameKind {
-    /// The guest starts: version and its half of the key exchange.
+    /// The guest's first frame, with the version and its half of the key exchange.
     Hello = 1,
+    /// The host's half of the key exchange.
     Half = 2,
+    /// The guest's proof that it knows the code.
     Proof = 3,
     /// The host's proof and its encrypted introduction.
     Host = 4,
     /// The guest's encrypted introduction.
     Guest = 5,
-    /// The host has accepted it.
+    /// The host has accepted the guest's introduction.
     Taken = 6,
-    /// The other side gives up; with a reason.
+    /// The sender gives up, and names a reason.
     No = 7,
 }
 
@@ -53,7 +55,7 @@ impl FrameKind {
 /// Why a pairing failed. The code is used up unless the text says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum PairingError {
-    /// A guess was made with it.
+    /// A guess was already made with the code.
     #[error("this code has been used")]
     Burnt,
     #[error("this code is too old")]
@@ -61,7 +63,7 @@ pub enum PairingError {
     /// The other side does not know the code, or somebody is in between.
     #[error("the codes differ, or the connection was intercepted")]
     WrongCode,
-    /// A frame that is invalid or does not follow the one before.
+    /// A frame is invalid or does not follow the one before.
     #[error("the other side sent an unexpected message: is it a Thermidor home?")]
     OutOfTurn,
     #[error("the other home pairs with protocol version {0}, this one with {VERSION}")]
@@ -102,8 +104,7 @@ impl From<Unspecified> for PairingError {
 }
 
 impl PairingError {
-    /// Whether it is about the homes' names. Only a home that knows the code can cause such an error in a host.
-    /// The error with what to do about it.
+    /// Returns the error together with what to do about it.
     pub fn problem(&self) -> Problem {
         let problem = Problem::new(ProblemCode::Refused, self.to_string());
         let hint = match self {
@@ -127,7 +128,8 @@ impl PairingError {
         problem.advise(": ", hint)
     }
 
-    /// What the person who gave out the code has to know. `None`: it is not about the code or the names.
+    /// Returns what the person who gave out the code has to know, or `None` if the error is not about the code or the
+    /// names.
     pub fn failure(&self) -> Option<PairingFailure> {
         Some(match self {
             Self::WrongCode => PairingFailure::WrongCode,
@@ -157,7 +159,7 @@ fn reason(error: &PairingError) -> &'static [u8] {
     }
 }
 
-/// Says why the home that has introduced itself can't become a friend, given the friends that this one has.
+/// Returns why the home that has introduced itself can't become a friend, given the friends that this home has.
 pub type Objection = Box<dyn Fn(&Introduction) -> Option<FriendRefusal> + Send + Sync>;
 
 /// Accepts every home.
@@ -177,8 +179,10 @@ pub struct Paired {
 #[derive(Debug)]
 pub enum PairingAction {
     /// Send this frame.
+    #[deprecated = "Say=>Send"]
     Say(Vec<u8>),
     /// Record durably that the code is used, then call `code_recorded_as_used`.
+    #[deprecated = "Burn=>RecordCodeUsed"]
     Burn,
     Paired(Box<Paired>),
 }
@@ -187,21 +191,22 @@ enum PairingStep {
     /// The host waits for a guest.
     Waiting { invitation: Invitation },
     /// The host has sent its half of the key exchange.
-    Halves { keys: PairingKeys, invitation: Invitation },
+    HalfSent { keys: PairingKeys, invitation: Invitation },
     /// The host has the guest's proof, and the use of the code is being recorded.
-    Burning { keys: PairingKeys, proof: Vec<u8> },
+    RecordingUse { keys: PairingKeys, proof: Vec<u8> },
     /// The host has introduced itself.
-    Told { keys: PairingKeys },
+    HostIntroduced { keys: PairingKeys },
     /// The guest has sent its half of the key exchange.
-    Asked { exchange: Box<Spake2<Ed25519Group>> },
+    HelloSent { exchange: Box<Spake2<Ed25519Group>> },
     /// The guest has sent its proof.
     Proved { keys: PairingKeys },
     /// The guest knows the host and has introduced itself.
-    Known { keys: PairingKeys, host: Box<Introduction> },
+    GuestIntroduced { keys: PairingKeys, host: Box<Introduction> },
     /// The pairing has ended.
     Over,
 }
 
+/// The state machine of one side of a pairing.
 pub struct Pairing {
     side: Side,
     own: Introduction,
@@ -210,7 +215,7 @@ pub struct Pairing {
     spent: bool,
 }
 
-fn ids() -> (Identity, Identity) {
+fn identities() -> (Identity, Identity) {
     (Identity::new(Side::Guest.name()), Identity::new(Side::Host.name()))
 }
 
@@ -219,25 +224,26 @@ fn frame(kind: FrameKind, parts: &[&[u8]]) -> Vec<u8> {
 }
 
 impl Pairing {
-    /// The side that gave out the code.
+    /// Starts the side that gave out the code.
     pub fn host(invitation: Invitation, own: Introduction) -> Self {
         let state = PairingStep::Waiting { invitation };
         Self { side: Side::Host, own, objection: no_objection(), state, spent: false }
     }
 
-    /// The side that types the code, with its first frame.
+    /// Starts the side that types the code, and returns its first frame too.
     pub fn guest(code: &Code, own: Introduction) -> (Self, PairingAction) {
-        let (guest, host) = ids();
+        let (guest, host) = identities();
         let (exchange, half) =
             Spake2::<Ed25519Group>::start_a(&Password::new(&*code.password()), &guest, &host);
-        let it = Self {
+
+        let pairing = Self {
             side: Side::Guest,
             own,
             objection: no_objection(),
-            state: PairingStep::Asked { exchange: Box::new(exchange) },
+            state: PairingStep::HelloSent { exchange: Box::new(exchange) },
             spent: false,
         };
-        (it, PairingAction::Say(frame(FrameKind::Hello, &[&[VERSION], &half])))
+        (pairing, PairingAction::Say(frame(FrameKind::Hello, &[&[VERSION], &half])))
     }
 
     /// Refuses a home for which `objection` has a reason, while that home is still connected.
@@ -250,58 +256,32 @@ impl Pairing {
         self.spent
     }
 
-    /// Handles a frame; `now` is in ms since the Unix epoch. After an error the pairing is over, and `error_frame` gives
-    /// the frame to send.
+    /// Handles a frame; `now` is in milliseconds since the Unix epoch. After an error the pairing is over, and
+    /// `error_frame` gives the frame to send.
     pub fn handle_frame(&mut self, frame: &[u8], now: u64) -> Result<Vec<PairingAction>, PairingError> {
         let state = std::mem::replace(&mut self.state, PairingStep::Over);
         let (kind, rest) = frame.split_first().ok_or(PairingError::OutOfTurn)?;
         let kind = FrameKind::of(*kind).ok_or(PairingError::OutOfTurn)?;
+
         match (state, kind) {
             (_, FrameKind::No) => Err(self.refusal_reason(rest)),
             (PairingStep::Waiting { invitation }, FrameKind::Hello) => {
-                self.answer_hello(invitation, rest, now)
+                self.handle_hello(invitation, rest, now)
             }
-            (PairingStep::Halves { keys, invitation }, FrameKind::Proof) => {
+            (PairingStep::HalfSent { keys, invitation }, FrameKind::Proof) => {
                 if invitation.has_expired(now) {
                     return Err(PairingError::Expired);
                 }
-                // A guess: its use is recorded before it is checked.
-                self.state = PairingStep::Burning { keys, proof: rest.to_vec() };
+                // The proof is a guess, so the use of the code is recorded before the proof is checked.
+                self.state = PairingStep::RecordingUse { keys, proof: rest.to_vec() };
                 Ok(vec![PairingAction::Burn])
             }
-            (PairingStep::Told { keys }, FrameKind::Guest) => {
-                let friend = self.open_sealed(&keys, b"introduction ", rest)?;
-                let friend = self.read_introduction(&friend)?;
-                let taken = keys.seal(self.side, b"taken ", TAKEN)?;
-                let paired = Paired { friend, words: keys.words()? };
-                Ok(vec![
-                    PairingAction::Say(self::frame(FrameKind::Taken, &[&taken])),
-                    PairingAction::Paired(Box::new(paired)),
-                ])
+            (PairingStep::HostIntroduced { keys }, FrameKind::Guest) => {
+                self.handle_guest_introduction(&keys, rest)
             }
-            (PairingStep::Asked { exchange }, FrameKind::Half) => {
-                let shared = exchange.finish(rest).map_err(|_| PairingError::WrongCode)?;
-                let keys = PairingKeys::new(&shared);
-                // The other side can now test one code against this proof.
-                self.spent = true;
-                let reply = self::frame(FrameKind::Proof, &[&keys.proof(self.side)?]);
-                self.state = PairingStep::Proved { keys };
-                Ok(vec![PairingAction::Say(reply)])
-            }
-            (PairingStep::Proved { keys }, FrameKind::Host) => {
-                let Some((proof, sealed)) = rest.split_at_checked(32) else {
-                    return Err(PairingError::OutOfTurn);
-                };
-                if !same(proof, &keys.proof(Side::Host)?) {
-                    return Err(PairingError::WrongCode);
-                }
-                let host = self.open_sealed(&keys, b"introduction ", sealed)?;
-                let host = Box::new(self.read_introduction(&host)?);
-                let reply = self::frame(FrameKind::Guest, &[&self.sealed_introduction(&keys)?]);
-                self.state = PairingStep::Known { keys, host };
-                Ok(vec![PairingAction::Say(reply)])
-            }
-            (PairingStep::Known { keys, host }, FrameKind::Taken) => {
+            (PairingStep::HelloSent { exchange }, FrameKind::Half) => self.handle_half(*exchange, rest),
+            (PairingStep::Proved { keys }, FrameKind::Host) => self.handle_host_introduction(keys, rest),
+            (PairingStep::GuestIntroduced { keys, host }, FrameKind::Taken) => {
                 if self.open_sealed(&keys, b"taken ", rest)? != TAKEN {
                     return Err(PairingError::Changed);
                 }
@@ -311,30 +291,32 @@ impl Pairing {
         }
     }
 
-    /// To be called when the use of the code is recorded; `first` is whether it was unused until then.
+    /// Goes on after the use of the code was recorded. `first` is whether the code was unused until then.
     pub fn code_recorded_as_used(&mut self, first: bool) -> Result<Vec<PairingAction>, PairingError> {
-        let PairingStep::Burning { keys, proof } = std::mem::replace(&mut self.state, PairingStep::Over)
+        let PairingStep::RecordingUse { keys, proof } = std::mem::replace(&mut self.state, PairingStep::Over)
         else {
             return Err(PairingError::OutOfTurn);
         };
         self.spent = true;
+
         if !first {
             return Err(PairingError::Burnt);
         }
-        if !same(&proof, &keys.proof(Side::Guest)?) {
+        if !constant_time_eq(&proof, &keys.proof(Side::Guest)?) {
             return Err(PairingError::WrongCode);
         }
+
         let reply = frame(FrameKind::Host, &[&keys.proof(Side::Host)?, &self.sealed_introduction(&keys)?]);
-        self.state = PairingStep::Told { keys };
+        self.state = PairingStep::HostIntroduced { keys };
         Ok(vec![PairingAction::Say(reply)])
     }
 
-    /// The last frame after an error.
+    /// Returns the last frame to send after an error.
     pub fn error_frame(error: &PairingError) -> Vec<u8> {
         frame(FrameKind::No, &[reason(error)])
     }
 
-    fn answer_hello(
+    fn handle_hello(
         &mut self,
         invitation: Invitation,
         rest: &[u8],
@@ -347,23 +329,76 @@ impl Pairing {
         if *version != VERSION {
             return Err(PairingError::Version(*version));
         }
-        let (guest, host) = ids();
+
+        let (guest, host) = identities();
         let password = Password::new(&*invitation.code.password());
         let (exchange, own) = Spake2::<Ed25519Group>::start_b(&password, &guest, &host);
-        // An invalid half is no guess.
+        // An invalid half does not count as a guess.
         let shared = exchange.finish(half).map_err(|_| PairingError::OutOfTurn)?;
-        self.state = PairingStep::Halves { keys: PairingKeys::new(&shared), invitation };
+
+        self.state = PairingStep::HalfSent { keys: PairingKeys::new(&shared), invitation };
         Ok(vec![PairingAction::Say(frame(FrameKind::Half, &[&own]))])
     }
 
-    fn open_sealed(&self, keys: &PairingKeys, which: &[u8], sealed: &[u8]) -> Result<Vec<u8>, PairingError> {
-        keys.open(self.side.other(), which, sealed).map_err(|_| PairingError::Changed)
+    fn handle_half(
+        &mut self,
+        exchange: Spake2<Ed25519Group>,
+        half: &[u8],
+    ) -> Result<Vec<PairingAction>, PairingError> {
+        let shared = exchange.finish(half).map_err(|_| PairingError::WrongCode)?;
+        let keys = PairingKeys::new(&shared);
+
+        // The other side can now test one code against this proof.
+        self.spent = true;
+        let reply = frame(FrameKind::Proof, &[&keys.proof(self.side)?]);
+        self.state = PairingStep::Proved { keys };
+        Ok(vec![PairingAction::Say(reply)])
+    }
+
+    fn handle_host_introduction(
+        &mut self,
+        keys: PairingKeys,
+        rest: &[u8],
+    ) -> Result<Vec<PairingAction>, PairingError> {
+        let Some((proof, sealed)) = rest.split_at_checked(32) else {
+            return Err(PairingError::OutOfTurn);
+        };
+        if !constant_time_eq(proof, &keys.proof(Side::Host)?) {
+            return Err(PairingError::WrongCode);
+        }
+
+        let host = self.open_sealed(&keys, b"introduction ", sealed)?;
+        let host = Box::new(self.read_introduction(&host)?);
+
+        let reply = frame(FrameKind::Guest, &[&self.sealed_introduction(&keys)?]);
+        self.state = PairingStep::GuestIntroduced { keys, host };
+        Ok(vec![PairingAction::Say(reply)])
+    }
+
+    fn handle_guest_introduction(
+        &self,
+        keys: &PairingKeys,
+        sealed: &[u8],
+    ) -> Result<Vec<PairingAction>, PairingError> {
+        let friend = self.open_sealed(keys, b"introduction ", sealed)?;
+        let friend = self.read_introduction(&friend)?;
+
+        let taken = keys.seal(self.side, b"taken ", TAKEN)?;
+        let paired = Paired { friend, words: keys.words()? };
+        Ok(vec![
+            PairingAction::Say(frame(FrameKind::Taken, &[&taken])),
+            PairingAction::Paired(Box::new(paired)),
+        ])
+    }
+
+    fn open_sealed(&self, keys: &PairingKeys, label: &[u8], sealed: &[u8]) -> Result<Vec<u8>, PairingError> {
+        keys.open(self.side.other(), label, sealed).map_err(|_| PairingError::Changed)
     }
 
     fn read_introduction(&self, text: &[u8]) -> Result<Introduction, IntroductionError> {
         let friend = Introduction::read(text, &self.own)?;
         match (self.objection)(&friend) {
-            Some(why) => Err(IntroductionError::Objected(why)),
+            Some(refusal) => Err(IntroductionError::Objected(refusal)),
             None => Ok(friend),
         }
     }
@@ -387,7 +422,7 @@ impl Pairing {
     }
 }
 
-/// In constant time, by comparing hashes.
-fn same(one: &[u8], other: &[u8]) -> bool {
+/// Compares two proofs in constant time, by comparing their hashes.
+fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     blake3::hash(one) == blake3::hash(other)
 }

@@ -9,21 +9,29 @@ use tokio::time::timeout;
 /// The longest frame, in bytes.
 pub const FRAME_MAX: usize = 16 << 10;
 
-/// Pairs with a guest that has connected. `burn` records durably that the code is used, before the guess is checked,
-/// and returns whether it was unused; `now` returns ms since the Unix epoch. Waits for each frame at most `patience`.
+/// Pairs with a guest that has connected. `record_use` records durably that the code is used, before the guess is
+/// checked, and returns whether it was unused. `now` returns milliseconds since the Unix epoch.
 pub async fn host<IO>(
     io: IO,
     invitation: Invitation,
     own: Introduction,
     objection: Objection,
-    burn: impl AsyncFnOnce() -> io::Result<bool>,
+    record_use: impl AsyncFnOnce() -> io::Result<bool>,
     now: impl Fn() -> u64,
-    patience: Duration,
+    frame_timeout: Duration,
 ) -> Result<Paired, PairingError>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
-    run(io, Pairing::host(invitation, own).with_objection(objection), Vec::new(), burn, now, patience).await
+    run(
+        io,
+        Pairing::host(invitation, own).with_objection(objection),
+        Vec::new(),
+        record_use,
+        now,
+        frame_timeout,
+    )
+    .await
 }
 
 /// Pairs as the guest, with the code that a person typed.
@@ -32,56 +40,59 @@ pub async fn guest<IO>(
     code: &Code,
     own: Introduction,
     objection: Objection,
-    patience: Duration,
+    frame_timeout: Duration,
 ) -> Result<Paired, PairingError>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
     let (pairing, first) = Pairing::guest(code, own);
-    run(io, pairing.with_objection(objection), vec![first], async || Ok(false), || 0, patience).await
+    run(io, pairing.with_objection(objection), vec![first], async || Ok(false), || 0, frame_timeout).await
 }
 
 async fn run<IO>(
     mut io: IO,
     mut pairing: Pairing,
-    mut acts: Vec<PairingAction>,
-    burn: impl AsyncFnOnce() -> io::Result<bool>,
+    mut actions: Vec<PairingAction>,
+    record_use: impl AsyncFnOnce() -> io::Result<bool>,
     now: impl Fn() -> u64,
-    patience: Duration,
+    frame_timeout: Duration,
 ) -> Result<Paired, PairingError>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
-    let mut burn = Some(burn);
+    let mut record_use = Some(record_use);
     loop {
-        let mut burns = false;
-        for act in std::mem::take(&mut acts) {
-            match act {
+        let mut must_record_use = false;
+        for action in std::mem::take(&mut actions) {
+            match action {
                 PairingAction::Say(frame) => {
-                    let sent = timeout(patience, send_frame(&mut io, &frame)).await;
+                    let sent = timeout(frame_timeout, send_frame(&mut io, &frame)).await;
                     sent.map_err(|_| PairingError::Silent)?
                         .map_err(|_| PairingError::Cut { spent: pairing.is_code_used() })?;
                 }
-                PairingAction::Burn => burns = true,
+                PairingAction::Burn => must_record_use = true,
                 PairingAction::Paired(paired) => return Ok(*paired),
             }
         }
-        let done = if burns {
-            let burn = burn.take().ok_or(PairingError::OutOfTurn)?;
-            let first = burn().await.map_err(PairingError::Unwritten)?;
+
+        let result = if must_record_use {
+            let record_use = record_use.take().ok_or(PairingError::OutOfTurn)?;
+            let first = record_use().await.map_err(PairingError::Unwritten)?;
             pairing.code_recorded_as_used(first)
         } else {
-            let frame = timeout(patience, read_frame(&mut io)).await.map_err(|_| PairingError::Silent)?;
+            let frame =
+                timeout(frame_timeout, read_frame(&mut io)).await.map_err(|_| PairingError::Silent)?;
             match frame.map_err(|_| PairingError::Cut { spent: pairing.is_code_used() })? {
                 Some(frame) => pairing.handle_frame(&frame, now()),
                 None => Err(PairingError::OutOfTurn),
             }
         };
-        match done {
-            Ok(more) => acts = more,
+
+        match result {
+            Ok(more) => actions = more,
             Err(error) => {
                 // The other side may be gone already.
-                let _ = timeout(patience, send_frame(&mut io, &Pairing::error_frame(&error))).await;
+                let _ = timeout(frame_timeout, send_frame(&mut io, &Pairing::error_frame(&error))).await;
                 return Err(error);
             }
         }
@@ -95,7 +106,7 @@ async fn send_frame(io: &mut (impl AsyncWrite + Unpin), frame: &[u8]) -> io::Res
     io.flush().await
 }
 
-/// The next frame; `None` if it is too long.
+/// Reads the next frame. Returns `None` if it is too long.
 async fn read_frame(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
     let length = io.read_u32().await? as usize;
     if length > FRAME_MAX {

@@ -1,4 +1,4 @@
-//! Two homes, and somebody in between.
+//! Tests of a pairing between two homes, also with an attacker in between.
 
 use super::*;
 use crate::vault::HomeKey;
@@ -34,7 +34,7 @@ fn bob() -> Introduction {
 /// The result on one side.
 type PairingResult = Result<Option<Paired>, PairingError>;
 
-/// One side with its acts carried out; `spent` counts how often the code was used.
+/// One side of a pairing, which carries out its actions. `spent` counts how often the code was used.
 struct Party<'a> {
     pairing: Pairing,
     spent: &'a Cell<u32>,
@@ -54,15 +54,15 @@ impl<'a> Party<'a> {
 
     /// Handles a frame; returns the frames to send.
     fn handle_frame(&mut self, frame: &[u8], now: u64) -> Result<Vec<Vec<u8>>, PairingError> {
-        let mut acts: VecDeque<PairingAction> = self.pairing.handle_frame(frame, now)?.into();
+        let mut actions: VecDeque<PairingAction> = self.pairing.handle_frame(frame, now)?.into();
         let mut sent = Vec::new();
-        while let Some(act) = acts.pop_front() {
-            match act {
+        while let Some(action) = actions.pop_front() {
+            match action {
                 PairingAction::Say(frame) => sent.push(frame),
                 PairingAction::Paired(paired) => self.paired = Some(*paired),
                 PairingAction::Burn => {
                     self.spent.set(self.spent.get() + 1);
-                    acts.extend(self.pairing.code_recorded_as_used(self.spent.get() == 1)?);
+                    actions.extend(self.pairing.code_recorded_as_used(self.spent.get() == 1)?);
                 }
             }
         }
@@ -81,10 +81,12 @@ fn meet(
     let mut host = Party::host(invitation, spent);
     let unused = Cell::new(0);
     let (mut guest, first) = Party::guest(typed, &unused);
+
     let mut frames = VecDeque::from([(true, first)]);
     let mut guest_error = None;
     let mut host_error = None;
     let mut number = 0;
+
     while let Some((to_host, frame)) = frames.pop_front() {
         number += 1;
         let Some(frame) = between(number, frame) else { break };
@@ -103,11 +105,15 @@ fn meet(
             }
         }
     }
-    let came = |side: Party, error: Option<PairingError>| error.map_or(Ok(side.paired), Err);
-    (came(guest, guest_error), came(host, host_error))
+
+    let result = |side: Party, error: Option<PairingError>| match error {
+        Some(error) => Err(error),
+        None => Ok(side.paired),
+    };
+    (result(guest, guest_error), result(host, host_error))
 }
 
-fn nobody(_: usize, frame: Vec<u8>) -> Option<Vec<u8>> {
+fn pass_through(_: usize, frame: Vec<u8>) -> Option<Vec<u8>> {
     Some(frame)
 }
 
@@ -120,17 +126,20 @@ fn the_right_code_pairs_both_homes_and_both_see_the_same_words() {
         seen.extend_from_slice(&frame);
         Some(frame)
     });
+
     let guest = guest.unwrap().unwrap();
     let host = host.unwrap().unwrap();
     assert_eq!((guest.friend, host.friend), (alice(), bob()));
     assert_eq!(guest.words, host.words);
     assert_eq!(spent.get(), 1);
+
     // An eavesdropper learns neither the names nor the code.
     let has = |text: &str| seen.windows(text.len()).any(|w| w == text.as_bytes());
     assert!(!has("alice") && !has("bob") && !has(&invitation.code.to_string()));
+
     // Another pairing has other words.
     let again = Cell::new(0);
-    let (other, _) = meet(&invitation.code, &invitation, &again, nobody);
+    let (other, _) = meet(&invitation.code, &invitation, &again, pass_through);
     assert_ne!(other.unwrap().unwrap().words, guest.words);
 }
 
@@ -147,8 +156,9 @@ fn a_wrong_code_uses_one_guess_and_reveals_nothing() {
     assert!(matches!(guest, Err(PairingError::WrongCode)), "{guest:?}");
     // Hello, half, proof, no: the host has not introduced itself.
     assert_eq!((refusal_frame, spent.get()), (4, 1));
+
     // The right code comes too late.
-    let (guest, host) = meet(&invitation.code, &invitation, &spent, nobody);
+    let (guest, host) = meet(&invitation.code, &invitation, &spent, pass_through);
     assert!(matches!(host, Err(PairingError::Burnt)), "{host:?}");
     assert!(matches!(guest, Err(PairingError::Burnt)), "{guest:?}");
 }
@@ -157,12 +167,14 @@ fn a_wrong_code_uses_one_guess_and_reveals_nothing() {
 fn a_pairing_code_works_once_and_expires() {
     let invitation = Invitation::generate(NOW, TTL);
     let spent = Cell::new(0);
-    assert!(meet(&invitation.code, &invitation, &spent, nobody).1.unwrap().is_some());
-    let (guest, host) = meet(&invitation.code, &invitation, &spent, nobody);
+    assert!(meet(&invitation.code, &invitation, &spent, pass_through).1.unwrap().is_some());
+    let (guest, host) = meet(&invitation.code, &invitation, &spent, pass_through);
     assert!(matches!(host, Err(PairingError::Burnt)) && matches!(guest, Err(PairingError::Burnt)));
+
     let old = Invitation::generate(NOW - TTL, TTL);
-    let (guest, host) = meet(&old.code, &old, &Cell::new(0), nobody);
+    let (guest, host) = meet(&old.code, &old, &Cell::new(0), pass_through);
     assert!(matches!(host, Err(PairingError::Expired)) && matches!(guest, Err(PairingError::Expired)));
+
     // A code that expires between the first frame and the proof was not guessed at.
     let spent = Cell::new(0);
     let mut host = Party::host(&invitation, &spent);
@@ -189,9 +201,10 @@ fn two_simultaneous_guests_share_one_guess() {
             (host, proof)
         })
         .collect();
-    let came: Vec<_> = sides.iter_mut().map(|(host, proof)| host.handle_frame(proof, NOW)).collect();
-    assert!(matches!(came[0], Err(PairingError::WrongCode)));
-    assert!(came[1..].iter().all(|one| matches!(one, Err(PairingError::Burnt))), "{came:?}");
+
+    let results: Vec<_> = sides.iter_mut().map(|(host, proof)| host.handle_frame(proof, NOW)).collect();
+    assert!(matches!(results[0], Err(PairingError::WrongCode)));
+    assert!(results[1..].iter().all(|one| matches!(one, Err(PairingError::Burnt))), "{results:?}");
 }
 
 #[test]
@@ -203,18 +216,21 @@ fn recorded_frames_cannot_be_replayed() {
         Some(frame)
     });
     assert_eq!(record.len(), 6);
-    // Replayed to the host, which for once accepts the same code again.
+
+    // The frames are replayed to the host, which for once accepts the same code again.
     let spent = Cell::new(0);
     let mut host = Party::host(&invitation, &spent);
     host.handle_frame(&record[0], NOW).unwrap();
     assert!(matches!(host.handle_frame(&record[2], NOW), Err(PairingError::WrongCode)));
     assert!(host.handle_frame(&record[4], NOW).is_err() && host.paired.is_none());
-    // Replayed to a guest.
+
+    // The frames are replayed to a guest.
     let unused = Cell::new(0);
     let (mut guest, _) = Party::guest(&invitation.code, &unused);
     guest.handle_frame(&record[1], NOW).unwrap();
     assert!(matches!(guest.handle_frame(&record[3], NOW), Err(PairingError::WrongCode)));
     assert!(guest.handle_frame(&record[5], NOW).is_err() && guest.paired.is_none());
+
     // Each side gets its own frames back.
     let (mut guest, first) = Party::guest(&invitation.code, &unused);
     assert!(guest.handle_frame(&first, NOW).is_err());
@@ -231,6 +247,7 @@ fn changed_frames_never_pair_a_home_with_a_stranger() {
         lengths.push(frame.len());
         Some(frame)
     });
+
     for (number, length) in (1..).zip(lengths) {
         for at in (0..length).filter(|at| *at < 40 || at % 17 == 0 || at + 20 > length) {
             let (guest, host) = meet(&invitation.code, &invitation, &Cell::new(0), |n, mut frame| {
@@ -239,9 +256,9 @@ fn changed_frames_never_pair_a_home_with_a_stranger() {
                 }
                 Some(frame)
             });
-            for (came, expected) in [(&guest, alice()), (&host, bob())] {
+            for (result, expected) in [(&guest, alice()), (&host, bob())] {
                 let friend =
-                    came.as_ref().ok().and_then(|paired| paired.as_ref()).map(|paired| &paired.friend);
+                    result.as_ref().ok().and_then(|paired| paired.as_ref()).map(|paired| &paired.friend);
                 assert!(friend.is_none_or(|friend| *friend == expected), "frame {number}, byte {at}");
             }
             // If only the last frame is lost, the host knows the guest but not the other way round.
@@ -255,8 +272,8 @@ fn changed_frames_never_pair_a_home_with_a_stranger() {
 fn an_attacker_who_knows_the_code_causes_different_words() {
     let invitation = Invitation::generate(NOW, TTL);
     let mallory = Cell::new(0);
-    let as_host = meet(&invitation.code, &invitation, &Cell::new(0), nobody);
-    let as_guest = meet(&invitation.code, &invitation, &mallory, nobody);
+    let as_host = meet(&invitation.code, &invitation, &Cell::new(0), pass_through);
+    let as_guest = meet(&invitation.code, &invitation, &mallory, pass_through);
     let guest_sees = as_host.0.unwrap().unwrap().words;
     let host_sees = as_guest.1.unwrap().unwrap().words;
     assert_ne!(guest_sees, host_sees);
@@ -287,26 +304,30 @@ fn unexpected_frames_are_refused() {
         let (mut guest, _) = Party::guest(&invitation.code, &spent);
         assert!(guest.handle_frame(frame, NOW).is_err(), "{frame:?}");
     }
+
     let spent = Cell::new(0);
     let mut host = Party::host(&invitation, &spent);
     assert!(matches!(host.handle_frame(&[1, 9, 0, 0], NOW), Err(PairingError::Version(9))));
     let (mut guest, _) = Party::guest(&invitation.code, &spent);
     let refusal = [&[FrameKind::No as u8], reason(&PairingError::Version(9))].concat();
     assert!(matches!(guest.handle_frame(&refusal, NOW), Err(PairingError::VersionRefused)));
+
     // Nothing is accepted after an error.
     let (_, first) = Party::guest(&invitation.code, &spent);
     assert!(matches!(host.handle_frame(&first, NOW), Err(PairingError::OutOfTurn)));
+
     // A pairing that waits for no record of the code can't get one.
     assert!(Pairing::host(invitation, alice()).code_recorded_as_used(true).is_err());
 }
 
 #[test]
 fn invalid_introductions_are_refused_with_the_reason() {
-    let read = |it: &Introduction| Introduction::read(&it.text().unwrap(), &alice());
+    let read = |introduction: &Introduction| Introduction::read(&introduction.text().unwrap(), &alice());
     assert_eq!(read(&bob()), Ok(bob()));
     assert_eq!(read(&home("alice", 2)), Err(IntroductionError::SameName(alice().home)));
     assert_eq!(read(&home("bob", 1)), Err(IntroductionError::Myself));
     assert_eq!(read(&Introduction { version: 2, ..bob() }), Err(IntroductionError::Version(2)));
+
     for bad in ["", "a b", "a\n", &"x".repeat(256), "é"] {
         assert_eq!(
             read(&Introduction { addresses: vec![bad.into()], ..bob() }),
@@ -320,7 +341,7 @@ fn invalid_introductions_are_refused_with_the_reason() {
     assert!(matches!(Introduction::read(b"{}", &alice()), Err(IntroductionError::Unreadable(_))));
 }
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 async fn pairing_over_a_stream_succeeds_on_both_sides() {
@@ -328,8 +349,8 @@ async fn pairing_over_a_stream_succeeds_on_both_sides() {
     let (one, other) = tokio::io::duplex(64);
     let code = invitation.code.clone();
     let (guest, host) = tokio::join!(
-        guest(one, &code, bob(), no_objection(), PATIENCE),
-        host(other, invitation, alice(), no_objection(), async || Ok(true), || NOW, PATIENCE)
+        guest(one, &code, bob(), no_objection(), FRAME_TIMEOUT),
+        host(other, invitation, alice(), no_objection(), async || Ok(true), || NOW, FRAME_TIMEOUT)
     );
     let guest = guest.unwrap();
     let host = host.unwrap();
@@ -343,7 +364,7 @@ async fn a_code_is_tried_only_after_its_use_was_recorded() {
     let (one, other) = tokio::io::duplex(64);
     let code = invitation.code.clone();
     let (guest, host) = tokio::join!(
-        guest(one, &code, bob(), no_objection(), PATIENCE),
+        guest(one, &code, bob(), no_objection(), FRAME_TIMEOUT),
         host(
             other,
             invitation,
@@ -351,7 +372,7 @@ async fn a_code_is_tried_only_after_its_use_was_recorded() {
             no_objection(),
             async || Err(io::Error::other("no quorum")),
             || NOW,
-            PATIENCE
+            FRAME_TIMEOUT
         )
     );
     assert!(matches!(host, Err(PairingError::Unwritten(_))), "{host:?}");
@@ -363,17 +384,20 @@ async fn silence_oversized_frames_and_broken_streams_end_a_pairing() {
     let invitation = Invitation::generate(NOW, TTL);
     let (silent, other) = tokio::io::duplex(64);
     let soon = Duration::from_millis(300);
-    let came =
+    let result =
         host(other, invitation.clone(), alice(), no_objection(), async || Ok(true), || NOW, soon).await;
-    assert!(matches!(came, Err(PairingError::Silent)), "{came:?}");
+    assert!(matches!(result, Err(PairingError::Silent)), "{result:?}");
     drop(silent);
-    let came = guest(tokio::io::empty(), &invitation.code, bob(), no_objection(), PATIENCE).await;
-    assert!(matches!(came, Err(PairingError::Cut { spent: false })), "{came:?}");
+
+    let result = guest(tokio::io::empty(), &invitation.code, bob(), no_objection(), FRAME_TIMEOUT).await;
+    assert!(matches!(result, Err(PairingError::Cut { spent: false })), "{result:?}");
+
     let (mut flood, other) = tokio::io::duplex(64);
     use tokio::io::AsyncWriteExt;
     flood.write_all(&u32::MAX.to_be_bytes()).await.unwrap();
-    let came = host(other, invitation, alice(), no_objection(), async || Ok(true), || NOW, PATIENCE).await;
-    assert!(matches!(came, Err(PairingError::OutOfTurn)), "{came:?}");
+    let result =
+        host(other, invitation, alice(), no_objection(), async || Ok(true), || NOW, FRAME_TIMEOUT).await;
+    assert!(matches!(result, Err(PairingError::OutOfTurn)), "{result:?}");
 }
 
 fn calling(name: &str, own: Introduction) -> Introduction {
@@ -389,8 +413,8 @@ async fn pair(
     let (one, other) = tokio::io::duplex(FRAME_MAX);
     let code = invitation.code.clone();
     let (guest, host) = tokio::join!(
-        guest(one, &code, guests, guests_objection, PATIENCE),
-        host(other, invitation, hosts, hosts_objection, async || Ok(true), || NOW, PATIENCE)
+        guest(one, &code, guests, guests_objection, FRAME_TIMEOUT),
+        host(other, invitation, hosts, hosts_objection, async || Ok(true), || NOW, FRAME_TIMEOUT)
     );
     [guest, host]
 }
@@ -402,11 +426,12 @@ async fn two_homes_of_one_name_pair_only_if_each_has_another_name_for_the_other(
     let naming_one = calling("annas", one.clone());
     let naming_other = calling("bobs", other.clone());
     for (guest, host) in [(&one, &other), (&naming_one, &other), (&one, &naming_other)] {
-        for came in pair((guest.clone(), no_objection()), (host.clone(), no_objection())).await {
-            let error = came.unwrap_err();
+        for result in pair((guest.clone(), no_objection()), (host.clone(), no_objection())).await {
+            let error = result.unwrap_err();
             assert!(error.failure().is_some() && error.to_string().contains("invite --as NAME"), "{error}");
         }
     }
+
     let [guest, host] =
         pair((naming_one.clone(), no_objection()), (naming_other.clone(), no_objection())).await;
     assert_eq!(naming_one.name_for(&guest.unwrap().friend).as_str(), "annas");
@@ -415,14 +440,17 @@ async fn two_homes_of_one_name_pair_only_if_each_has_another_name_for_the_other(
 
 #[tokio::test]
 async fn an_objection_of_either_home_ends_the_pairing_in_both() {
-    let objection =
-        || -> Objection { Box::new(|it: &Introduction| Some(FriendRefusal::NameOfPlace(it.home.clone()))) };
+    let objection = || -> Objection {
+        Box::new(|introduction: &Introduction| Some(FriendRefusal::NameOfPlace(introduction.home.clone())))
+    };
     let [guest, host] = pair((bob(), objection()), (alice(), no_objection())).await;
     assert_eq!(guest.unwrap_err().problem().text, "a place for backups is called alice");
     assert!(matches!(host, Err(PairingError::NameRefused)), "{host:?}");
+
     let [guest, host] = pair((bob(), no_objection()), (alice(), objection())).await;
     assert_eq!(host.unwrap_err().problem().text, "a place for backups is called bob");
     assert!(matches!(guest, Err(PairingError::NameRefused)), "{guest:?}");
+
     // Without the code nobody can report a clash to a host.
     let mut host = Pairing::host(Invitation::generate(NOW, TTL), alice());
     assert_eq!(host.handle_frame(&[FrameKind::No as u8, 5, 3], NOW).unwrap_err().failure(), None);

@@ -1,6 +1,6 @@
-//! Whose a place is. Each generation of a home leaves a signed *claim* there before it writes. The claim has the names of
-//! home and place, which a recovery needs for the password. Its number counts the claims of the home's earlier kits, which
-//! the present one can't tell from those of another home.
+//! Records which home a place belongs to. Each generation of a home leaves a signed *claim* there before it writes. The
+//! claim has the names of home and place, which a recovery needs for the password. Its number counts the claims of the
+//! home's earlier kits, which the present kit can't tell from those of another home.
 
 use super::error::PlaceError;
 use super::files::RepositoryFile;
@@ -18,7 +18,7 @@ use thermidor_model::name::{HomeName, UnixMs};
 /// Claims are stored as the keys of this repository, so an append-only server keeps them.
 pub(super) const CLAIMS: &str = "home.claims";
 
-/// One copy of a home. A later one is greater.
+/// One copy of a home. A later copy compares as greater.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Writer {
     pub generation: u64,
@@ -35,17 +35,26 @@ pub struct OwnPlace {
     pub kit: Kit,
     /// The latest copy of the home that has written there.
     pub last_writer: Writer,
-    /// The folder of a friend's vault has its heads here.
+    /// The folder with the heads, if the place is a copy of a friend's vault.
     pub(super) vault_records: Option<PathBuf>,
 }
 
+/// The claims at a place, as one kit sees them.
 struct Claims {
-    /// The latest one that the kit has signed.
-    own: Option<(Writer, RepositoryFile, Statement)>,
+    /// The latest claim that the kit has signed.
+    own: Option<OwnClaim>,
+    /// The number of intact claims that are not this kit's.
     others: u64,
 }
 
-pub(super) fn opened(signed: &SignedStatement, kit: &Kit) -> Option<Statement> {
+struct OwnClaim {
+    writer: Writer,
+    file: RepositoryFile,
+    statement: Statement,
+}
+
+/// Returns the statement if this kit has signed it.
+pub(super) fn verify_with_kit(signed: &SignedStatement, kit: &Kit) -> Option<Statement> {
     kit.signer().ok()?.public().verify(signed).ok()
 }
 
@@ -54,15 +63,15 @@ impl Claims {
         let mut own = Vec::new();
         let mut others = 0;
         for (file, signed) in store.statements(CLAIMS, BlobKind::Keys).await? {
-            match signed.map(|signed| opened(&signed, kit)) {
+            match signed.map(|signed| verify_with_kit(&signed, kit)) {
                 Some(Some(claim @ Statement { generation, says: StatementBody::Mine { since }, .. })) => {
-                    own.push((Writer { generation, since }, file, claim));
+                    own.push(OwnClaim { writer: Writer { generation, since }, file, statement: claim });
                 }
                 Some(_) => others += 1,
                 None => tracing::warn!(file = file.path(), "a claim at a place for backups is damaged"),
             }
         }
-        Ok(Self { own: own.into_iter().max_by_key(|(writer, ..)| *writer), others })
+        Ok(Self { own: own.into_iter().max_by_key(|claim| claim.writer), others })
     }
 }
 
@@ -72,7 +81,8 @@ impl OwnPlace {
         let mut error = PlaceError::Unprepared;
         for kit in kits {
             let claims = Claims::at(&store, kit).await?;
-            if let Some((last_writer, file, Statement { home, vault: name, .. })) = claims.own {
+            if let Some(OwnClaim { writer: last_writer, file, statement }) = claims.own {
+                let Statement { home, vault: name, .. } = statement;
                 if let Store::Folder(folder) = &mut store {
                     folder.claim = Some(file);
                 }
@@ -85,7 +95,7 @@ impl OwnPlace {
         Err(error)
     }
 
-    /// Fails if it is another place of this home.
+    /// Returns the place if it has this name. Fails if it is another place of this home.
     pub fn named(self, name: &HomeName) -> Result<Self, PlaceError> {
         if self.name == *name { Ok(self) } else { Err(PlaceError::OtherPlace(self.name)) }
     }
@@ -112,6 +122,7 @@ impl OwnPlace {
             place.add_claim(kit, writer, 0).await?;
             return Ok(place);
         }
+
         let place = Self::open(store, std::slice::from_ref(kit)).await?.named(name)?;
         place.claim(writer).await?;
         place.test().await?;
@@ -127,8 +138,10 @@ impl OwnPlace {
                 PlaceError::NotFound => PlaceError::failed("the server does not know this address"),
                 error => error,
             })?;
+
         let part = http::whole(self.store.read(&file, 8..16).await?).await?;
         self.store.remove(&file).await?;
+
         if part == content[8..16] {
             Ok(())
         } else {
@@ -139,12 +152,18 @@ impl OwnPlace {
     /// Makes sure that neither another home nor a later copy of this one uses the place, and shuts earlier copies out.
     pub(super) async fn claim(&self, writer: Writer) -> Result<(), PlaceError> {
         let Claims { own, others } = Claims::at(&self.store, &self.kit).await?;
-        match own.ok_or(PlaceError::Unprepared)? {
-            (last, ..) if last > writer => Err(PlaceError::Superseded),
-            (_, _, claim) if others > claim.number => Err(PlaceError::Foreign),
-            (last, _, claim) if last < writer => self.add_claim(&self.kit, writer, claim.number).await,
-            _ => Ok(()),
+        let OwnClaim { writer: last, statement, .. } = own.ok_or(PlaceError::Unprepared)?;
+        if last > writer {
+            return Err(PlaceError::Superseded);
         }
+        if others > statement.number {
+            return Err(PlaceError::Foreign);
+        }
+
+        if last < writer {
+            self.add_claim(&self.kit, writer, statement.number).await?;
+        }
+        Ok(())
     }
 
     /// From now on the place opens with a new kit, and nothing is written with the present one.
@@ -163,13 +182,15 @@ impl OwnPlace {
         let claim = Statement::about_home(&between, generation, number, StatementBody::Mine { since });
         let signed = kit.signer().and_then(|signer| signer.sign(&claim)).map_err(PlaceError::failed)?;
         let text = serde_json::to_string(&signed).map_err(PlaceError::failed)?;
-        // Nothing opens without a claim, so there are two. Files are named by their content.
+
+        // Nothing opens without a claim, so two copies are stored. They must differ, since their hashes name them.
         for copy in [format!("{text}\n"), text] {
-            match self.store.put(CLAIMS, BlobKind::Keys, copy.into_bytes()).await {
-                // Another task has stored the same claim at the same moment.
-                Err(_)
-                    if Claims::at(&self.store, kit).await?.own.is_some_and(|(.., there)| there == claim) => {}
-                stored => drop(stored?),
+            if let Err(error) = self.store.put(CLAIMS, BlobKind::Keys, copy.into_bytes()).await {
+                // Another task may have stored the same claim at the same moment.
+                let stored = Claims::at(&self.store, kit).await?.own;
+                if stored.is_none_or(|stored| stored.statement != claim) {
+                    return Err(error);
+                }
             }
         }
         Ok(())
@@ -181,13 +202,17 @@ impl OwnPlace {
 
     /// Finds this home's backups in a copy of a friend's vault, or of its own folder there. Blocks on the disk.
     pub fn in_vault_folder(folder: &Path, kit: &Kit) -> Result<Option<Self>, PlaceError> {
-        let homes =
-            std::fs::read_dir(folder.join("friends")).into_iter().flatten().flatten().map(|it| it.path());
-        let mut found = Ok(None);
+        let homes = std::fs::read_dir(folder.join("friends"))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
+        let mut result = Ok(None);
+
         for space in homes.chain([folder.to_owned()]).filter(|space| space.is_dir()) {
             let records = space.join("records");
             let Some(head) = vault_head(&records, HOME_ITSELF)? else { continue };
-            if let Some(Statement { home, vault: name, generation, .. }) = opened(&head, kit) {
+            if let Some(Statement { home, vault: name, generation, .. }) = verify_with_kit(&head, kit) {
                 let store = Store::Folder(FolderStore::of_repositories(space.join("repo")));
                 let last_writer = Writer { generation, since: 0 };
                 return Ok(Some(Self {
@@ -199,15 +224,15 @@ impl OwnPlace {
                     vault_records: Some(records),
                 }));
             }
-            found = Err(PlaceError::Foreign);
+            result = Err(PlaceError::Foreign);
         }
-        found
+        result
     }
 }
 
 pub(super) fn vault_head(records: &Path, repository: &str) -> Result<Option<SignedStatement>, PlaceError> {
-    Ok(read_if_there(&records.join(format!("head-{repository}")))?
-        .and_then(|it| serde_json::from_slice(&it).ok()))
+    let content = read_if_there(&records.join(format!("head-{repository}")))?;
+    Ok(content.and_then(|content| serde_json::from_slice(&content).ok()))
 }
 
 /// The link to a copy of a friend's vault from which the radiator with that data folder has recovered its home.

@@ -7,10 +7,10 @@ use super::files::RepositoryFile;
 use crate::vault::{BlobKind, BlobName, DeletionScope, Listing};
 use futures::{StreamExt, TryStreamExt, stream};
 
-const REMOVALS_AT_ONCE: usize = 4;
+const CONCURRENT_REMOVALS_MAX: usize = 4;
 
 impl OwnPlace {
-    /// Returns `false` if a backup has used the repository since the list was computed.
+    /// Deletes the named blobs. Returns `false` if a backup has used the repository since the list was computed.
     pub(super) async fn delete(
         &self,
         repository: &str,
@@ -19,6 +19,7 @@ impl OwnPlace {
     ) -> Result<bool, PlaceError> {
         // A backup that ends meanwhile shows by its lock or by its snapshot.
         const SIGNS_OF_USE: [BlobKind; 2] = [BlobKind::Locks, BlobKind::Snapshots];
+
         let before = self.listing(repository, &BlobKind::ALL).await?;
         if scope.as_ref().is_some_and(|scope| scope.listing != before.fingerprint()) {
             return Ok(false);
@@ -26,17 +27,19 @@ impl OwnPlace {
         if before.names(BlobKind::Keys).all(|key| named.contains(&(BlobKind::Keys, key))) {
             return Err(PlaceError::failed("the last key of a repository is never deleted"));
         }
+
         for kind in [BlobKind::Keys, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data] {
-            let going = Vec::from_iter(named.iter().filter(|(of, _)| *of == kind).map(|(_, name)| *name));
-            // Only a backup that has read the old index can rely on these.
-            if matches!(kind, BlobKind::Index | BlobKind::Data) && !going.is_empty() {
+            let names: Vec<_> = named.iter().filter(|(of, _)| *of == kind).map(|(_, name)| *name).collect();
+            // A backup that has read the old index may rely on the index files and packs that are to be deleted.
+            if matches!(kind, BlobKind::Index | BlobKind::Data) && !names.is_empty() {
                 let now = self.listing(repository, &SIGNS_OF_USE).await?;
                 if now.sizes.keys().any(|blob| !before.sizes.contains_key(blob)) {
                     return Ok(false);
                 }
             }
-            self.remove_all(repository, kind, going).await?;
+            self.remove_all(repository, kind, names).await?;
         }
+
         if scope.is_some_and(|scope| scope.abandons) && self.remove_if_empty(repository).await? {
             self.replace_head(repository, None).await?;
         }
@@ -45,11 +48,11 @@ impl OwnPlace {
 
     /// Removes the config and the keys of a repository that has nothing else; returns whether that is so.
     pub(super) async fn remove_if_empty(&self, repository: &str) -> Result<bool, PlaceError> {
-        let left = self.listing(repository, &BlobKind::ALL).await?;
-        let is_empty = left.sizes.keys().all(|(kind, _)| *kind == BlobKind::Keys);
-        if is_empty && !left.sizes.is_empty() {
+        let remaining = self.listing(repository, &BlobKind::ALL).await?;
+        let is_empty = remaining.sizes.keys().all(|(kind, _)| *kind == BlobKind::Keys);
+        if is_empty && !remaining.sizes.is_empty() {
             self.store.remove(&RepositoryFile::config(repository)).await?;
-            self.remove_all(repository, BlobKind::Keys, left.names(BlobKind::Keys).collect()).await?;
+            self.remove_all(repository, BlobKind::Keys, remaining.names(BlobKind::Keys).collect()).await?;
         }
         Ok(is_empty)
     }
@@ -62,7 +65,7 @@ impl OwnPlace {
     ) -> Result<(), PlaceError> {
         let remove =
             |name| async move { self.store.remove(&RepositoryFile::blob(repository, kind, name)).await };
-        stream::iter(names).map(remove).buffer_unordered(REMOVALS_AT_ONCE).try_collect().await
+        stream::iter(names).map(remove).buffer_unordered(CONCURRENT_REMOVALS_MAX).try_collect().await
     }
 
     async fn listing(&self, repository: &str, kinds: &[BlobKind]) -> Result<Listing, PlaceError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_fault::PlaceFault;
 
-/// It travels between radiators when a disk is plugged into another one.
+/// Why a place can't be used. The error travels between radiators when a disk is plugged into another one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum PlaceError {
     #[error("its disk is not mounted at {0}")]
@@ -39,10 +39,10 @@ pub enum PlaceError {
     OtherHostKey,
     #[error("the server shows another certificate than that in `certificate:`")]
     OtherCertificate,
-    /// With why, as words that follow "the certificate".
+    /// Holds the reason, as text that follows "the server's certificate".
     #[error("the server's certificate {0}")]
     UntrustedCertificate(String),
-    /// With the provider's words.
+    /// Holds the provider's message.
     #[error("a cap of your account there is reached ({0})")]
     CapReached(String),
     #[error(
@@ -69,7 +69,7 @@ pub enum PlaceError {
 }
 
 impl PlaceError {
-    /// `None`: its own text says what to do.
+    /// Returns the kind of fault, or `None` if the error's own message says what to do.
     pub fn fault(&self) -> Option<PlaceFault> {
         Some(match self {
             Self::NotSetUp { .. } | Self::Superseded => return None,
@@ -110,15 +110,15 @@ impl From<io::Error> for PlaceError {
     }
 }
 
-pub(super) async fn within<T>(
-    limit: Duration,
+pub(super) async fn with_timeout<T>(
+    timeout: Duration,
     work: impl Future<Output = Result<T, PlaceError>>,
 ) -> Result<T, PlaceError> {
-    tokio::time::timeout(limit, work).await.map_err(|_| PlaceError::Silent(limit.as_secs()))?
+    tokio::time::timeout(timeout, work).await.map_err(|_| PlaceError::Silent(timeout.as_secs()))?
 }
 
 /// Turns a missing file or folder into `None`.
-pub(super) fn if_there<T>(result: Result<T, PlaceError>) -> Result<Option<T>, PlaceError> {
+pub(super) fn if_exists<T>(result: Result<T, PlaceError>) -> Result<Option<T>, PlaceError> {
     match result {
         Err(PlaceError::NotFound) => Ok(None),
         result => result.map(Some),

@@ -10,15 +10,15 @@ use serde::{Deserialize, Serialize};
 pub const TOP: &str = "thermidor";
 
 /// The content of a file while it travels.
-pub(super) type Pieces = BoxStream<'static, Result<Bytes, PlaceError>>;
+pub(super) type ChunkStream = BoxStream<'static, Result<Bytes, PlaceError>>;
 
-/// Names with their sizes.
+/// The names of files, with their sizes.
 pub(super) type NamesAndSizes = Vec<(BlobName, u64)>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RepositoryFile {
     pub repository: String,
-    /// `None` is the config.
+    /// The file's kind and name, or `None` for the repository's config.
     pub blob: Option<(BlobKind, BlobName)>,
 }
 
@@ -48,12 +48,13 @@ impl RepositoryFile {
     }
 }
 
-/// Whether a folder in `data` is one of restic's. A NAS or a desktop adds its own anywhere, which may not even be readable.
+/// Whether a folder in `data` is one of restic's. A NAS or a desktop adds folders of its own anywhere, which may not
+/// even be readable.
 pub(super) fn is_pack_folder(name: &str) -> bool {
     name.len() == 2 && is_hexadecimal(name)
 }
 
-/// Whether a file among the unfinished ones is ours. These are named by random numbers.
+/// Whether a file in the folder of unfinished uploads is ours. Our uploads are named by random numbers.
 pub(super) fn is_upload(name: &str) -> bool {
     is_hexadecimal(name)
 }

@@ -1,8 +1,8 @@
 //! A place that is a folder, on this radiator or on another one.
 
 use super::error::PlaceError;
-use super::files::{Pieces, RepositoryFile, TOP};
-use super::folder_access::{FolderAction, FolderAnswer, FolderRequest, PIECE};
+use super::files::{ChunkStream, RepositoryFile, TOP};
+use super::folder_access::{CHUNK_BYTES, FolderAction, FolderAnswer, FolderRequest};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -18,9 +18,9 @@ pub type FolderCarrier =
 #[derive(Clone)]
 pub struct FolderStore {
     carrier: FolderCarrier,
-    /// The radiator that has the folder; `None`: this machine.
+    /// The radiator that has the folder, or `None` for this machine.
     pub radiator: Option<NodeId>,
-    /// Once it is known, nothing is done on a disk that lacks this file.
+    /// The file of the place's claim. Once it is known, nothing is done on a disk that lacks it.
     pub(super) claim: Option<RepositoryFile>,
 }
 
@@ -37,7 +37,7 @@ impl FolderStore {
         Self::through(None, Arc::new(move |request| request.carry_out_in(top.clone()).boxed()))
     }
 
-    pub(super) async fn ask(&self, action: FolderAction) -> Result<FolderAnswer, PlaceError> {
+    pub(super) async fn perform(&self, action: FolderAction) -> Result<FolderAnswer, PlaceError> {
         self.send(action, Bytes::new()).await
     }
 
@@ -49,30 +49,36 @@ impl FolderStore {
         (self.carrier)(FolderRequest { claim: self.claim.clone(), action, content }).await
     }
 
-    pub(super) fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Pieces {
+    pub(super) fn read(&self, file: &RepositoryFile, range: Range<u64>) -> ChunkStream {
         let store = self.clone();
         let file = file.clone();
         let end = range.end;
-        let piece = move |offset| {
+
+        let read_chunk = move |offset| {
             let store = store.clone();
             let action = FolderAction::Read { file: file.clone(), offset, length: end - offset };
-            async move { Ok(store.ask(action).await?.content) }
+            async move { Ok(store.perform(action).await?.content) }
         };
-        stream::iter(range.step_by(PIECE as usize)).then(piece).boxed()
+        stream::iter(range.step_by(CHUNK_BYTES as usize)).then(read_chunk).boxed()
     }
 
-    pub(super) async fn write(&self, file: &RepositoryFile, mut pieces: Pieces) -> Result<(), PlaceError> {
+    pub(super) async fn write(
+        &self,
+        file: &RepositoryFile,
+        mut chunks: ChunkStream,
+    ) -> Result<(), PlaceError> {
         let upload = rand::random();
         let mut offset = 0;
         let mut is_last = false;
         while !is_last {
             let mut content = Vec::new();
-            while (content.len() as u64) < PIECE && !is_last {
-                match pieces.try_next().await? {
-                    Some(piece) => content.extend_from_slice(&piece),
+            while (content.len() as u64) < CHUNK_BYTES && !is_last {
+                match chunks.try_next().await? {
+                    Some(chunk) => content.extend_from_slice(&chunk),
                     None => is_last = true,
                 }
             }
+
             let action = FolderAction::Write { file: file.clone(), upload, offset, is_last };
             offset += content.len() as u64;
             self.send(action, content.into()).await?;

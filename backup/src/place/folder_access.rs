@@ -1,7 +1,7 @@
-//! What the radiator with a backup disk does on it. Each request stands alone, so any radiator can send it, and the disk
-//! can be unmounted between two. It needs nothing that exFAT or a network share lacks, and follows no link.
+//! What the radiator with a backup disk does on it. Each request stands alone, so any radiator can send it, and the
+//! disk can be unmounted between two. It needs nothing that exFAT or a network share lacks, and follows no link.
 
-use super::error::{PlaceError, if_there, within};
+use super::error::{PlaceError, if_exists, with_timeout};
 use super::files::{NamesAndSizes, RepositoryFile, TOP, is_pack_folder, is_upload, unfinished_folder};
 use crate::vault::verification::is_damage;
 use crate::vault::{BlobKind, BlobName};
@@ -21,9 +21,9 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::remove_if_there;
 use tokio::sync::{Semaphore, oneshot};
 
-/// Bytes of a file in one request.
-pub(super) const PIECE: u64 = 512 << 10;
-/// A share that hangs keeps this many threads at most.
+/// How many bytes of a file travel in one request.
+pub(super) const CHUNK_BYTES: u64 = 512 << 10;
+/// The most threads that work on one folder, and so the most that a hanging share can block.
 const THREADS_MAX: usize = 16;
 
 static THREADS: Mutex<BTreeMap<PathBuf, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
@@ -36,7 +36,7 @@ pub struct FolderRequest {
     /// The file by which the right disk is recognised.
     pub(super) claim: Option<RepositoryFile>,
     pub(super) action: FolderAction,
-    /// What is written.
+    /// The bytes to write.
     #[serde(skip)]
     pub content: Bytes,
 }
@@ -53,7 +53,7 @@ pub(super) enum FolderAction {
         offset: u64,
         length: u64,
     },
-    /// Adds to the upload of that number. The last piece gives the file its name.
+    /// Adds to the upload of that number. The last chunk gives the file its name.
     Write {
         file: RepositoryFile,
         upload: u64,
@@ -65,25 +65,26 @@ pub(super) enum FolderAction {
         repository: String,
     },
     FreeBytes,
-    /// Creates a small file unless the server has it, and answers with what it contains.
+    /// Creates a small file unless the server has it, and responds with what it contains.
     CreateOnce(RepositoryFile),
     Device,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[deprecated = "FolderAnswer=>FolderResponse"]
 pub struct FolderAnswer {
     pub(super) listed: NamesAndSizes,
     pub(super) size: u64,
-    /// What was read.
+    /// The bytes that were read.
     #[serde(skip)]
     pub content: Bytes,
 }
 
 impl FolderRequest {
-    /// A slow USB stick needs that long to write restic's five packs.
+    /// How long a request may take. A slow USB stick needs this long to write restic's five packs.
     pub const TIMEOUT: Duration = Duration::from_secs(110);
 
-    /// Carries it out on this machine, at the place with that address.
+    /// Carries the request out on this machine, at the place with that address.
     pub async fn carry_out(self, address: &str) -> Result<FolderAnswer, PlaceError> {
         self.carry_out_in(Path::new(address).join(TOP)).await
     }
@@ -91,39 +92,41 @@ impl FolderRequest {
     pub(super) async fn carry_out_in(self, top: PathBuf) -> Result<FolderAnswer, PlaceError> {
         let threads =
             THREADS.lock().entry(top.clone()).or_insert_with(|| Semaphore::new(THREADS_MAX).into()).clone();
-        within(Self::TIMEOUT, async {
+
+        with_timeout(Self::TIMEOUT, async {
             let permit = threads.acquire_owned().await.map_err(PlaceError::failed)?;
-            let (send, answer) = oneshot::channel();
-            // The runtime would wait for a thread of its own when the daemon ends.
+            let (sender, receiver) = oneshot::channel();
+            // This is not `spawn_blocking`, because the runtime would wait for that thread when the daemon ends.
             std::thread::Builder::new().spawn(move || {
-                let _nobody_waits = send.send(self.run(&top));
+                let _nobody_waits = sender.send(self.run(&top));
                 drop(permit);
             })?;
-            answer.await.map_err(PlaceError::failed)?
+            receiver.await.map_err(PlaceError::failed)?
         })
         .await
     }
 
     fn run(self, path: &Path) -> Result<FolderAnswer, PlaceError> {
         let not_mounted = || PlaceError::NotMounted(path.parent().unwrap_or(path).display().to_string());
-        let top = if_there(OpenFolder::open(path).map_err(Into::into))?.ok_or_else(not_mounted)?;
+        let top = if_exists(OpenFolder::open(path).map_err(Into::into))?.ok_or_else(not_mounted)?;
         if let Some(claim) = &self.claim {
-            if_there(top.hold(claim.path()).map_err(Into::into))?.ok_or_else(not_mounted)?;
+            if_exists(top.hold(claim.path()).map_err(Into::into))?.ok_or_else(not_mounted)?;
         }
-        let mut answer = FolderAnswer::default();
+
+        let mut response = FolderAnswer::default();
         let folder = |path: String| top.folder(path)?.ok_or(PlaceError::NotFound);
         match self.action {
             FolderAction::List { repository, kind } => {
-                answer.listed = list(&folder(format!("{repository}/{}", kind.as_str()))?, kind)?;
+                response.listed = list(&folder(format!("{repository}/{}", kind.as_str()))?, kind)?;
             }
-            FolderAction::Size(file) => answer.size = top.hold(file.path())?.about.len(),
+            FolderAction::Size(file) => response.size = top.hold(file.path())?.about.len(),
             FolderAction::Read { file, offset, length } => {
-                let mut piece = vec![0; length.min(PIECE) as usize];
-                match top.file(file.path(), false)?.read_exact_at(&mut piece, offset) {
+                let mut chunk = vec![0; length.min(CHUNK_BYTES) as usize];
+                match top.file(file.path(), false)?.read_exact_at(&mut chunk, offset) {
                     Err(error) if is_damage(&error) => return Err(PlaceError::Unreadable),
                     read => read?,
                 }
-                answer.content = piece.into();
+                response.content = chunk.into();
             }
             FolderAction::Write { file, upload, offset, is_last } => {
                 let unfinished = make_folder(&top, &unfinished_folder(&file.repository))?;
@@ -135,18 +138,14 @@ impl FolderRequest {
                 };
                 written.write_all_at(&self.content, offset)?;
                 if is_last {
-                    finish(
-                        written,
-                        &unfinished.entry(&name),
-                        &make_folder(&top, &file.folder())?,
-                        &file.name(),
-                    )?;
+                    let target = make_folder(&top, &file.folder())?;
+                    finish_upload(written, &unfinished.entry(&name), &target, &file.name())?;
                 }
             }
             FolderAction::Remove(file) => {
-                let above = folder(file.folder())?;
-                fs::remove_file(above.entry(file.name()))?;
-                sync(&above)?;
+                let parent = folder(file.folder())?;
+                fs::remove_file(parent.entry(file.name()))?;
+                sync(&parent)?;
             }
             FolderAction::RemoveUnfinished { repository } => {
                 remove_uploads(&folder(unfinished_folder(&repository))?)?;
@@ -154,15 +153,15 @@ impl FolderRequest {
             FolderAction::FreeBytes => {
                 // Some shares report no size at all.
                 let space = DiskSpace::of_file(top.as_file())?;
-                answer.size = if space.size == 0 { u64::MAX } else { space.free };
+                response.size = if space.size == 0 { u64::MAX } else { space.free };
             }
             FolderAction::CreateOnce(file) => {
-                let above = make_folder(&top, &file.folder())?;
-                answer.content = create_once(&above, &file.name(), &self.content)?.into();
+                let parent = make_folder(&top, &file.folder())?;
+                response.content = create_once(&parent, &file.name(), &self.content)?.into();
             }
-            FolderAction::Device => answer.size = top.as_file().metadata()?.dev(),
+            FolderAction::Device => response.size = top.as_file().metadata()?.dev(),
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -180,18 +179,23 @@ fn list(folder: &OpenFolder, kind: BlobKind) -> io::Result<NamesAndSizes> {
     Ok(packs)
 }
 
-/// The files in a folder that are named like ours and begin with `prefix`.
+/// Lists the files in a folder that are named like ours and begin with `prefix`.
 fn blobs_in(folder: &OpenFolder, prefix: &str) -> io::Result<NamesAndSizes> {
     let mut listed = Vec::new();
     for name in folder.names()? {
         if let Some(blob) = name.to_str().filter(|name| name.starts_with(prefix)).and_then(BlobName::read) {
-            listed.extend(folder.about(&name)?.filter(|it| it.is_file()).map(|it| (blob, it.len())));
+            listed.extend(
+                folder
+                    .about(&name)?
+                    .filter(|metadata| metadata.is_file())
+                    .map(|metadata| (blob, metadata.len())),
+            );
         }
     }
     Ok(listed)
 }
 
-/// Tries all of them, and returns the first error.
+/// Tries to remove every unfinished upload, and returns the first error.
 fn remove_uploads(unfinished: &OpenFolder) -> io::Result<()> {
     let mut outcome = Ok(());
     for name in unfinished.names()?.iter().filter(|name| name.to_str().is_some_and(is_upload)) {
@@ -200,7 +204,8 @@ fn remove_uploads(unfinished: &OpenFolder) -> io::Result<()> {
     outcome
 }
 
-/// If the write fails, the creator's next call repeats it. Nobody else can, for an empty file does not say whose it is.
+/// Creates a file unless it exists, and returns its content. If the write fails, the creator's next call repeats it.
+/// Nobody else can, because an empty file does not say whose it is.
 fn create_once(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<Vec<u8>> {
     let own = (name.to_owned(), content.to_vec());
     let created = match File::create_new(folder.entry(name)) {
@@ -210,7 +215,7 @@ fn create_once(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<Ve
         }
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let mut stored = Vec::new();
-            folder.file(name, false)?.take(PIECE).read_to_end(&mut stored)?;
+            folder.file(name, false)?.take(CHUNK_BYTES).read_to_end(&mut stored)?;
             // Other content means that the share has lost the file, and that somebody else has created it again.
             if !UNWRITTEN.lock().contains(&own) || !content.starts_with(&stored) {
                 return Ok(stored);
@@ -227,7 +232,7 @@ fn create_once(folder: &OpenFolder, name: &str, content: &[u8]) -> io::Result<Ve
     Ok(content.to_vec())
 }
 
-fn finish(written: File, from: &Path, into: &OpenFolder, name: &str) -> io::Result<()> {
+fn finish_upload(written: File, from: &Path, into: &OpenFolder, name: &str) -> io::Result<()> {
     written.sync_all()?;
     // A proof must read the disk, and not the page cache.
     fadvise(&written, 0, None, Advice::DontNeed)?;
@@ -238,19 +243,20 @@ fn finish(written: File, from: &Path, into: &OpenFolder, name: &str) -> io::Resu
 }
 
 pub(super) fn make_folder(top: &OpenFolder, path: &str) -> io::Result<OpenFolder> {
-    if let Some(there) = top.folder(path)? {
-        return Ok(there);
+    if let Some(existing) = top.folder(path)? {
+        return Ok(existing);
     }
-    let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
-    let above = if above.is_empty() { top.existing_folder("")? } else { make_folder(top, above)? };
-    match fs::create_dir(above.entry(name)) {
+
+    let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
+    let parent = if parent.is_empty() { top.existing_folder("")? } else { make_folder(top, parent)? };
+    match fs::create_dir(parent.entry(name)) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-        _ => sync(&above)?,
+        _ => sync(&parent)?,
     }
-    above.existing_folder(name)
+    parent.existing_folder(name)
 }
 
-/// Some network file systems can't sync a folder.
+/// Syncs a folder. It is no error that some network file systems can't.
 fn sync(folder: &OpenFolder) -> io::Result<()> {
     match folder.as_file().sync_all() {
         Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
@@ -268,11 +274,11 @@ mod tests {
     fn only_the_creator_repeats_a_failed_write_and_never_over_other_content() {
         let disk = tempfile::tempdir().unwrap();
         let folder = OpenFolder::open(disk.path()).unwrap();
-        for (name, left, expected) in [("a", "", "mine"), ("b", "mi", "mine"), ("c", "theirs", "theirs")] {
-            fs::write(disk.path().join(name), left).unwrap();
+        for (name, stored, expected) in [("a", "", "mine"), ("b", "mi", "mine"), ("c", "theirs", "theirs")] {
+            fs::write(disk.path().join(name), stored).unwrap();
             UNWRITTEN.lock().insert((name.to_owned(), b"mine".to_vec()));
 
-            assert_eq!(create_once(&folder, name, b"theirs").unwrap(), left.as_bytes());
+            assert_eq!(create_once(&folder, name, b"theirs").unwrap(), stored.as_bytes());
             assert_eq!(create_once(&folder, name, b"mine").unwrap(), expected.as_bytes());
             assert_eq!(create_once(&folder, name, b"theirs").unwrap(), expected.as_bytes());
         }

@@ -1,17 +1,17 @@
-//! The signed heads of the repositories at a place. Each is stored as a lock of `REPOSITORY.heads`, since an append-only
-//! server lets nothing else be replaced.
+//! The signed heads of the repositories at a place. Each is stored as a lock of `REPOSITORY.heads`, since an
+//! append-only server lets nothing else be replaced.
 
-use super::claims::{OwnPlace, opened, vault_head};
+use super::claims::{OwnPlace, vault_head, verify_with_kit};
 use super::error::PlaceError;
 use super::files::RepositoryFile;
 use crate::vault::{BlobKind, SignedStatement};
 
-fn heads_of(repository: &str) -> String {
+fn heads_repository(repository: &str) -> String {
     format!("{repository}.heads")
 }
 
 impl OwnPlace {
-    /// The newest head, with its number if this kit has signed it.
+    /// Returns the newest head, with its number if this kit has signed it.
     pub(super) async fn head(
         &self,
         repository: &str,
@@ -19,12 +19,14 @@ impl OwnPlace {
         let all = match &self.vault_records {
             Some(records) => Vec::from_iter(vault_head(records, repository)?),
             None => {
-                let stored = self.store.statements(&heads_of(repository), BlobKind::Locks).await?;
+                let stored = self.store.statements(&heads_repository(repository), BlobKind::Locks).await?;
                 stored.into_iter().filter_map(|(_, signed)| signed).collect()
             }
         };
-        let numbered =
-            all.into_iter().map(|signed| (opened(&signed, &self.kit).map(|head| head.number), signed));
+
+        let numbered = all
+            .into_iter()
+            .map(|signed| (verify_with_kit(&signed, &self.kit).map(|head| head.number), signed));
         Ok(numbered.max_by_key(|(number, _)| *number))
     }
 
@@ -34,7 +36,7 @@ impl OwnPlace {
         repository: &str,
         next: Option<Vec<u8>>,
     ) -> Result<(), PlaceError> {
-        let heads = heads_of(repository);
+        let heads = heads_repository(repository);
         let earlier = self.store.list(&heads, BlobKind::Locks).await?;
         let has_next = next.is_some();
         if let Some(content) = next {

@@ -1,5 +1,5 @@
-//! Places: disks, servers and buckets that only store files. For each task a local server shows one as a vault, so jobs,
-//! restic and restores are those of a friend.
+//! Places: disks, servers and buckets that only store files. For each task a local server shows a place as a vault, so
+//! jobs, restic and restores work as they do at a friend.
 
 mod bucket;
 mod claims;

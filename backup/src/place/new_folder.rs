@@ -15,22 +15,25 @@ pub fn prepare_folder(address: &str, own_folders: &[&Path]) -> Result<String, Pl
     let existing = top.ancestors().find_map(|path| path.canonicalize().ok()).unwrap_or_default();
     let mount =
         mountinfo::mount_containing(&existing)?.ok_or_else(|| PlaceError::NotMounted(address.into()))?;
+
     let mut is_own = matches!(mount.kind.as_str(), "tmpfs" | "ramfs" | "devtmpfs" | "autofs");
     for folder in own_folders.iter().filter(|folder| folder.exists()) {
         is_own |= mountinfo::mount_containing(&folder.canonicalize()?)?
-            .is_some_and(|it| !disks_of(&it.source).is_disjoint(&disks_of(&mount.source)));
+            .is_some_and(|own| !disks_of(&own.source).is_disjoint(&disks_of(&mount.source)));
     }
     if is_own {
         return Err(PlaceError::Failed(format!(
             "no disk or share is mounted at {address} on this radiator, and a backup on its own disk would be lost with it"
         )));
     }
-    let below = top.strip_prefix(top.ancestors().find(|path| path.exists()).unwrap_or(&top)).unwrap_or(&top);
+
+    let deepest_existing = top.ancestors().find(|path| path.exists()).unwrap_or(&top);
+    let below = top.strip_prefix(deepest_existing).unwrap_or(&top);
     make_folder(&OpenFolder::open(&existing)?, &below.to_string_lossy())?;
     Ok(mount.source)
 }
 
-/// A source that is no block device stands for itself.
+/// Returns the disks that a mount's source is on. A source that is not a block device stands for itself.
 fn disks_of(source: &str) -> BTreeSet<PathBuf> {
     let device = Path::new(source).canonicalize().ok().filter(|path| path.starts_with("/dev"));
     match device.as_deref().and_then(Path::file_name) {
@@ -47,6 +50,7 @@ fn disks_below(device: &Path) -> BTreeSet<PathBuf> {
     if device.join("partition").exists() {
         device.pop();
     }
+
     let parts = device.join("slaves").read_dir().into_iter().flatten().flatten();
     let below = BTreeSet::from_iter(parts.flat_map(|part| disks_below(&part.path())));
     if below.is_empty() { [device].into() } else { below }

@@ -1,7 +1,7 @@
 //! A place that is a rest-server. It speaks restic's protocol itself, so requests are passed on.
 
-use super::error::{PlaceError, if_there};
-use super::files::{NamesAndSizes, Pieces, RepositoryFile, TOP};
+use super::error::{PlaceError, if_exists};
+use super::files::{ChunkStream, NamesAndSizes, RepositoryFile, TOP};
 use super::http::{self, HttpClient};
 use crate::restic::Secret;
 use crate::vault::download::V2;
@@ -27,7 +27,8 @@ impl RestServer {
         Self { client, url: url.into(), login }
     }
 
-    /// Below a user's folder the server allows no further level, so a prefix keeps our repositories apart from others.
+    /// Begins a request. Below a user's folder the server allows no further level, so a prefix keeps our repositories
+    /// apart from others.
     fn request(&self, method: Method, path: &str) -> RequestBuilder {
         let request = self.client.request(method, &format!("{}/{TOP}-{path}", self.url));
         match &self.login {
@@ -36,7 +37,7 @@ impl RestServer {
         }
     }
 
-    fn about(&self, method: Method, file: &RepositoryFile) -> RequestBuilder {
+    fn file_request(&self, method: Method, file: &RepositoryFile) -> RequestBuilder {
         let kind = file.blob.map(|(kind, _)| format!("{}/", kind.as_str())).unwrap_or_default();
         self.request(method, &format!("{}/{kind}{}", file.repository, file.name()))
     }
@@ -49,46 +50,54 @@ impl RestServer {
         let request = self.request(Method::GET, &format!("{repository}/{}/", kind.as_str()));
         let entries: Option<Vec<RestEntry>> =
             http::json(self.send(request.header(header::ACCEPT, V2)).await?).await?;
-        Ok(entries.iter().flatten().filter_map(|it| Some((BlobName::read(&it.name)?, it.size))).collect())
+        Ok(entries
+            .iter()
+            .flatten()
+            .filter_map(|entry| Some((BlobName::read(&entry.name)?, entry.size)))
+            .collect())
     }
 
     pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
-        let response = self.send(self.about(Method::HEAD, file)).await?;
-        let size =
-            response.headers().get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+        let response = self.send(self.file_request(Method::HEAD, file)).await?;
+        let size = response
+            .headers()
+            .get(header::CONTENT_LENGTH)
+            .and_then(|value| value.to_str().ok()?.parse().ok());
         size.ok_or_else(|| PlaceError::failed("it does not tell the size of a file"))
     }
 
-    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
-        // The server ignores a range of the config, of which restic asks for none.
-        self.send(self.about(Method::GET, file).header(header::RANGE, http::range_header(&range)))
-            .await
-            .map(http::pieces)
+    pub(super) async fn read(
+        &self,
+        file: &RepositoryFile,
+        range: Range<u64>,
+    ) -> Result<ChunkStream, PlaceError> {
+        // The server ignores a range of the config, but restic never requests one.
+        let request = self.file_request(Method::GET, file).header(header::RANGE, http::range_header(&range));
+        self.send(request).await.map(http::chunks)
     }
 
     pub(super) async fn write(
         &self,
         file: &RepositoryFile,
         size: u64,
-        pieces: Pieces,
+        chunks: ChunkStream,
     ) -> Result<(), PlaceError> {
-        let request = self.about(Method::POST, file).header(header::CONTENT_LENGTH, size);
-        match self.send(request.body(http::body(pieces))).await {
-            // It refuses a file that it has, as after an answer that was lost.
+        let request = self.file_request(Method::POST, file).header(header::CONTENT_LENGTH, size);
+        match self.send(request.body(http::body(chunks))).await {
+            // The server refuses a file that it has already, for example after a response was lost.
             Err(_) if file.blob.is_some() && self.size(file).await == Ok(size) => Ok(()),
             sent => sent.map(drop),
         }
     }
 
     pub(super) async fn remove(&self, file: &RepositoryFile) -> Result<(), PlaceError> {
-        self.send(self.about(Method::DELETE, file)).await.map(drop)
+        self.send(self.file_request(Method::DELETE, file)).await.map(drop)
     }
 
-    /// Asks it to delete a file that can't exist.
+    /// Whether the server is append-only. This is tested by deleting a file that can't exist.
     pub(super) async fn is_append_only(&self, repository: &str) -> Result<bool, PlaceError> {
-        match if_there(
-            self.remove(&RepositoryFile::blob(repository, BlobKind::Data, BlobName::of(b""))).await,
-        ) {
+        let file = RepositoryFile::blob(repository, BlobKind::Data, BlobName::of(b""));
+        match if_exists(self.remove(&file).await) {
             Err(PlaceError::Denied(_)) => Ok(true),
             removed => removed.map(|_| false),
         }

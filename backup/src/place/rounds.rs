@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 impl Store {
     pub(crate) async fn put_round_file(&self, content: &[u8]) -> Result<(), PlaceError> {
         match self.put(ROUNDS, BlobKind::Locks, content.to_vec()).await {
-            // Only a rest-server needs the repository first. Some versions answer 500 without it.
+            // Only a rest-server needs the repository first. Some versions respond with 500 without it.
             Err(PlaceError::NotFound | PlaceError::Failed(_)) if matches!(self, Self::Rest(_)) => {
                 self.prepare(ROUNDS).await?;
                 self.put(ROUNDS, BlobKind::Locks, content.to_vec()).await.map(drop)
@@ -32,7 +32,7 @@ impl Store {
 }
 
 impl FolderStore {
-    /// Returns the content of whoever has created the file; it is empty until that one has written it.
+    /// Creates a file unless it exists, and returns its content, which is empty until its creator has written it.
     pub(crate) async fn create_round_file_once(
         &self,
         name: BlobName,
@@ -42,8 +42,8 @@ impl FolderStore {
         Ok(self.send(action, Bytes::copy_from_slice(content)).await?.content.to_vec())
     }
 
-    /// The number of the device that has the folder.
+    /// Returns the number of the device that has the folder.
     pub(crate) async fn device(&self) -> Result<u64, PlaceError> {
-        Ok(self.ask(FolderAction::Device).await?.size)
+        Ok(self.perform(FolderAction::Device).await?.size)
     }
 }

@@ -1,8 +1,8 @@
-//! Answers a vault's requests for a place: restic's protocol, and what jobs ask beyond it.
+//! Serves a vault's protocol for a place: restic's requests, and the further requests of jobs.
 
-use super::claims::{OwnPlace, Writer, opened};
-use super::error::{PlaceError, if_there};
-use super::files::{Pieces, RepositoryFile};
+use super::claims::{OwnPlace, Writer, verify_with_kit};
+use super::error::{PlaceError, if_exists};
+use super::files::{ChunkStream, RepositoryFile};
 use super::http;
 use super::store::Store;
 use crate::vault::download::{ByteRange, V2, wanted};
@@ -29,14 +29,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 
-/// Connections at the same time; more wait.
+/// The most connections that are served at the same time; more wait.
 const CONNECTIONS_MAX: usize = 32;
 /// Packs leave this many bytes free, because deleting old backups begins with writing a lock, an index and a head.
 const RESERVE: u64 = 256 << 20;
 
 type PlaceReply = Response<UnsyncBoxBody<Bytes, PlaceError>>;
 
-/// Dropping it closes the port and the place.
+/// A local server that shows a place as a vault. Dropping it closes the port and the place.
 pub struct PlaceServer {
     _task: JoinSet<()>,
     at: SocketAddr,
@@ -45,7 +45,7 @@ pub struct PlaceServer {
 
 struct PlaceSession {
     place: OwnPlace,
-    /// `None`: nothing is written.
+    /// The copy of the home that writes, or `None` if the session is read-only.
     writer: Option<Writer>,
     throttle: Option<Throttle>,
     /// The repositories that are ready for uploads.
@@ -54,7 +54,7 @@ struct PlaceSession {
 }
 
 impl PlaceServer {
-    /// `throttle` is for a place that may be behind a slow line.
+    /// Starts the server on a local port. `throttle` is for a place that may be behind a slow line.
     pub async fn open(
         place: OwnPlace,
         writer: Option<Writer>,
@@ -65,6 +65,7 @@ impl PlaceServer {
             None => TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?,
         };
         let at = listener.local_addr()?;
+
         let session = Arc::new(PlaceSession {
             place,
             writer,
@@ -81,6 +82,7 @@ impl PlaceServer {
         })
     }
 
+    #[deprecated = "at=>address"]
     pub fn at(&self) -> SocketAddr {
         self.at
     }
@@ -89,7 +91,7 @@ impl PlaceServer {
         &self.session.place
     }
 
-    /// restic sees only a connection that breaks.
+    /// Returns the place's last error, of which restic sees only a connection that breaks.
     pub fn last_error(&self) -> Option<PlaceError> {
         self.session.last_error.borrow().clone()
     }
@@ -115,8 +117,8 @@ fn is_lasting(error: &Option<PlaceError>) -> bool {
     )
 }
 
-fn streamed(status: StatusCode, length: u64, pieces: Pieces) -> PlaceReply {
-    let mut reply = Response::new(StreamBody::new(pieces.map_ok(Frame::data)).boxed_unsync());
+fn streamed_reply(status: StatusCode, length: u64, chunks: ChunkStream) -> PlaceReply {
+    let mut reply = Response::new(StreamBody::new(chunks.map_ok(Frame::data)).boxed_unsync());
     *reply.status_mut() = status;
     reply.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     reply
@@ -124,26 +126,26 @@ fn streamed(status: StatusCode, length: u64, pieces: Pieces) -> PlaceReply {
 
 fn reply(status: StatusCode, content: impl Into<Bytes>) -> PlaceReply {
     let content = content.into();
-    streamed(status, content.len() as u64, stream::iter([Ok(content)]).boxed())
+    streamed_reply(status, content.len() as u64, stream::iter([Ok(content)]).boxed())
 }
 
 fn json(value: &impl serde::Serialize) -> Result<PlaceReply, PlaceError> {
     Ok(reply(StatusCode::OK, serde_json::to_vec(value).map_err(PlaceError::failed)?))
 }
 
-fn parsed<T: serde::de::DeserializeOwned>(content: &[u8]) -> Result<T, PlaceError> {
+fn parse_json<T: serde::de::DeserializeOwned>(content: &[u8]) -> Result<T, PlaceError> {
     serde_json::from_slice(content).map_err(PlaceError::failed)
 }
 
-/// What is left of a request's body.
-fn rest_of(body: &Arc<Mutex<Incoming>>, throttle: Option<Throttle>) -> Pieces {
+/// Streams what is left of a request's body.
+fn remaining_body(body: &Arc<Mutex<Incoming>>, throttle: Option<Throttle>) -> ChunkStream {
     let next = |(body, throttle): (Arc<Mutex<Incoming>>, Option<Throttle>)| async move {
         let Some(frame) = body.lock().await.frame().await else { return Ok(None) };
-        let piece = frame.map_err(PlaceError::failed)?.into_data().unwrap_or_default();
+        let chunk = frame.map_err(PlaceError::failed)?.into_data().unwrap_or_default();
         if let Some(throttle) = &throttle {
-            throttle.wait_for(piece.len()).await;
+            throttle.wait_for(chunk.len()).await;
         }
-        Ok(Some((piece, (body, throttle))))
+        Ok(Some((chunk, (body, throttle))))
     };
     stream::try_unfold((body.clone(), throttle), next).boxed()
 }
@@ -155,13 +157,14 @@ impl PlaceSession {
             Ok(Some(user)) if user == rustix::process::geteuid().as_raw() => {}
             other => return tracing::debug!(?other, "refused a local connection to a place for backups"),
         }
-        let service = service_fn(|request| self.clone().answer(request));
+
+        let service = service_fn(|request| self.clone().handle(request));
         if let Err(error) = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await {
             tracing::debug!(%error, "a connection to a place for backups broke");
         }
     }
 
-    fn note(&self, error: &PlaceError) {
+    fn record_error(&self, error: &PlaceError) {
         self.last_error.send_modify(|last| {
             if !is_lasting(last) {
                 *last = Some(error.clone());
@@ -169,31 +172,34 @@ impl PlaceSession {
         });
     }
 
-    /// An error closes the connection, as that of a friend who is away. A job would take a refusal for lost data.
-    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<PlaceReply, PlaceError> {
+    /// Handles a request. Most errors close the connection, as if a friend were offline, because a job would take a
+    /// refusal for lost data.
+    async fn handle(self: Arc<Self>, request: Request<Incoming>) -> Result<PlaceReply, PlaceError> {
         let (parts, body) = request.into_parts();
         let size = body.size_hint().lower();
         let body = Arc::new(Mutex::new(body));
-        let pieces = rest_of(&body, self.throttle.clone());
-        let answer = match request_path::read(parts.uri.path()) {
+        let chunks = remaining_body(&body, self.throttle.clone());
+
+        let result = match request_path::read(parts.uri.path()) {
             Some(RequestPath::Restic(folder, View::Live, resource)) if folder != Folder::ROOT => {
-                self.answer_restic(folder.as_str(), resource, &parts, (size, pieces)).await
+                self.handle_restic(folder.as_str(), resource, &parts, (size, chunks)).await
             }
             // A place has no views of the past.
             Some(RequestPath::Restic(_, _, Resource::List(_))) => Ok(reply(StatusCode::OK, "[]")),
             Some(RequestPath::Own(endpoint, folder)) => {
-                self.answer_job(endpoint, folder.as_str(), &parts.method, pieces).await
+                self.handle_job(endpoint, folder.as_str(), &parts.method, chunks).await
             }
             _ => Err(PlaceError::NotFound),
         };
-        let (status, error) = match answer {
+
+        let (status, error) = match result {
             Err(error @ PlaceError::NotFound) => (StatusCode::NOT_FOUND, error),
             Err(error @ PlaceError::Unreadable) => (StatusCode::INTERNAL_SERVER_ERROR, error),
             Err(error @ PlaceError::Full) => (StatusCode::INSUFFICIENT_STORAGE, error),
-            answer => return answer.inspect_err(|error| self.note(error)),
+            result => return result.inspect_err(|error| self.record_error(error)),
         };
-        // A client that is still sending would not see the answer.
-        rest_of(&body, None).try_for_each(|_| std::future::ready(Ok(()))).await?;
+        // The body is drained, because a client that is still sending would not see the response.
+        remaining_body(&body, None).try_for_each(|_| std::future::ready(Ok(()))).await?;
         Ok(reply(status, error.to_string()))
     }
 
@@ -211,24 +217,25 @@ impl PlaceSession {
         Ok(())
     }
 
-    /// The bytes that packs may still take.
+    /// Returns how many bytes packs may still take.
     async fn room(&self) -> Result<u64, PlaceError> {
         const PLENTY: u64 = 1 << 50;
         Ok(self.place.store.free_bytes().await?.map_or(PLENTY, |free| free.saturating_sub(RESERVE)))
     }
 
-    async fn answer_restic(
+    async fn handle_restic(
         self: &Arc<Self>,
         repository: &str,
         resource: Resource,
         parts: &Parts,
-        (size, pieces): (u64, Pieces),
+        (size, chunks): (u64, ChunkStream),
     ) -> Result<PlaceReply, PlaceError> {
         let store = &self.place.store;
         let file = match resource {
             Resource::Blob(kind, name) => RepositoryFile::blob(repository, kind, name),
             _ => RepositoryFile::config(repository),
         };
+
         if !parts.method.is_safe() {
             self.prepare(repository).await?;
         }
@@ -238,7 +245,7 @@ impl PlaceSession {
                 return self.send(&file, parts).await;
             }
             (Resource::Whole | Resource::Config, &Method::POST)
-                if if_there(store.size(&file).await)?.is_some() =>
+                if if_exists(store.size(&file).await)?.is_some() =>
             {
                 return Ok(reply(StatusCode::FORBIDDEN, "the repository exists already"));
             }
@@ -254,7 +261,7 @@ impl PlaceSession {
                 return Err(PlaceError::Full);
             }
             (Resource::Config | Resource::Blob(..), &Method::POST) => {
-                store.write(&file, size, pieces).await?
+                store.write(&file, size, chunks).await?
             }
             (Resource::Blob(BlobKind::Locks, _), &Method::DELETE) => store.remove(&file).await?,
             _ => return Ok(reply(StatusCode::FORBIDDEN, "only a signed list can delete anything")),
@@ -269,8 +276,9 @@ impl PlaceSession {
         if !is_known && store.list(repository, BlobKind::Keys).await?.is_empty() {
             return Err(PlaceError::NotFound);
         }
-        let entries =
-            Vec::from_iter(listed.iter().map(|(name, size)| format!(r#"{{"name":"{name}","size":{size}}}"#)));
+
+        let entries: Vec<_> =
+            listed.iter().map(|(name, size)| format!(r#"{{"name":"{name}","size":{size}}}"#)).collect();
         let mut reply = reply(StatusCode::OK, format!("[{}]", entries.join(",")));
         reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(V2));
         Ok(reply)
@@ -281,17 +289,18 @@ impl PlaceSession {
         let size = self.place.store.size(file).await?;
         let (status, range) = match wanted(&parts.headers, size) {
             _ if parts.method == Method::HEAD => {
-                return Ok(streamed(StatusCode::OK, size, stream::empty().boxed()));
+                return Ok(streamed_reply(StatusCode::OK, size, stream::empty().boxed()));
             }
             Ok(ByteRange::All) => (StatusCode::OK, 0..size),
             Ok(ByteRange::Part(from, to)) => (StatusCode::PARTIAL_CONTENT, from..to),
             Err(outside) => return Ok(reply(StatusCode::RANGE_NOT_SATISFIABLE, outside.to_string())),
         };
+
         let session = self.clone();
-        let mut pieces = self.place.store.read(file, range.clone()).await?;
-        let first = stream::iter(pieces.try_next().await?.map(Ok));
-        let pieces = first.chain(pieces.inspect_err(move |error| session.note(error))).boxed();
-        let mut reply = streamed(status, range.end - range.start, pieces);
+        let mut chunks = self.place.store.read(file, range.clone()).await?;
+        let first = stream::iter(chunks.try_next().await?.map(Ok));
+        let chunks = first.chain(chunks.inspect_err(move |error| session.record_error(error))).boxed();
+        let mut reply = streamed_reply(status, range.end - range.start, chunks);
         if status == StatusCode::PARTIAL_CONTENT {
             let text = format!("bytes {}-{}/{size}", range.start, range.end - 1);
             reply.headers_mut().insert(header::CONTENT_RANGE, text.parse().map_err(PlaceError::failed)?);
@@ -299,18 +308,19 @@ impl PlaceSession {
         Ok(reply)
     }
 
-    async fn answer_job(
+    async fn handle_job(
         &self,
         endpoint: Endpoint,
         repository: &str,
         method: &Method,
-        body: Pieces,
+        body: ChunkStream,
     ) -> Result<PlaceReply, PlaceError> {
         let place = &self.place;
         let body = http::whole(body).await?;
         match (endpoint, method) {
             (Endpoint::Head, &Method::GET) => {
-                json(&place.head(repository).await?.ok_or(PlaceError::NotFound)?.1)
+                let (_, head) = place.head(repository).await?.ok_or(PlaceError::NotFound)?;
+                json(&head)
             }
             (Endpoint::Head | Endpoint::Deletions, &Method::POST) => self.accept_statement(body).await,
             (Endpoint::Capacity, &Method::GET) => {
@@ -324,14 +334,14 @@ impl PlaceSession {
                 })
             }
             (Endpoint::Challenge, &Method::POST) => {
-                let Question { kind, name, offset, length, nonce } = parsed(&body)?;
+                let Question { kind, name, offset, length, nonce } = parse_json(&body)?;
                 let file = RepositoryFile::blob(repository, kind, name);
                 let end = place.store.size(&file).await?.min(offset.saturating_add(length));
                 let range = http::whole(place.store.read(&file, offset..end).await?).await?;
                 json(&Answer { hash: *blake3::keyed_hash(&nonce, &range).as_bytes() })
             }
             (Endpoint::Verify, &Method::POST) => {
-                let VerifyRequest { kind, name } = parsed(&body)?;
+                let VerifyRequest { kind, name } = parse_json(&body)?;
                 match self.hash(&RepositoryFile::blob(repository, kind, name)).await {
                     Err(PlaceError::NotFound | PlaceError::Unreadable) => {
                         json(&VerifyReply { intact: false })
@@ -345,31 +355,40 @@ impl PlaceSession {
 
     async fn hash(&self, file: &RepositoryFile) -> Result<BlobName, PlaceError> {
         let store = &self.place.store;
-        let mut pieces = store.read(file, 0..store.size(file).await?).await?;
+        let mut chunks = store.read(file, 0..store.size(file).await?).await?;
         let mut hash = Context::new(&SHA256);
-        while let Some(piece) = pieces.try_next().await? {
-            hash.update(&piece);
+        while let Some(chunk) = chunks.try_next().await? {
+            hash.update(&chunk);
         }
         Ok(BlobName::digest(hash.finish()))
     }
 
     async fn accept_statement(&self, body: Vec<u8>) -> Result<PlaceReply, PlaceError> {
         let place = &self.place;
-        let statement = opened(&parsed(&body)?, &place.kit).ok_or(PlaceError::Foreign)?;
+        let statement = verify_with_kit(&parse_json(&body)?, &place.kit).ok_or(PlaceError::Foreign)?;
         // An upload may have taken days since the claims were read.
         self.claim().await?;
+
         let repository = &statement.folder;
         let given = statement.number;
         let refusal = match statement.says {
             StatementBody::Head(_) => match place.head(repository).await? {
                 Some((Some(last), _)) if last >= given => Some(StatementError::Stale { given, last }),
-                _ => place.replace_head(repository, Some(body)).await.map(|()| None)?,
+                _ => {
+                    place.replace_head(repository, Some(body)).await?;
+                    None
+                }
             },
             StatementBody::Delete(named) => {
-                (!place.delete(repository, &named, statement.scope).await?).then_some(StatementError::Changed)
+                let is_deleted = place.delete(repository, &named, statement.scope).await?;
+                if is_deleted { None } else { Some(StatementError::Changed) }
             }
             _ => Some(StatementError::Misplaced),
         };
-        Ok(refusal.map_or_else(|| reply(StatusCode::OK, ""), |why| reply(why.status(), why.to_string())))
+
+        match refusal {
+            Some(error) => Ok(reply(error.status(), error.to_string())),
+            None => Ok(reply(StatusCode::OK, "")),
+        }
     }
 }

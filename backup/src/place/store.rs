@@ -1,11 +1,11 @@
 //! What all kinds of place can do with files. A file appears complete or not at all.
 
 use super::bucket::Bucket;
-use super::error::{PlaceError, if_there, within};
-use super::files::{NamesAndSizes, Pieces, RepositoryFile};
+use super::error::{PlaceError, if_exists, with_timeout};
+use super::files::{ChunkStream, NamesAndSizes, RepositoryFile};
 use super::folder::FolderStore;
 use super::folder_access::FolderAction;
-use super::http::{self, HttpClient, SILENCE};
+use super::http::{self, HttpClient, REQUEST_TIMEOUT};
 use super::rest::RestServer;
 use super::sftp::{SftpFolder, SshLogin};
 use crate::restic::Secret;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::BackupPlaceSpec;
 
-/// For the list of all packs, and for a head, which names them.
+/// The timeout for the list of all packs, and for a head, which names them.
 const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub enum Store {
@@ -29,12 +29,12 @@ pub enum Store {
 }
 
 impl Store {
-    /// A folder is looked for on this machine.
+    /// Creates the store of a place. If the place is a folder, it is looked for on this machine.
     pub async fn of(place: &BackupPlaceSpec, password: Option<Secret>) -> Result<Self, PlaceError> {
         Self::with_resolver(place, password, None).await
     }
 
-    /// The resolver finds a bucket or a rest-server.
+    /// Like [`Self::of`], with a resolver for the host of a bucket or a rest-server.
     pub(crate) async fn with_resolver(
         place: &BackupPlaceSpec,
         password: Option<Secret>,
@@ -55,121 +55,130 @@ impl Store {
             }
             PlaceKind::S3 { key_id, endpoint, path, region } => {
                 let client = HttpClient::to(place, resolver).await?;
-                Self::Bucket(
-                    Bucket::new(client, (key_id, endpoint, region.as_deref()), path, password).into(),
-                )
+                let bucket = Bucket::new(client, (key_id, endpoint, region.as_deref()), path, password);
+                Self::Bucket(Box::new(bucket))
             }
-            PlaceKind::Rest { user, url } => Self::Rest(RestServer::new(
-                HttpClient::to(place, resolver).await?,
-                url,
-                user.clone().zip(Some(password)),
-            )),
+            PlaceKind::Rest { user, url } => {
+                let client = HttpClient::to(place, resolver).await?;
+                let login = user.clone().map(|user| (user, password));
+                Self::Rest(RestServer::new(client, url, login))
+            }
         })
     }
 
-    /// A folder that does not exist is empty.
+    /// Lists the files of one kind. A folder that does not exist counts as empty.
     pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
-        let listed = within(if kind == BlobKind::Data { LONG_TIMEOUT } else { SILENCE }, async {
+        let timeout = if kind == BlobKind::Data { LONG_TIMEOUT } else { REQUEST_TIMEOUT };
+        let listed = with_timeout(timeout, async {
             match self {
-                Self::Folder(it) => {
-                    Ok(it.ask(FolderAction::List { repository: repository.into(), kind }).await?.listed)
-                }
-                Self::Sftp(it) => it.list(repository, kind).await,
-                Self::Bucket(it) => it.list(repository, kind).await,
-                Self::Rest(it) => it.list(repository, kind).await,
+                Self::Folder(store) => Ok(store
+                    .perform(FolderAction::List { repository: repository.into(), kind })
+                    .await?
+                    .listed),
+                Self::Sftp(store) => store.list(repository, kind).await,
+                Self::Bucket(store) => store.list(repository, kind).await,
+                Self::Rest(store) => store.list(repository, kind).await,
             }
         });
-        if_there(listed.await).map(Option::unwrap_or_default)
+        if_exists(listed.await).map(Option::unwrap_or_default)
     }
 
     pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
         match self {
-            Self::Folder(it) => Ok(it.ask(FolderAction::Size(file.clone())).await?.size),
-            Self::Sftp(it) => within(SILENCE, it.size(file)).await,
-            Self::Bucket(it) => within(LONG_TIMEOUT, it.size(file)).await,
-            Self::Rest(it) => within(SILENCE, it.size(file)).await,
+            Self::Folder(store) => Ok(store.perform(FolderAction::Size(file.clone())).await?.size),
+            Self::Sftp(store) => with_timeout(REQUEST_TIMEOUT, store.size(file)).await,
+            Self::Bucket(store) => with_timeout(LONG_TIMEOUT, store.size(file)).await,
+            Self::Rest(store) => with_timeout(REQUEST_TIMEOUT, store.size(file)).await,
         }
     }
 
-    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+    pub(super) async fn read(
+        &self,
+        file: &RepositoryFile,
+        range: Range<u64>,
+    ) -> Result<ChunkStream, PlaceError> {
         match self {
             _ if range.is_empty() => Ok(stream::empty().boxed()),
-            Self::Folder(it) => Ok(it.read(file, range)),
-            Self::Sftp(it) => within(SILENCE, it.read(file, range)).await,
-            // It fetches a head as a whole.
-            Self::Bucket(it) if file.blob.is_some_and(|(kind, _)| kind == BlobKind::Locks) => {
-                within(LONG_TIMEOUT, it.read(file, range)).await
+            Self::Folder(store) => Ok(store.read(file, range)),
+            Self::Sftp(store) => with_timeout(REQUEST_TIMEOUT, store.read(file, range)).await,
+            // A bucket fetches a head as a whole.
+            Self::Bucket(store) if file.blob.is_some_and(|(kind, _)| kind == BlobKind::Locks) => {
+                with_timeout(LONG_TIMEOUT, store.read(file, range)).await
             }
-            Self::Bucket(it) => within(SILENCE, it.read(file, range)).await,
-            Self::Rest(it) => within(SILENCE, it.read(file, range)).await,
+            Self::Bucket(store) => with_timeout(REQUEST_TIMEOUT, store.read(file, range)).await,
+            Self::Rest(store) => with_timeout(REQUEST_TIMEOUT, store.read(file, range)).await,
         }
     }
 
-    /// It has no timeout: restic is stopped when it makes no progress.
+    /// Writes a file. There is no timeout, because restic is stopped when it makes no progress.
     pub(super) async fn write(
         &self,
         file: &RepositoryFile,
         size: u64,
-        pieces: Pieces,
+        chunks: ChunkStream,
     ) -> Result<(), PlaceError> {
         match self {
-            Self::Folder(it) => it.write(file, pieces).await,
-            Self::Sftp(it) => it.write(file, size, pieces).await,
-            Self::Bucket(it) => it.write(file, size, pieces).await,
-            Self::Rest(it) => it.write(file, size, pieces).await,
+            Self::Folder(store) => store.write(file, chunks).await,
+            Self::Sftp(store) => store.write(file, size, chunks).await,
+            Self::Bucket(store) => store.write(file, size, chunks).await,
+            Self::Rest(store) => store.write(file, size, chunks).await,
         }
     }
 
     pub(super) async fn remove(&self, file: &RepositoryFile) -> Result<(), PlaceError> {
         let removed = match self {
-            Self::Folder(it) => it.ask(FolderAction::Remove(file.clone())).await.map(drop),
-            Self::Sftp(it) => within(SILENCE, it.remove(&file.path())).await,
-            Self::Bucket(it) => within(SILENCE, it.remove(file)).await,
-            Self::Rest(it) => within(SILENCE, it.remove(file)).await,
+            Self::Folder(store) => store.perform(FolderAction::Remove(file.clone())).await.map(drop),
+            Self::Sftp(store) => with_timeout(REQUEST_TIMEOUT, store.remove(&file.path())).await,
+            Self::Bucket(store) => with_timeout(REQUEST_TIMEOUT, store.remove(file)).await,
+            Self::Rest(store) => with_timeout(REQUEST_TIMEOUT, store.remove(file)).await,
         };
-        if_there(removed).map(drop)
+        if_exists(removed).map(drop)
     }
 
     /// Makes a repository ready for uploads, and deletes those that were interrupted.
     pub(super) async fn prepare(&self, repository: &str) -> Result<(), PlaceError> {
         let cleaned = match self {
-            Self::Folder(it) => {
-                it.ask(FolderAction::RemoveUnfinished { repository: repository.into() }).await.map(drop)
-            }
-            Self::Sftp(it) => within(SILENCE, it.remove_unfinished(repository)).await,
+            Self::Folder(store) => store
+                .perform(FolderAction::RemoveUnfinished { repository: repository.into() })
+                .await
+                .map(drop),
+            Self::Sftp(store) => with_timeout(REQUEST_TIMEOUT, store.remove_unfinished(repository)).await,
             Self::Bucket(_) => Ok(()),
-            Self::Rest(it) => return if_there(within(SILENCE, it.create(repository)).await).map(drop),
+            Self::Rest(store) => {
+                return if_exists(with_timeout(REQUEST_TIMEOUT, store.create(repository)).await).map(drop);
+            }
         };
 
         // What stays only takes room. If the place itself is broken, the upload that follows says so.
-        if let Err(error) = if_there(cleaned) {
+        if let Err(error) = if_exists(cleaned) {
             tracing::warn!(repository, "can't delete interrupted uploads at a place for backups: {error}");
         }
         Ok(())
     }
 
-    /// `None`: the place does not tell.
+    /// Returns the free space, or `None` if the place does not report it.
     pub async fn free_bytes(&self) -> Result<Option<u64>, PlaceError> {
         match self {
-            Self::Folder(it) => {
-                Ok(Some(it.ask(FolderAction::FreeBytes).await?.size).filter(|free| *free < u64::MAX))
+            Self::Folder(store) => {
+                let free = store.perform(FolderAction::FreeBytes).await?.size;
+                Ok((free < u64::MAX).then_some(free))
             }
-            Self::Sftp(it) => within(SILENCE, it.free_bytes()).await,
+            Self::Sftp(store) => with_timeout(REQUEST_TIMEOUT, store.free_bytes()).await,
             Self::Bucket(_) | Self::Rest(_) => Ok(None),
         }
     }
 
     pub(super) async fn is_append_only(&self, repository: &str) -> Result<bool, PlaceError> {
         match self {
-            Self::Rest(it) => within(SILENCE, it.is_append_only(repository)).await,
+            Self::Rest(store) => with_timeout(REQUEST_TIMEOUT, store.is_append_only(repository)).await,
             Self::Folder(_) | Self::Sftp(_) | Self::Bucket(_) => Ok(false),
         }
     }
 
-    /// Whether it is a bucket in which deleted files stay as old versions.
+    /// Whether the place is a bucket in which deleted files stay as old versions.
     pub async fn keeps_versions(&self) -> Result<bool, PlaceError> {
         match self {
-            Self::Bucket(it) => within(SILENCE, it.keeps_versions()).await,
+            Self::Bucket(store) => with_timeout(REQUEST_TIMEOUT, store.keeps_versions()).await,
             Self::Folder(_) | Self::Sftp(_) | Self::Rest(_) => Ok(false),
         }
     }
@@ -183,12 +192,13 @@ impl Store {
     ) -> Result<RepositoryFile, PlaceError> {
         let file = RepositoryFile::blob(repository, kind, BlobName::of(&content));
         let size = content.len() as u64;
-        within(LONG_TIMEOUT, self.write(&file, size, stream::iter([Ok(content.into())]).boxed())).await?;
+        with_timeout(LONG_TIMEOUT, self.write(&file, size, stream::iter([Ok(content.into())]).boxed()))
+            .await?;
         Ok(file)
     }
 
-    /// The files of a folder, each with the statement in it unless it is damaged. Of the two copies of a claim, which
-    /// differ by a final newline, one intact one is enough.
+    /// Returns the files of a folder, each with its statement unless it is damaged. A claim has two copies, which
+    /// differ by a final newline; once one is read intact, the other is skipped.
     pub(super) async fn statements(
         &self,
         repository: &str,
@@ -200,6 +210,7 @@ impl Store {
             if spare_copies.contains(&name) {
                 continue;
             }
+
             let file = RepositoryFile::blob(repository, kind, name);
             let content = match async { http::whole(self.read(&file, 0..size).await?).await }.await {
                 Err(PlaceError::Unreadable) => Vec::new(),
@@ -213,6 +224,7 @@ impl Store {
                 all.push((file, None));
                 continue;
             }
+
             let text = content.trim_ascii_end();
             spare_copies.extend([BlobName::of(text), BlobName::of(&[text, b"\n"].concat())]);
             all.push((file, serde_json::from_slice(&content).ok()));

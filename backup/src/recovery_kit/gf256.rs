@@ -1,5 +1,5 @@
 //! The field GF(256) for splitting a kit: bytes, added by XOR, multiplied as polynomials modulo x⁸ + x⁴ + x³ + x + 1.
-//! Without tables or branches on values, since the values are secret.
+//! The arithmetic uses neither tables nor branches on values, since the values are secret.
 
 /// x⁸ modulo the field's polynomial.
 const REDUCED: u8 = 0x1b;
@@ -14,28 +14,28 @@ pub(super) fn multiply(mut one: u8, mut other: u8) -> u8 {
     product
 }
 
-/// The multiplicative inverse, or 0 for 0: the 254th power.
-pub(super) fn inverse(of: u8) -> u8 {
-    let mut power = of;
+/// Returns the multiplicative inverse, or 0 for 0. It is computed as the 254th power.
+pub(super) fn inverse(value: u8) -> u8 {
+    let mut power = value;
     for _ in 0..6 {
-        power = multiply(multiply(power, power), of);
+        power = multiply(multiply(power, power), value);
     }
     multiply(power, power)
 }
 
-/// Value of a polynomial; the constant coefficient comes first.
+/// Evaluates a polynomial at `x`. The constant coefficient comes first.
 pub(super) fn evaluate(x: u8, coefficients: &[u8]) -> u8 {
     coefficients.iter().rev().fold(0, |value, coefficient| multiply(value, x) ^ coefficient)
 }
 
-/// Lagrange weights: multiplied with the values at the points `all` and summed, they result in the polynomial's value
-/// at 0. The points must differ, and none may be 0.
-pub(super) fn lagrange_weights(all: &[u8]) -> Vec<u8> {
+/// Returns the Lagrange weights. Multiplied with the values at `points` and summed, they give the polynomial's
+/// value at 0. The points must differ, and none may be 0.
+pub(super) fn lagrange_weights(points: &[u8]) -> Vec<u8> {
     let weight = |own: &u8| {
-        let others = all.iter().filter(|other| *other != own);
+        let others = points.iter().filter(|other| *other != own);
         others.fold(1, |product, other| multiply(product, multiply(*other, inverse(other ^ own))))
     };
-    all.iter().map(weight).collect()
+    points.iter().map(weight).collect()
 }
 
 #[cfg(test)]
@@ -61,7 +61,8 @@ mod tests {
                 assert_eq!(multiply(one, other), product_on_paper(one, other), "{one} {other}");
             }
         }
-        // An example from the AES standard.
+
+        // This example is from the AES standard.
         assert_eq!(multiply(0x57, 0x83), 0xc1);
     }
 
@@ -89,6 +90,7 @@ mod tests {
             let weighed = points.iter().zip(lagrange_weights(points));
             weighed.fold(0, |sum, (x, weight)| sum ^ multiply(evaluate(*x, &coefficients), weight))
         };
+
         let mut wrong = 0;
         for one in 1..=16 {
             for other in one + 1..=16 {

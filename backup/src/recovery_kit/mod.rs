@@ -57,12 +57,12 @@ impl Kit {
         Ok(Self(entropy))
     }
 
-    /// The 32 bytes from which everything is derived. Secret: store them encrypted only.
+    /// Returns the 32 bytes from which everything is derived. They are secret, and must only be stored encrypted.
     pub fn entropy(&self) -> &Zeroizing<[u8; 32]> {
         &self.0
     }
 
-    /// `None` if there are not 32 bytes.
+    /// Returns the kit with this entropy, or `None` if it is not 32 bytes long.
     pub fn from_entropy(bytes: &[u8]) -> Option<Self> {
         Some(Self(Zeroizing::new(bytes.try_into().ok()?)))
     }
@@ -70,30 +70,30 @@ impl Kit {
     pub fn words(&self) -> Result<[&'static str; WORDS], CryptoFailed> {
         let mnemonic = Mnemonic::from_entropy_in(Language::English, &self.0[..]).map_err(|_| CryptoFailed)?;
         let mut words = [""; WORDS];
-        for (place, word) in words.iter_mut().zip(mnemonic.words()) {
-            *place = word;
+        for (slot, word) in words.iter_mut().zip(mnemonic.words()) {
+            *slot = word;
         }
         Ok(words)
     }
 
-    /// Signs the home's statements to vaults.
+    /// Derives the key that signs the home's statements to vaults.
     pub fn signer(&self) -> Result<Signer, SignatureError> {
         let seed = self.derive(&["signing"]).map_err(|_| SignatureError::Seed)?;
         Signer::from_seed(&seed)
     }
 
-    /// Identifies the home in TLS.
+    /// Derives the key that identifies the home in TLS.
     pub fn transport(&self) -> Result<TransportKeyPair, CryptoFailed> {
         TransportKeyPair::from_seed(self.derive(&["transport"])?).ok_or(CryptoFailed)
     }
 
-    /// The password of the repository at a friend. Each friend has another one.
+    /// Derives the password of the repository at a friend. It is different for each friend.
     pub fn repository(&self, friend: &HomeName) -> Result<Secret, CryptoFailed> {
         let key = self.derive(&["repository", friend.as_str()])?;
         Ok(Secret::new(BASE64_URL_SAFE_NO_PAD.encode(&key[..])))
     }
 
-    /// The password of the repository in a folder at a place: that of a spread backup depends on no friend.
+    /// Derives the password of the repository in a folder at a place. A spread backup's password depends on no friend.
     pub fn password(&self, place: &HomeName, folder: &Folder) -> Result<Secret, CryptoFailed> {
         if !folder.is_spread() {
             return self.repository(place);
@@ -102,21 +102,22 @@ impl Kit {
         Ok(Secret::new(BASE64_URL_SAFE_NO_PAD.encode(&key[..])))
     }
 
-    /// Encrypts the key of the home's authority in the home's export.
+    /// Derives the key that encrypts the key of the home's authority in the home's export.
     pub fn authority_seal(&self) -> Result<Zeroizing<[u8; 32]>, CryptoFailed> {
         self.derive(&["authority seal"])
     }
 
-    /// Encrypts the home keys in the home's export.
+    /// Derives the key that encrypts the home keys in the home's export.
     pub fn home_seal(&self) -> Result<Zeroizing<[u8; 32]>, CryptoFailed> {
         self.derive(&["home seal"])
     }
 
-    /// HKDF over SHA-256. The kit has 256 random bits, so a slow derivation as for passphrases would add nothing.
+    /// Derives a key with HKDF-SHA256. The kit has 256 random bits, so a slow derivation would add nothing.
     fn derive(&self, purpose: &[&str]) -> Result<Zeroizing<[u8; 32]>, CryptoFailed> {
         let seed = Salt::new(HKDF_SHA256, b"thermidor recovery kit 1").extract(&self.0[..]);
         // A zero byte ends each part, so that no two purposes result in the same text.
         let parts: Vec<&[u8]> = purpose.iter().flat_map(|part| [part.as_bytes(), &[0]]).collect();
+
         let mut key = Zeroizing::new([0; 32]);
         let expanded = seed.expand(&parts, Key).map_err(|_| CryptoFailed)?;
         expanded.fill(&mut key[..]).map_err(|_| CryptoFailed)?;

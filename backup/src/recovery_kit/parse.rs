@@ -13,12 +13,12 @@ pub(super) const WORDS_PER_ROW: usize = 4;
 /// Maximum number of suggestions.
 const SUSPECTS_MAX: usize = 5;
 
-/// What can be written in words: a kit or a share.
+/// The format of something that is written in words: a kit or a share.
 pub(super) struct WordFormat {
     /// The name in error messages.
     pub what: &'static str,
     pub words: usize,
-    /// Prefix of what a row's check digits are computed from.
+    /// The prefix of the bytes from which a row's check digits are computed.
     pub row: &'static [u8],
     /// Whether the checksum of the words is right.
     pub fits: fn(&[u16]) -> bool,
@@ -37,7 +37,7 @@ pub enum LikelyMistake {
     /// A word was taken for another.
     #[display("word {position} is `{fits}`, not `{given}`")]
     Word {
-        /// Counted from 1.
+        /// The word's position, counted from 1.
         position: usize,
         given: &'static str,
         /// The word with which the checksum is right.
@@ -66,12 +66,12 @@ pub enum KitError {
         mistakes_text(.suspects)
     )]
     Row {
-        /// Number of the row's first word, from 1.
+        /// The position of the row's first word, counted from 1.
         first: usize,
         last: usize,
         /// The check digits that were given.
         given: u8,
-        /// Possible mistakes.
+        /// The mistakes that would explain the mismatch.
         suspects: Vec<LikelyMistake>,
     },
     /// All words are in the list, but the checksum is wrong.
@@ -87,7 +87,7 @@ pub enum KitError {
 }
 
 impl KitError {
-    /// The error with what to do about it.
+    /// Returns the error together with what to do about it.
     pub fn problem(&self) -> Problem {
         let problem = Problem::new(ProblemCode::Refused, self.to_string());
         match self {
@@ -99,7 +99,7 @@ impl KitError {
     }
 }
 
-/// A hint if the number of words fits the other kind.
+/// Returns a hint if the number of words is that of the other kind of page.
 fn other_kind_hint(given: usize) -> &'static str {
     match given {
         WORDS => ": that is a whole recovery kit, pass it with --kit",
@@ -116,9 +116,9 @@ fn mistakes_text(suspects: &[LikelyMistake]) -> String {
     format!("; perhaps {}", all.join(", or "))
 }
 
-/// The two check digits of a row.
-pub(super) fn check_digits(form: &WordFormat, row: usize, words: &[u16]) -> u8 {
-    let mut covered = form.row.to_vec();
+/// Computes the two check digits of a row.
+pub(super) fn check_digits(format: &WordFormat, row: usize, words: &[u16]) -> u8 {
+    let mut covered = format.row.to_vec();
     covered.push(row as u8);
     covered.extend(words.iter().flat_map(|word| word.to_be_bytes()));
     let sum = digest(&SHA256, &covered);
@@ -143,8 +143,8 @@ impl Kit {
     }
 }
 
-/// The numbers of the words, after the checksum was verified.
-pub(super) fn read_words(text: &str, form: &WordFormat) -> Result<Zeroizing<Vec<u16>>, KitError> {
+/// Reads the words, verifies their checksum, and returns their numbers in the word list.
+pub(super) fn read_words(text: &str, format: &WordFormat) -> Result<Zeroizing<Vec<u16>>, KitError> {
     let mut numbers: Zeroizing<Vec<u16>> = Zeroizing::default();
     let mut checks = Vec::new();
     let mut count = 0;
@@ -161,54 +161,65 @@ pub(super) fn read_words(text: &str, form: &WordFormat) -> Result<Zeroizing<Vec<
             numbers.push(number);
         }
     }
-    if count != form.words {
-        return Err(KitError::Count { what: form.what, words: form.words, given: count });
+
+    if count != format.words {
+        return Err(KitError::Count { what: format.what, words: format.words, given: count });
     }
-    if (form.fits)(&numbers) {
+    if (format.fits)(&numbers) {
         return Ok(numbers);
     }
+
+    // The checksum is wrong. A row's check digits may show where the mistake is.
     for (end, given) in checks {
         let Some(first) = usize::checked_sub(end, WORDS_PER_ROW).filter(|first| first % WORDS_PER_ROW == 0)
         else {
             continue;
         };
-        if check_digits(form, first / WORDS_PER_ROW, &numbers[first..end]) != given {
-            let suspects = suspects(form, &numbers, first..end);
+        if check_digits(format, first / WORDS_PER_ROW, &numbers[first..end]) != given {
+            let suspects = suspects(format, &numbers, first..end);
             return Err(KitError::Row { first: first + 1, last: end, given, suspects });
         }
     }
-    Err(KitError::Checksum(suspects(form, &numbers, 0..form.words)))
+    Err(KitError::Checksum(suspects(format, &numbers, 0..format.words)))
 }
 
-/// Mistakes that would explain a wrong checksum, the likeliest first: two neighbours swapped, or a word taken for a
-/// similar one.
-fn suspects(form: &WordFormat, numbers: &[u16], within: std::ops::Range<usize>) -> Vec<LikelyMistake> {
-    let mut found = Vec::new();
+/// Returns the mistakes that would explain a wrong checksum, the likeliest first: two neighbours swapped, or a word
+/// taken for a similar one.
+fn suspects(format: &WordFormat, numbers: &[u16], range: std::ops::Range<usize>) -> Vec<LikelyMistake> {
+    let mut mistakes = Vec::new();
     let mut tried = Zeroizing::new(numbers.to_vec());
-    for at in within.start..within.end.saturating_sub(1) {
+    for at in range.start..range.end.saturating_sub(1) {
         tried.swap(at, at + 1);
-        if tried[at] != tried[at + 1] && (form.fits)(&tried) {
-            found.push(LikelyMistake::Swapped(at + 1));
+        if tried[at] != tried[at + 1] && (format.fits)(&tried) {
+            mistakes.push(LikelyMistake::Swapped(at + 1));
         }
         tried.swap(at, at + 1);
     }
-    for slips in 1..=2 {
-        if slips == 2 && !found.is_empty() {
+
+    for distance in 1..=2 {
+        if distance == 2 && !mistakes.is_empty() {
             break;
         }
-        for at in within.clone() {
+        for at in range.clone() {
             let given = word_list::word(numbers[at]);
-            for other in (0..2048).filter(|n| word_list::edit_distance(given, word_list::word(*n)) == slips) {
+            for other in
+                (0..2048).filter(|n| word_list::edit_distance(given, word_list::word(*n)) == distance)
+            {
                 tried[at] = other;
-                if (form.fits)(&tried) {
-                    found.push(LikelyMistake::Word { position: at + 1, given, fits: word_list::word(other) });
+                if (format.fits)(&tried) {
+                    mistakes.push(LikelyMistake::Word {
+                        position: at + 1,
+                        given,
+                        fits: word_list::word(other),
+                    });
                 }
             }
             tried[at] = numbers[at];
         }
     }
-    found.truncate(SUSPECTS_MAX);
-    found
+
+    mistakes.truncate(SUSPECTS_MAX);
+    mistakes
 }
 
 #[cfg(test)]
@@ -221,7 +232,7 @@ mod tests {
         (kit, words)
     }
 
-    /// Suggestions for all its words would take hours.
+    /// Computing suggestions for all words of such a text would take hours.
     #[test]
     fn another_text_is_refused_at_its_first_unknown_word() {
         let read = Kit::read(&"can read the hmme's backups ".repeat(500_000));
@@ -251,14 +262,15 @@ mod tests {
             Err(KitError::Count { what: "a recovery kit", words: 24, given: 23 })
         );
         assert_eq!(Kit::read(""), Err(KitError::Count { what: "a recovery kit", words: 24, given: 0 }));
+
         for at in 0..WORDS {
             let mut wrong: Vec<String> = words.iter().map(|w| w.to_string()).collect();
             wrong[at].insert(1, 'q');
-            let why = Kit::read(&wrong.join(" ")).unwrap_err();
-            let KitError::Unknown(word_list::UnknownWord { position, near, .. }) = &why else {
-                panic!("{why:?}")
+            let error = Kit::read(&wrong.join(" ")).unwrap_err();
+            let KitError::Unknown(word_list::UnknownWord { position, near, .. }) = &error else {
+                panic!("{error:?}")
             };
-            assert_eq!((*position, near[0]), (at + 1, words[at]), "{why}");
+            assert_eq!((*position, near[0]), (at + 1, words[at]), "{error}");
         }
     }
 
@@ -282,22 +294,24 @@ mod tests {
             }
         }
         assert!(noticed >= 20, "{noticed}");
-        // One word taken for a similar one.
+
+        // One word is taken for a similar one.
         let at = words
             .iter()
             .position(|w| (0..2048).any(|n| word_list::edit_distance(w, word_list::word(n)) == 1))
             .unwrap();
         let other =
             (0..2048).map(word_list::word).find(|o| word_list::edit_distance(words[at], o) == 1).unwrap();
+
         let mut wrong = words.clone();
         wrong[at] = other;
-        let why = Kit::read(&wrong.join(" ")).unwrap_err();
-        let KitError::Checksum(suspects) = &why else { panic!("{why:?}") };
+        let error = Kit::read(&wrong.join(" ")).unwrap_err();
+        let KitError::Checksum(suspects) = &error else { panic!("{error:?}") };
         let expected = LikelyMistake::Word { position: at + 1, given: other, fits: words[at] };
-        assert!(suspects.contains(&expected), "{why}");
+        assert!(suspects.contains(&expected), "{error}");
         assert!(
-            why.to_string().contains(&format!("word {} is `{}`, not `{other}`", at + 1, words[at])),
-            "{why}"
+            error.to_string().contains(&format!("word {} is `{}`, not `{other}`", at + 1, words[at])),
+            "{error}"
         );
     }
 
@@ -318,11 +332,13 @@ mod tests {
             (0..WORDS / WORDS_PER_ROW).map(row).collect()
         };
         assert_eq!(Kit::read(&rows(&words, &words)), Ok(kit));
+
         let mut wrong = words.clone();
         wrong[9] = if words[9] == "zoo" { "abandon" } else { "zoo" };
-        let why = Kit::read(&rows(&wrong, &words)).unwrap_err();
-        assert!(matches!(why, KitError::Row { first: 9, last: 12, .. }), "{why:?}");
-        assert!(why.to_string().starts_with("one of the words 9 to 12"), "{why}");
+        let error = Kit::read(&rows(&wrong, &words)).unwrap_err();
+        assert!(matches!(error, KitError::Row { first: 9, last: 12, .. }), "{error:?}");
+        assert!(error.to_string().starts_with("one of the words 9 to 12"), "{error}");
+
         // Wrong check digits don't matter if the words are right.
         let text = rows(&words, &words);
         let (before, after) = text.split_once('#').unwrap();

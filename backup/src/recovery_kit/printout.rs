@@ -23,7 +23,7 @@ pub struct Friend {
 }
 
 impl Kit {
-    /// The page for a home. `date` is shown as it is.
+    /// Returns the page for a home. `date` is shown as it is.
     pub fn page(&self, home: &HomeName, date: &str, friends: &[Friend]) -> Result<String, CryptoFailed> {
         let words = self.words()?;
         let mut page = format!(
@@ -40,16 +40,21 @@ impl Kit {
 }
 
 /// Writes the words in rows with their check digits, and the QR code.
-pub(super) fn write_words(page: &mut String, form: &WordFormat, all: &[&str]) -> Result<(), CryptoFailed> {
-    for (row, four) in all.chunks(WORDS_PER_ROW).enumerate() {
-        for (column, word) in four.iter().enumerate() {
+pub(super) fn write_words(
+    page: &mut String,
+    format: &WordFormat,
+    words: &[&str],
+) -> Result<(), CryptoFailed> {
+    for (row, row_words) in words.chunks(WORDS_PER_ROW).enumerate() {
+        for (column, word) in row_words.iter().enumerate() {
             let _ = write!(page, "{:>4} {word:<11}", row * WORDS_PER_ROW + column + 1);
         }
-        let numbers: Vec<u16> = four.iter().filter_map(|word| word_list::number(word)).collect();
-        let _ = writeln!(page, "  #{:02}", check_digits(form, row, &numbers));
+        let numbers: Vec<u16> = row_words.iter().filter_map(|word| word_list::number(word)).collect();
+        let _ = writeln!(page, "  #{:02}", check_digits(format, row, &numbers));
     }
+
     page.push_str("\nThe two digits after # check the words of their row.\n\n");
-    page.push_str(&qr(&all.join(" "))?);
+    page.push_str(&qr(&words.join(" "))?);
     page.push('\n');
     Ok(())
 }
@@ -65,13 +70,13 @@ pub(super) fn write_friends(page: &mut String, friends: &[Friend]) {
     }
 }
 
-/// The rows of words on a page.
+/// Returns the rows of words on a page.
 pub(super) fn rows_of(page: &str) -> String {
     let is_row = |line: &&str| line.trim_start().starts_with(|c: char| c.is_ascii_digit());
     page.lines().filter(is_row).filter(|line| line.contains('#')).collect::<Vec<_>>().join("\n")
 }
 
-/// The friends on a page.
+/// Returns the friends that are listed on a page.
 pub(super) fn friends_of(page: &str) -> Vec<Friend> {
     let below = page.lines().skip_while(|line| !line.starts_with(FRIENDS)).skip(1);
     let friend = |line: &str| {
@@ -86,7 +91,7 @@ pub(super) fn friends_of(page: &str) -> Vec<Friend> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnteredKit {
     pub kit: Kit,
-    /// From the page; empty if only the words were given.
+    /// The friends on the page; empty if only the words were given.
     pub friends: Vec<Friend>,
 }
 
@@ -108,7 +113,7 @@ pub(super) fn is_kit_page(text: &str) -> bool {
     text.contains(TITLE)
 }
 
-/// A QR code as text; dark modules are blocks.
+/// Renders a QR code as text, in which dark modules are blocks.
 fn qr(text: &str) -> Result<String, CryptoFailed> {
     let code = QrCode::with_error_correction_level(text, EcLevel::L).map_err(|_| CryptoFailed)?;
     Ok(code.render::<Dense1x2>().build())
@@ -132,6 +137,7 @@ mod tests {
             let kit = Kit::generate().unwrap();
             let page = kit.page(&home, "2026-11-26", &friends()).unwrap();
             println!("{page}");
+
             let rows: Vec<&str> = page.lines().filter(|line| line.contains('#')).take(6).collect();
             assert_eq!(Kit::read(&rows.join("\n")), Ok(kit.clone()), "{page}");
             assert_eq!(
@@ -141,14 +147,17 @@ mod tests {
             );
             let words = kit.words().unwrap().join(" ");
             assert_eq!(EnteredKit::read(&words), Ok(EnteredKit { kit, friends: vec![] }));
-            // Only in its row, since the text above may contain the same word.
+
+            // The word is replaced only in its row, since the text above may contain it too.
             let worn_row = rows[0].replacen(rows[0].split_whitespace().nth(1).unwrap(), "zzzz", 1);
             let worn = page.replacen(rows[0], &worn_row, 1);
             assert!(matches!(EnteredKit::read(&worn), Err(KitError::Unknown(_))), "{worn}");
+
             assert!(page.lines().all(|line| line.chars().count() <= 80), "{page}");
             assert!(page.lines().count() <= 66, "{} lines", page.lines().count());
             assert!(page.contains("alice  alice.example:7474  192.0.2.7:7474"), "{page}");
         }
+
         let page = Kit::generate().unwrap().page(&home, "2026-11-26", &[]).unwrap();
         assert!(page.contains("No friend keeps a backup"), "{page}");
     }
@@ -160,6 +169,7 @@ mod tests {
         let shown = qr(&text).unwrap();
         let code = QrCode::with_error_correction_level(&text, EcLevel::L).unwrap();
         let width = code.width();
+
         let ink: Vec<Vec<bool>> = shown
             .lines()
             .flat_map(|line| {
@@ -176,6 +186,7 @@ mod tests {
                 [half(true), half(false)]
             })
             .collect();
+
         // The code has a margin of four modules.
         for y in 0..width {
             for x in 0..width {

@@ -7,10 +7,9 @@ use crate::word_list;
 use ring::pbkdf2;
 use std::num::NonZeroU32;
 
-/// Words that the two people compare.
+/// The number of words that the two people compare.
 const WORDS: usize = 4;
-/// Rounds of hashing for the words. They make it expensive to search for keys that result in the same words as
-/// another's.
+/// The rounds of hashing for the words. They make it expensive to search for other keys that give the same words.
 const ROUNDS: NonZeroU32 = NonZeroU32::new(200_000).expect("not zero");
 
 #[derive(Debug, thiserror::Error)]
@@ -26,12 +25,13 @@ impl NewKeys {
         Ok(Self { key: kit.signer()?.public(), transport: kit.transport()?.public() })
     }
 
-    /// The words that both people must see when these keys replace `old` between those two homes. Takes a tenth of a
-    /// second.
+    /// Returns the words that both people must see when these keys replace `old` between those two homes. Takes a
+    /// tenth of a second.
     pub fn words(&self, old: &HomeKey, between: &HomeAndVault) -> [&'static str; WORDS] {
         let home = between.home.as_str().as_bytes();
         let vault = between.vault.as_str().as_bytes();
         let covered = [home, b"\0", vault, b"\0", &old.0, &self.key.0, &self.transport.0].concat();
+
         let mut bytes = [0; WORDS * 2];
         pbkdf2::derive(
             pbkdf2::PBKDF2_HMAC_SHA256,
@@ -53,7 +53,7 @@ impl Announcement {
         generation: u64,
     ) -> Result<Self, AnnouncementError> {
         let NewKeys { key, transport } = NewKeys::of(new)?;
-        // It needs no number: repeating it changes nothing, and a person decides.
+        // The statement needs no number: repeating it changes nothing, and a person decides.
         let statement = Statement::about_home(between, generation, 0, StatementBody::Kit { key, transport });
         Ok(Self { old: old.signer()?.sign(&statement)?, new: new.signer()?.sign(&statement)? })
     }
@@ -76,19 +76,24 @@ mod tests {
 
     #[test]
     fn only_an_announcement_signed_with_both_kits_is_accepted() {
-        let [old, new, thief] = std::array::from_fn(|_| Kit::generate().unwrap());
+        let old = Kit::generate().unwrap();
+        let new = Kit::generate().unwrap();
+        let thief = Kit::generate().unwrap();
         let announcement = Announcement::sign(&old, &new, &between(), 1).unwrap();
         assert_eq!(verify(&announcement, &old), Ok(Some(NewKeys::of(&new).unwrap())));
-        // Signed by somebody who does not have the known kit.
+
+        // The signer does not have the known kit.
         let forged = Announcement::sign(&thief, &new, &between(), 1).unwrap();
         assert_eq!(verify(&forged, &old), Err(SignatureError::Signature));
-        // Keys of somebody else, without their signature or with one over another statement.
+
+        // The new keys come without their own signature, or with one over another statement.
         let bare = Announcement { new: announcement.old.clone(), ..announcement.clone() };
         assert_eq!(verify(&bare, &old), Err(SignatureError::Signature));
         let other = Announcement::sign(&old, &new, &between(), 2).unwrap();
         let mixed = Announcement { new: other.new, ..announcement.clone() };
         assert_eq!(verify(&mixed, &old), Err(SignatureError::Signature));
-        // Another statement with the home's own signature.
+
+        // Another kind of statement has the home's own signature.
         let statement = Statement {
             says: StatementBody::Head(Head::default()),
             ..old.signer().unwrap().public().verify(&announcement.old).unwrap()
@@ -99,11 +104,14 @@ mod tests {
 
     #[test]
     fn the_words_depend_on_the_keys_and_both_homes() {
-        let [old, new, thief] = std::array::from_fn(|_| Kit::generate().unwrap());
+        let old = Kit::generate().unwrap();
+        let new = Kit::generate().unwrap();
+        let thief = Kit::generate().unwrap();
         let keys = NewKeys::of(&new).unwrap();
         let known = old.signer().unwrap().public();
         let words = keys.words(&known, &between());
         assert_eq!(words, keys.words(&known, &between()));
+
         let vault = HomeName::new("carol").unwrap();
         let others = [
             NewKeys::of(&thief).unwrap().words(&known, &between()),

@@ -1,7 +1,11 @@
 //! Splits a kit among persons (Shamir's secret sharing): any `needed` shares result in the kit, fewer reveal nothing.
-//! Printed shares must stay readable, so their format is fixed: 22 bits number of the split; two zero bits; four bits
-//! each for how many are needed, how many there are and which one this is (each less one); four zero bits; 36 bytes of
-//! the share itself; 24 bits of checksum.
+//! Printed shares must stay readable, so their format is fixed:
+//!
+//! - the number of the split, in 22 bits, and two zero bits;
+//! - how many shares are needed, how many there are and which one this is, each less one and in four bits;
+//! - four zero bits;
+//! - the share itself, in 36 bytes;
+//! - a checksum of 24 bits.
 
 use super::gf256::{evaluate, lagrange_weights, multiply};
 use super::parse::{KitError, WordFormat, read_words};
@@ -21,11 +25,12 @@ pub const PERSONS_MAX: usize = 16;
 /// Maximum length of a person's name, in characters.
 pub(super) const PERSON_MAX: usize = 40;
 
-/// Size of a share, and of the part that its checksum covers.
-const BYTES: usize = SHARE_WORDS * 11 / 8;
-const COVERED: usize = BYTES - 3;
-/// Bytes that are split: the kit's 32, and four to check the combined result.
-const SPLIT: usize = 36;
+/// The size of an encoded share, in bytes.
+const SHARE_BYTES: usize = SHARE_WORDS * 11 / 8;
+/// How many of those bytes the checksum covers.
+const COVERED_BYTES: usize = SHARE_BYTES - 3;
+/// How many bytes are split: the kit's 32, and four to check the combined result.
+const SECRET_BYTES: usize = 36;
 
 pub(super) const SHARE_FORMAT: WordFormat = WordFormat {
     what: "a share",
@@ -64,7 +69,7 @@ impl SplitTerms {
         Ok(Self { needed: needed as u8, of: of as u8 })
     }
 
-    /// Shares that are needed to restore the kit.
+    /// How many shares are needed to restore the kit.
     pub fn needed(self) -> usize {
         self.needed.into()
     }
@@ -82,16 +87,16 @@ pub enum SplitError {
     Terms { needed: usize, of: usize },
     #[error(transparent)]
     Crypto(#[from] CryptoFailed),
-    /// Made by a newer version.
+    /// The share was made by a newer version.
     #[error("share {0} has a format that this program does not know")]
     Form(SplitId),
-    #[error("{} of the split {id} {}, any of {}", more(*.missing), are(*.missing), numbers(.others))]
+    #[error("{} of the split {id} {}, any of {}", more_shares(*.missing), are_needed(*.missing), join_numbers(.others))]
     TooFew {
         id: SplitId,
         missing: usize,
-        /// How many are needed in all.
+        /// How many shares are needed in all.
         needed: usize,
-        /// The numbers of those that were not given.
+        /// The numbers of the shares that were not given.
         others: Vec<u8>,
     },
     #[error("share {number} of the split {id} was given twice")]
@@ -113,7 +118,7 @@ pub enum SplitError {
 }
 
 impl SplitError {
-    /// The error with what to do about it.
+    /// Returns the error together with what to do about it.
     pub fn problem(&self) -> Problem {
         let problem = Problem::new(ProblemCode::Refused, self.to_string());
         let hint = match self {
@@ -129,26 +134,26 @@ impl SplitError {
     }
 }
 
-fn more(missing: usize) -> String {
+fn more_shares(missing: usize) -> String {
     if missing == 1 { "one more share".into() } else { format!("{missing} more shares") }
 }
 
-fn are(missing: usize) -> &'static str {
+fn are_needed(missing: usize) -> &'static str {
     if missing == 1 { "is needed" } else { "are needed" }
 }
 
-fn numbers(all: &[u8]) -> String {
+fn join_numbers(all: &[u8]) -> String {
     all.iter().map(u8::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// One person's share. Secret, although one alone reveals nothing.
+/// One person's share. It is secret, although one share alone reveals nothing.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Share {
     pub id: SplitId,
     pub terms: SplitTerms,
-    /// Counted from 1.
+    /// The share's number, counted from 1.
     pub number: u8,
-    values: Zeroizing<[u8; SPLIT]>,
+    values: Zeroizing<[u8; SECRET_BYTES]>,
 }
 
 impl fmt::Debug for Share {
@@ -173,9 +178,11 @@ impl Kit {
         terms: SplitTerms,
         mut draw: impl FnMut(&mut [u8]) -> Result<(), CryptoFailed>,
     ) -> Result<Vec<Share>, SplitError> {
-        let share = |number| Share { id, terms, number, values: Zeroizing::new([0; SPLIT]) };
+        let share = |number| Share { id, terms, number, values: Zeroizing::new([0; SECRET_BYTES]) };
         let mut shares: Vec<Share> = (1..=terms.of).map(share).collect();
-        let secret = Zeroizing::new([&self.0[..], &sum_of(id, &self.0)].concat());
+
+        // Each byte of the secret is the constant coefficient of a random polynomial of its own.
+        let secret = Zeroizing::new([&self.0[..], &kit_checksum(id, &self.0)].concat());
         let mut coefficients = Zeroizing::new([0; PERSONS_MAX]);
         for (at, byte) in secret.iter().enumerate() {
             let coefficients = &mut coefficients[..terms.needed()];
@@ -193,6 +200,7 @@ impl Kit {
         let Some(first) = shares.first() else { return Err(SplitError::Terms { needed: 0, of: 0 }) };
         let id = first.id;
         let terms = first.terms;
+
         let mut by_number = BTreeMap::new();
         for share in shares {
             if share.id != id {
@@ -205,28 +213,32 @@ impl Kit {
                 return Err(SplitError::Twice { id, number: share.number });
             }
         }
+
         if by_number.len() < terms.needed() {
             let others = (1..=terms.of).filter(|number| !by_number.contains_key(number)).collect();
             let missing = terms.needed() - by_number.len();
             return Err(SplitError::TooFew { id, missing, needed: terms.needed(), others });
         }
+
+        // Interpolate each byte's polynomial at 0.
         let weights = lagrange_weights(&by_number.keys().copied().collect::<Vec<_>>());
-        let mut secret = Zeroizing::new([0; SPLIT]);
+        let mut secret = Zeroizing::new([0; SECRET_BYTES]);
         for (share, weight) in by_number.values().zip(weights) {
             for (byte, value) in secret.iter_mut().zip(share.values.iter()) {
                 *byte ^= multiply(*value, weight);
             }
         }
+
         let kit = Self::from_entropy(&secret[..32]).ok_or(CryptoFailed)?;
-        if sum_of(id, &kit.0) != secret[32..] {
+        if kit_checksum(id, &kit.0) != secret[32..] {
             return Err(SplitError::Checksum(id));
         }
         Ok(kit)
     }
 }
 
-/// Checks a restored kit. It is split together with the kit, so that no share reveals anything about it.
-fn sum_of(id: SplitId, kit: &[u8; 32]) -> [u8; SPLIT - 32] {
+/// Computes the checksum of a kit. It is split together with the kit, so that no share reveals anything about it.
+fn kit_checksum(id: SplitId, kit: &[u8; 32]) -> [u8; SECRET_BYTES - 32] {
     let covered = Zeroizing::new([b"thermidor kit split 1".as_slice(), &id.0.to_be_bytes(), kit].concat());
     let sum = digest(&SHA256, &covered);
     std::array::from_fn(|at| sum.as_ref()[at])
@@ -238,11 +250,12 @@ impl Share {
             | u64::from(self.terms.needed - 1) << 12
             | u64::from(self.terms.of - 1) << 8
             | u64::from(self.number - 1) << 4;
-        let mut bytes = Zeroizing::new([0; BYTES]);
+
+        let mut bytes = Zeroizing::new([0; SHARE_BYTES]);
         bytes[..5].copy_from_slice(&head.to_be_bytes()[3..]);
-        bytes[5..COVERED].copy_from_slice(&self.values[..]);
-        let check = check_of(&bytes);
-        bytes[COVERED..].copy_from_slice(&check);
+        bytes[5..COVERED_BYTES].copy_from_slice(&self.values[..]);
+        let check = share_checksum(&bytes);
+        bytes[COVERED_BYTES..].copy_from_slice(&check);
         std::array::from_fn(|at| word_at(&bytes, at))
     }
 
@@ -250,6 +263,7 @@ impl Share {
     pub fn read(text: &str) -> Result<Self, KitError> {
         let numbers = read_words(text, &SHARE_FORMAT)?;
         let bytes = unpack(&numbers).ok_or_else(|| KitError::Checksum(Vec::new()))?;
+
         let head = bytes[..5].iter().fold(0, |head: u64, byte| head << 8 | u64::from(*byte));
         let id = SplitId((head >> 18) as u32);
         let nibble = |shift: u32| (head >> shift & 15) as usize + 1;
@@ -261,32 +275,33 @@ impl Share {
         if number > terms.of {
             return Err(SplitError::Form(id).into());
         }
-        let mut values = Zeroizing::new([0; SPLIT]);
-        values.copy_from_slice(&bytes[5..COVERED]);
+
+        let mut values = Zeroizing::new([0; SECRET_BYTES]);
+        values.copy_from_slice(&bytes[5..COVERED_BYTES]);
         Ok(Self { id, terms, number, values })
     }
 }
 
-fn word_at(bytes: &[u8; BYTES], at: usize) -> &'static str {
+fn word_at(bytes: &[u8; SHARE_BYTES], at: usize) -> &'static str {
     let bit = |bit: usize| u16::from(bytes[bit / 8] >> (7 - bit % 8) & 1);
     word_list::word((at * 11..(at + 1) * 11).fold(0, |number, place| number << 1 | bit(place)))
 }
 
-/// The checksum of a share's words.
-fn check_of(bytes: &[u8; BYTES]) -> [u8; 3] {
-    let covered = Zeroizing::new([b"thermidor kit share 1".as_slice(), &bytes[..COVERED]].concat());
+/// Computes the checksum of a share's words.
+fn share_checksum(bytes: &[u8; SHARE_BYTES]) -> [u8; 3] {
+    let covered = Zeroizing::new([b"thermidor kit share 1".as_slice(), &bytes[..COVERED_BYTES]].concat());
     let sum = digest(&SHA256, &covered);
     std::array::from_fn(|at| sum.as_ref()[at])
 }
 
-/// The bytes of the words, if their checksum is right.
-fn unpack(numbers: &[u16]) -> Option<Zeroizing<[u8; BYTES]>> {
-    let mut bytes = Zeroizing::new([0; BYTES]);
-    for bit in 0..BYTES * 8 {
+/// Returns the bytes that the words encode, if their checksum is right.
+fn unpack(numbers: &[u16]) -> Option<Zeroizing<[u8; SHARE_BYTES]>> {
+    let mut bytes = Zeroizing::new([0; SHARE_BYTES]);
+    for bit in 0..SHARE_BYTES * 8 {
         let is_set = numbers.get(bit / 11)? >> (10 - bit % 11) & 1;
         bytes[bit / 8] |= (is_set as u8) << (7 - bit % 8);
     }
-    (check_of(&bytes) == bytes[COVERED..]).then_some(bytes)
+    (share_checksum(&bytes) == bytes[COVERED_BYTES..]).then_some(bytes)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Splits: the fixed format, every way to combine shares, and shares that don't fit together.
+//! Tests of splits: the fixed format, every way to combine shares, and shares that don't fit together.
 
 use super::*;
 use crate::recovery_kit::parse::LikelyMistake;
@@ -7,8 +7,8 @@ fn terms(needed: usize, of: usize) -> SplitTerms {
     SplitTerms::new(needed, of).unwrap()
 }
 
-/// Bytes that look random and are always the same.
-fn counted() -> impl FnMut(&mut [u8]) -> Result<(), CryptoFailed> {
+/// Returns a source of bytes that look random and are always the same.
+fn fixed_random() -> impl FnMut(&mut [u8]) -> Result<(), CryptoFailed> {
     let mut count = 0u32;
     move |drawn| {
         for byte in drawn {
@@ -25,7 +25,7 @@ fn some_kit() -> Kit {
 
 #[test]
 fn printed_shares_of_earlier_versions_still_give_the_kit() {
-    let shares = some_kit().split_with(SplitId(0x2a_5a5a), terms(2, 3), counted()).unwrap();
+    let shares = some_kit().split_with(SplitId(0x2a_5a5a), terms(2, 3), fixed_random()).unwrap();
     let words: Vec<String> = shares.iter().map(|share| share.words().join(" ")).collect();
     assert_eq!(words, VECTOR);
     for (one, other) in [(0, 1), (0, 2), (2, 1)] {
@@ -47,8 +47,8 @@ fn enough_shares_give_the_kit_and_fewer_report_how_many_are_missing() {
                 let missing = needed.saturating_sub(given.len());
                 match Kit::combine(&given) {
                     Ok(combined) => assert!(missing == 0 && combined == kit, "{needed} of {of}: {chosen:b}"),
-                    Err(SplitError::TooFew { id, missing: said, needed: of_all, others }) => {
-                        assert_eq!((id, said, of_all), (shares[0].id, missing, needed));
+                    Err(SplitError::TooFew { id, missing: reported, needed: of_all, others }) => {
+                        assert_eq!((id, reported, of_all), (shares[0].id, missing, needed));
                         assert_eq!(others.len(), of - given.len());
                     }
                     Err(other) => panic!("{other}"),
@@ -56,13 +56,15 @@ fn enough_shares_give_the_kit_and_fewer_report_how_many_are_missing() {
             }
         }
     }
+
     let sixteen = kit.split(terms(16, 16)).unwrap();
     assert_eq!(Kit::combine(&sixteen), Ok(kit));
-    let why = Kit::combine(&sixteen[..14]).unwrap_err().to_string();
+    let error = Kit::combine(&sixteen[..14]).unwrap_err().to_string();
     assert!(
-        why.starts_with("2 more shares of the split ") && why.ends_with("are needed, any of 15, 16"),
-        "{why}"
+        error.starts_with("2 more shares of the split ") && error.ends_with("are needed, any of 15, 16"),
+        "{error}"
     );
+
     for (needed, of) in [(0, 0), (1, 1), (1, 3), (3, 2), (2, 17), (17, 17)] {
         assert_eq!(SplitTerms::new(needed, of), Err(SplitError::Terms { needed, of }));
     }
@@ -79,13 +81,15 @@ fn all_coefficients_are_random_and_may_be_zero() {
         shares.iter().all(|share| share.values[..32] == some_kit().0[..]),
         "all coefficients are zero, so each share is the kit itself"
     );
-    let mut asked = 0;
+
+    let mut requested = 0;
     let counting = |drawn: &mut [u8]| {
-        asked += drawn.len();
+        requested += drawn.len();
         Ok(())
     };
     some_kit().split_with(SplitId(1), terms(3, 4), counting).unwrap();
-    assert_eq!(asked, 2 * SPLIT, "every coefficient is drawn, and none is used twice");
+    assert_eq!(requested, 2 * SECRET_BYTES, "every coefficient is drawn, and none is used twice");
+
     // The system's random coefficients have every value, 0 as often as others: 200 splits draw 7200 of them.
     let mut seen = [0u32; 256];
     for _ in 0..200 {
@@ -97,6 +101,7 @@ fn all_coefficients_are_random_and_may_be_zero() {
     }
     // The mean is 28; below 5 or above 70 has a chance of one in a billion.
     assert!(seen.iter().all(|count| (5..=70).contains(count)), "{seen:?}");
+
     let refused = some_kit().split_with(SplitId(1), terms(2, 2), |_| Err(CryptoFailed));
     assert_eq!(refused, Err(SplitError::Crypto(CryptoFailed)));
 }
@@ -110,6 +115,7 @@ fn shares_that_do_not_match_are_reported() {
     assert_eq!(mixed, Err(SplitError::Mixed(one[0].id, other[1].id)));
     let twice = Kit::combine(&[one[1].clone(), one[1].clone()]);
     assert_eq!(twice, Err(SplitError::Twice { id: one[1].id, number: 2 }));
+
     // Two splits with the same number, by chance or on purpose: the check of the result fails.
     let alike = |kit: &Kit, terms| {
         kit.split_with(SplitId(7), terms, |d| SystemRandom::new().fill(d).map_err(|_| CryptoFailed))
@@ -119,8 +125,10 @@ fn shares_that_do_not_match_are_reported() {
     let checksum = Err(SplitError::Checksum(SplitId(7)));
     assert_eq!(Kit::combine(&[one[0].clone(), other[1].clone()]), checksum);
     assert_eq!(Kit::combine(&[one[0].clone(), one[2].clone(), other[1].clone()]), checksum);
+
     let more = alike(&kit, terms(3, 3)).unwrap();
     assert_eq!(Kit::combine(&[one[0].clone(), more[1].clone()]), checksum);
+
     let mut altered = one[1].clone();
     altered.values[30] ^= 1;
     assert_eq!(Kit::combine(&[one[0].clone(), altered]), checksum);
@@ -129,25 +137,28 @@ fn shares_that_do_not_match_are_reported() {
 
 #[test]
 fn a_mistyped_word_of_a_share_is_named() {
-    let share = &some_kit().split_with(SplitId(0x2a_5a5a), terms(2, 3), counted()).unwrap()[0];
+    let share = &some_kit().split_with(SplitId(0x2a_5a5a), terms(2, 3), fixed_random()).unwrap()[0];
     let words = share.words();
     assert_eq!(Share::read(&words.join("\n")), Ok(share.clone()));
+
     for at in 0..SHARE_WORDS {
         let mut wrong = words.map(str::to_owned);
         wrong[at].insert(1, 'q');
-        let why = Share::read(&wrong.join(" ")).unwrap_err();
-        let KitError::Unknown(crate::word_list::UnknownWord { position, near, .. }) = &why else {
-            panic!("{why:?}")
+        let error = Share::read(&wrong.join(" ")).unwrap_err();
+        let KitError::Unknown(crate::word_list::UnknownWord { position, near, .. }) = &error else {
+            panic!("{error:?}")
         };
-        assert_eq!((*position, near[0]), (at + 1, words[at]), "{why}");
+        assert_eq!((*position, near[0]), (at + 1, words[at]), "{error}");
+
         if at + 1 < SHARE_WORDS && words[at] != words[at + 1] {
             let mut swapped = words;
             swapped.swap(at, at + 1);
-            let why = Share::read(&swapped.join(" ")).unwrap_err();
-            let KitError::Checksum(suspects) = &why else { panic!("{why:?}") };
-            assert!(suspects.contains(&LikelyMistake::Swapped(at + 1)), "{why}");
+            let error = Share::read(&swapped.join(" ")).unwrap_err();
+            let KitError::Checksum(suspects) = &error else { panic!("{error:?}") };
+            assert!(suspects.contains(&LikelyMistake::Swapped(at + 1)), "{error}");
         }
     }
+
     let count = KitError::Count { what: "a share", words: 32, given: 31 };
     assert_eq!(Share::read(&words[..31].join(" ")), Err(count));
 }
@@ -160,9 +171,10 @@ fn later_formats_and_impossible_numbers_are_refused() {
         Share { terms: SplitTerms { needed: 1, of: 3 }, ..share.clone() },
         Share { terms: SplitTerms { needed: 4, of: 3 }, ..share.clone() },
     ] {
-        let why = Share::read(&wrong.words().join(" ")).unwrap_err();
-        assert!(matches!(why, KitError::Split(_)), "{why:?}");
+        let error = Share::read(&wrong.words().join(" ")).unwrap_err();
+        assert!(matches!(error, KitError::Split(_)), "{error:?}");
     }
+
     let later = |bits: u64| {
         let numbers: Vec<u16> =
             share.words().iter().map(|word| crate::word_list::number(word).unwrap()).collect();
@@ -170,14 +182,15 @@ fn later_formats_and_impossible_numbers_are_refused() {
         for (byte, bits) in bytes[..5].iter_mut().zip(&bits.to_be_bytes()[3..]) {
             *byte |= bits;
         }
-        let check = check_of(&bytes);
-        bytes[COVERED..].copy_from_slice(&check);
+        let check = share_checksum(&bytes);
+        bytes[COVERED_BYTES..].copy_from_slice(&check);
         let all: Vec<&str> = (0..SHARE_WORDS).map(|at| word_at(&bytes, at)).collect();
         Share::read(&all.join(" "))
     };
+
     for bits in [1, 8, 0x1_0000, 0x2_0000] {
-        let why = later(bits).unwrap_err();
-        assert!(matches!(why, KitError::Split(SplitError::Form(_))), "{why:?}");
+        let error = later(bits).unwrap_err();
+        assert!(matches!(error, KitError::Split(SplitError::Form(_))), "{error:?}");
     }
 }
 
@@ -187,7 +200,7 @@ fn a_share_is_not_printed_in_logs() {
     assert_eq!(format!("{share:?}"), format!("Share({}, 1, ..)", share.id));
 }
 
-/// Read and combined by an independent program in another language too.
+/// These shares were also read and combined by an independent program in another language.
 const VECTOR: [&str; 3] = [
     "practice ensure afraid accuse will plug inject then oblige cannon scorpion erupt enact horn jewel goat \
      wet route enough gold hurdle trip build wide advice feature antique way oppose century uncle tiger",

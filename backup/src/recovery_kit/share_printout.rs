@@ -19,6 +19,7 @@ pub fn check_names(given: &[String]) -> Result<Vec<String>, SplitError> {
     for person in given.iter().map(|person| person.trim()) {
         let is_name = (1..=PERSON_MAX).contains(&person.chars().count())
             && !person.chars().any(|c| c.is_control() || c == ',');
+
         if !is_name {
             return Err(SplitError::Person(person.chars().take(PERSON_MAX).collect()));
         }
@@ -31,7 +32,7 @@ pub fn check_names(given: &[String]) -> Result<Vec<String>, SplitError> {
 }
 
 impl Share {
-    /// The page for one person. `date` is shown as it is.
+    /// Returns the page for one person. `date` is shown as it is.
     pub fn page(
         &self,
         person: &str,
@@ -80,32 +81,47 @@ impl EnteredShares {
         if printout::is_kit_page(text) {
             return Err(KitError::IsKit);
         }
+
         let before = self.shares.len();
-        if !is_share_page(text) {
-            match Share::read(text) {
-                Ok(share) => self.shares.push(share),
-                Err(KitError::Count { given, .. }) if given > SHARE_WORDS && given % SHARE_WORDS == 0 => {
-                    for part in text.replace('\r', "").split("\n\n").filter(|part| !part.trim().is_empty()) {
-                        self.shares.push(Share::read(part)?);
-                    }
-                }
-                Err(why) => return Err(why),
-            }
-            return Ok(self.shares.len() - before);
+        if is_share_page(text) {
+            self.add_pages(text)?;
+        } else {
+            self.add_words(text)?;
         }
-        for (at, _) in text.match_indices(TITLE) {
-            let end = text[at + TITLE.len()..].find(TITLE).map_or(text.len(), |next| at + TITLE.len() + next);
-            let page = &text[at..end];
+        Ok(self.shares.len() - before)
+    }
+
+    fn add_words(&mut self, text: &str) -> Result<(), KitError> {
+        match Share::read(text) {
+            Ok(share) => self.shares.push(share),
+            Err(KitError::Count { given, .. }) if given > SHARE_WORDS && given % SHARE_WORDS == 0 => {
+                for part in text.replace('\r', "").split("\n\n").filter(|part| !part.trim().is_empty()) {
+                    self.shares.push(Share::read(part)?);
+                }
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn add_pages(&mut self, text: &str) -> Result<(), KitError> {
+        for (start, _) in text.match_indices(TITLE) {
+            let after_title = start + TITLE.len();
+            let end = text[after_title..].find(TITLE).map_or(text.len(), |next| after_title + next);
+            let page = &text[start..end];
             self.shares.push(Share::read(&rows_of(page))?);
+
             let home = page.lines().next().and_then(|title| title.split('`').nth(1));
-            self.homes.extend(home.and_then(|home| HomeName::new(home).ok()));
+            if let Some(home) = home.and_then(|home| HomeName::new(home).ok()) {
+                self.homes.insert(home);
+            }
             for friend in friends_of(page) {
                 if self.friends.iter().all(|known| known.home != friend.home) {
                     self.friends.push(friend);
                 }
             }
         }
-        Ok(self.shares.len() - before)
+        Ok(())
     }
 
     /// Combines the shares.
@@ -150,6 +166,7 @@ mod tests {
             assert!(page.lines().all(|line| line.chars().count() <= 80), "{page}");
             assert!(page.lines().count() <= 66, "{} lines", page.lines().count());
         }
+
         for (one, other) in [(0, 1), (2, 0), (1, 2)] {
             let mut files = EnteredShares::default();
             assert_eq!(files.add(&pages[one]), Ok(1));
@@ -158,6 +175,7 @@ mod tests {
             assert_eq!(files.kit(), Ok(kit.clone()));
             assert_eq!(files.friends, friends(2), "each friend once, from any page");
         }
+
         let mut all = EnteredShares::default();
         assert_eq!(all.add(&pages.join("\n")), Ok(3), "as they come out of `kit split`");
         assert_eq!(all.kit(), Ok(kit));
@@ -185,12 +203,16 @@ mod tests {
         assert_eq!(EnteredKit::read(share), Err(KitError::IsShare));
         let whole = kit.page(&home(), "2026-11-27", &[]).unwrap();
         assert_eq!(EnteredShares::default().add(&whole), Err(KitError::IsKit));
-        let why = EnteredShares::default().add(&kit.words().unwrap().join(" ")).unwrap_err().to_string();
-        assert!(why.contains("a share has 32 words, but 24 were given") && why.contains("--kit"), "{why}");
-        let why = EnteredKit::read(&rows_of(share)).unwrap_err().to_string();
+
+        let message = EnteredShares::default().add(&kit.words().unwrap().join(" ")).unwrap_err().to_string();
         assert!(
-            why.contains("a recovery kit has 24 words, but 32 were given") && why.contains("--share"),
-            "{why}"
+            message.contains("a share has 32 words, but 24 were given") && message.contains("--kit"),
+            "{message}"
+        );
+        let message = EnteredKit::read(&rows_of(share)).unwrap_err().to_string();
+        assert!(
+            message.contains("a recovery kit has 24 words, but 32 were given") && message.contains("--share"),
+            "{message}"
         );
     }
 

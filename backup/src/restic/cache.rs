@@ -9,10 +9,10 @@ use std::time::{Duration, SystemTime};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::entries_in;
 
-/// A repository that was not opened for so long is no longer in use; longer than any interval of backups.
-const IDLE: Duration = Duration::from_secs(35 * 24 * 3600);
-/// The cache takes at most this part of the space that would be free without it.
-const DISK_PART: u64 = 4;
+/// A repository that was not opened for this long is no longer in use. This is longer than any interval of backups.
+const IDLE_AGE: Duration = Duration::from_secs(35 * 24 * 3600);
+/// The cache takes at most the space that would be free without it, divided by this number.
+const DISK_DIVISOR: u64 = 4;
 
 /// A file, or the cache of a repository. The oldest sorts first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,12 +33,49 @@ pub(super) fn trim(dir: &Path, max: u64) -> io::Result<u64> {
 /// Deletes what a killed restic left, and idle repositories beyond `max` bytes. On a disk with too little `free`, the
 /// oldest packs go next, and the indexes last, since every run needs all of an index.
 fn trim_on(dir: &Path, max: u64, free: u64, now: SystemTime) -> io::Result<u64> {
+    let repositories = remove_leftovers_and_list(dir)?;
+    let mut used: u64 = repositories.iter().map(|cached| cached.size).sum();
+    let room = free.saturating_add(used) / DISK_DIVISOR;
+
+    let is_idle = |cached: &Cached| now.duration_since(cached.modified).is_ok_and(|age| age >= IDLE_AGE);
+    let mut kept = Vec::new();
+    for repository in repositories {
+        if used > max.min(room) && is_idle(&repository) {
+            fs::remove_dir_all(&repository.path)?;
+            used -= repository.size;
+        } else {
+            kept.push(repository.path);
+        }
+    }
+
+    for part in ["data", "index"] {
+        if used <= room {
+            break;
+        }
+        let mut all = Vec::new();
+        for repository in &kept {
+            list_files(&repository.join(part), &mut all)?;
+        }
+        all.sort();
+        for file in all {
+            if used > room {
+                fs::remove_file(&file.path)?;
+                used = used.saturating_sub(file.size);
+            }
+        }
+    }
+    Ok(used)
+}
+
+/// Deletes the temporary folders of killed runs, and returns the caches of the repositories, the oldest first.
+fn remove_leftovers_and_list(dir: &Path) -> io::Result<Vec<Cached>> {
     let mut repositories = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if !entry.file_type()?.is_dir() {
             continue;
         }
+
         let path = entry.path();
         let name = entry.file_name();
         if name == "tmp" || name.to_string_lossy().starts_with("restic-check-cache-") {
@@ -48,35 +85,7 @@ fn trim_on(dir: &Path, max: u64, free: u64, now: SystemTime) -> io::Result<u64> 
         }
     }
     repositories.sort();
-    let mut left: u64 = repositories.iter().map(|cached| cached.size).sum();
-    let room = free.saturating_add(left) / DISK_PART;
-    let is_idle = |cached: &Cached| now.duration_since(cached.modified).is_ok_and(|age| age >= IDLE);
-    let mut kept = Vec::new();
-    for repository in repositories {
-        if left > max.min(room) && is_idle(&repository) {
-            fs::remove_dir_all(&repository.path)?;
-            left -= repository.size;
-        } else {
-            kept.push(repository.path);
-        }
-    }
-    for part in ["data", "index"] {
-        if left <= room {
-            break;
-        }
-        let mut all = Vec::new();
-        for repository in &kept {
-            list_files(&repository.join(part), &mut all)?;
-        }
-        all.sort();
-        for file in all {
-            if left > room {
-                fs::remove_file(&file.path)?;
-                left = left.saturating_sub(file.size);
-            }
-        }
-    }
-    Ok(left)
+    Ok(repositories)
 }
 
 fn size(dir: &Path) -> io::Result<u64> {
@@ -87,11 +96,11 @@ fn size(dir: &Path) -> io::Result<u64> {
 
 fn list_files(dir: &Path, files: &mut Vec<Cached>) -> io::Result<()> {
     for entry in entries_in(dir)? {
-        let about = entry.metadata()?;
-        if about.is_dir() {
+        let metadata = entry.metadata()?;
+        if metadata.is_dir() {
             list_files(&entry.path(), files)?;
         } else {
-            files.push(Cached { modified: about.modified()?, size: about.len(), path: entry.path() });
+            files.push(Cached { modified: metadata.modified()?, size: metadata.len(), path: entry.path() });
         }
     }
     Ok(())
@@ -120,20 +129,22 @@ mod tests {
     #[test]
     fn leftovers_and_idle_repositories_go_and_one_in_use_stays_beyond_the_limit() {
         let dir = tempfile::tempdir().unwrap();
-        let is_there = |name: &str| dir.path().join(name).exists();
+        let exists = |name: &str| dir.path().join(name).exists();
         assert_eq!(trim(&dir.path().join("none"), 0).unwrap(), 0);
+
         for (name, on) in
             [("oldest", 1), ("old", 2), ("used", 99), ("tmp", 99), ("restic-check-cache-17", 99)]
         {
             write(dir.path(), &format!("{name}/index/x"), on);
         }
         fs::write(dir.path().join("CACHEDIR.TAG"), "tag").unwrap();
+
         assert_eq!(trim_on(dir.path(), 3000, PLENTY, day(100)).unwrap(), 3000);
-        assert!(!is_there("tmp") && !is_there("restic-check-cache-17"));
+        assert!(!exists("tmp") && !exists("restic-check-cache-17"));
         assert_eq!(trim_on(dir.path(), 2999, PLENTY, day(100)).unwrap(), 2000);
-        assert!(!is_there("oldest") && is_there("old") && is_there("CACHEDIR.TAG"));
+        assert!(!exists("oldest") && exists("old") && exists("CACHEDIR.TAG"));
         assert_eq!(trim_on(dir.path(), 0, PLENTY, day(100)).unwrap(), 1000);
-        assert!(is_there("used/index/x"));
+        assert!(exists("used/index/x"));
     }
 
     #[test]

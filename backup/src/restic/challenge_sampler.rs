@@ -1,4 +1,4 @@
-//! The body of a request or an answer that passes between restic and a vault. A retention challenge is drawn for a
+//! The body of a request or a response that passes between restic and a vault. A retention challenge is drawn for a
 //! complete pack without keeping the pack. For uploads this happens while the home has the data itself, so the vault
 //! can't know which packs it will be asked about.
 
@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// Collects the challenges. Clones share the stock.
+/// The store that collects the challenges. Clones share it.
 pub(super) type SharedChallenges = Arc<Mutex<ChallengeStore>>;
 
 /// The challenge for an upload, until the vault has accepted the pack.
@@ -22,7 +22,7 @@ pub(super) type PendingChallenge = Arc<Mutex<Option<Challenge>>>;
 
 /// What to do with a drawn challenge.
 enum ChallengeAction {
-    /// The vault has the pack: add the challenge to the stock.
+    /// The vault has the pack, so the challenge is added to the store.
     Keep(SharedChallenges),
     /// The vault has not accepted the pack yet.
     Wait(PendingChallenge),
@@ -44,14 +44,14 @@ impl SampledBody {
         Self { body: Either::Right(Full::new(content)), drawing: None }
     }
 
-    /// The upload of a pack. The challenge is in `pending` once the body has passed.
+    /// The body of a pack's upload. The challenge is in `pending` once the body has passed.
     pub fn upload(body: Incoming, headers: &HeaderMap, name: BlobName, pending: &PendingChallenge) -> Self {
         let size = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
         Self::drawing(body, size, name, ChallengeAction::Wait(pending.clone()))
     }
 
-    /// An answer with a pack. Nothing is drawn if it contains a part only.
-    pub fn answer(body: Incoming, headers: &HeaderMap, name: BlobName, drawn: &SharedChallenges) -> Self {
+    /// The body of a response with a pack. No challenge is drawn if it contains only a part.
+    pub fn download(body: Incoming, headers: &HeaderMap, name: BlobName, drawn: &SharedChallenges) -> Self {
         let text = |header| headers.get(header).and_then(|value| value.to_str().ok());
         let size = match text(CONTENT_RANGE) {
             Some(range) => full_size(range),
@@ -60,17 +60,19 @@ impl SampledBody {
         Self::drawing(body, size, name, ChallengeAction::Keep(drawn.clone()))
     }
 
-    fn drawing(body: Incoming, size: Option<u64>, name: BlobName, then: ChallengeAction) -> Self {
-        let begin = |size| {
-            let builder = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut rand::rng());
-            let is_upload = matches!(then, ChallengeAction::Wait(_));
-            (if is_upload { builder.for_upload() } else { builder }, then)
-        };
-        Self { body: Either::Left(body), drawing: size.filter(|size| *size > 0).map(begin) }
+    fn drawing(body: Incoming, size: Option<u64>, name: BlobName, action: ChallengeAction) -> Self {
+        let drawing = size.filter(|size| *size > 0).map(|size| {
+            let mut builder = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut rand::rng());
+            if matches!(action, ChallengeAction::Wait(_)) {
+                builder = builder.for_upload();
+            }
+            (builder, action)
+        });
+        Self { body: Either::Left(body), drawing }
     }
 }
 
-/// The size, if a `Content-Range` covers the whole file: `bytes 0-99/100`.
+/// Returns the file's size if a `Content-Range` covers all of it, as `bytes 0-99/100` does.
 fn full_size(range: &str) -> Option<u64> {
     let (last, size) = range.strip_prefix("bytes 0-")?.split_once('/')?;
     let last: u64 = last.parse().ok()?;
@@ -87,12 +89,15 @@ impl Body for SampledBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
-        let piece = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
-        let is_whole =
-            piece.zip(self.drawing.as_mut()).is_some_and(|(piece, (drawing, _))| drawing.update(piece));
-        if is_whole && let Some((drawing, then)) = self.drawing.take() {
+        let chunk = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
+        let is_whole = match (chunk, &mut self.drawing) {
+            (Some(chunk), Some((builder, _))) => builder.update(chunk),
+            _ => false,
+        };
+
+        if is_whole && let Some((drawing, action)) = self.drawing.take() {
             let challenge = drawing.end();
-            match (then, challenge) {
+            match (action, challenge) {
                 (ChallengeAction::Keep(drawn), Some(challenge)) => {
                     drawn.lock().add(challenge, &mut rand::rng())
                 }

@@ -17,7 +17,7 @@ pub enum ResticError {
     Unreachable(String),
     #[error("the vault does not accept this home's credentials: pair the homes again")]
     Credentials,
-    /// Outside the agreed hours.
+    /// It is outside the hours that were agreed with the friend.
     #[error("the friend's vault accepts no backups at this hour")]
     NotNow,
     /// The quota is used up, or the vault's disk is full: restic does not report which.
@@ -43,9 +43,9 @@ pub enum ResticError {
     #[error("snapshot {snapshot} is incomplete: {count} files could not be read, for example {first}")]
     Incomplete {
         snapshot: String,
-        /// Number of missing files.
+        /// The number of missing files.
         count: u64,
-        /// One of them, with the reason.
+        /// One of the missing files, with the reason.
         first: String,
     },
     #[error("restic made no progress for {} s and was stopped", .0.as_secs())]
@@ -68,7 +68,8 @@ pub enum ResticError {
 }
 
 impl ResticError {
-    /// Whether the failure passes by itself.
+    /// Whether the failure ends by itself, or needs a person.
+    #[deprecated = "passes=>failure_ends"]
     pub fn passes(&self) -> FailureEnds {
         use ResticError::*;
         match self {
@@ -79,7 +80,7 @@ impl ResticError {
         }
     }
 
-    /// The error for a file on this radiator.
+    /// Returns the error for a file on this radiator.
     pub(crate) fn of_file(path: &Path, error: io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::StorageFull => Self::DiskFull,
@@ -96,29 +97,31 @@ pub(super) fn is_retry_message(line: &str) -> bool {
     line.contains("returned error, retrying after") || line.contains("operation failed, retrying")
 }
 
-/// The reason in a report that restic tries again, if trying again can't help.
+/// Returns the error in a message that restic tries again, if trying again can't help.
 pub(super) fn permanent_error(line: &str) -> Option<ResticError> {
-    let of = |status: &str| line.contains(&format!("({status})")) || line.contains(&format!(" {status} "));
-    if of("507") {
+    let has_status =
+        |status: &str| line.contains(&format!("({status})")) || line.contains(&format!(" {status} "));
+    if has_status("507") {
         return Some(ResticError::NoRoom);
     }
-    if of("401") {
+    if has_status("401") {
         return Some(ResticError::Credentials);
     }
-    if of("503") {
+    if has_status("503") {
         return Some(ResticError::NotNow);
     }
-    if of("403") {
+    if has_status("403") {
         return Some(ResticError::Refused("only a signed list can delete anything".into()));
     }
     line.contains("no space left on device").then_some(ResticError::DiskFull)
 }
 
 /// Finds the reason for a failure in restic's output.
-pub(super) fn from_output(words: &[String], repository: &Repository) -> ResticError {
-    let all = words.join("\n");
+pub(super) fn from_output(lines: &[String], repository: &Repository) -> ResticError {
+    let all = lines.join("\n");
     let has = |text: &str| all.contains(text);
-    let short = || main_error_line(words, repository);
+    let main_line = || main_error_line(lines, repository);
+
     if has("no space left on device") {
         return ResticError::DiskFull;
     }
@@ -131,63 +134,73 @@ pub(super) fn from_output(words: &[String], repository: &Repository) -> ResticEr
     if has("config file already exists") || has("repository master key and config already initialized") {
         return ResticError::Exists;
     }
-    if ["connection refused", "no such host", "i/o timeout", "connection reset", "no route to host"]
-        .iter()
-        .chain(&["network is unreachable", ": EOF", "unexpected EOF", "broken pipe"])
-        .any(|text| has(text))
-        && (has("http://") || has("dial tcp"))
-    {
-        return ResticError::Unreachable(short());
+
+    let network_errors = [
+        "connection refused",
+        "no such host",
+        "i/o timeout",
+        "connection reset",
+        "no route to host",
+        "network is unreachable",
+        ": EOF",
+        "unexpected EOF",
+        "broken pipe",
+    ];
+    if network_errors.iter().any(|text| has(text)) && (has("http://") || has("dial tcp")) {
+        return ResticError::Unreachable(main_line());
     }
+
     if let Some(error) = permanent_error(&all) {
         return error;
     }
+
     if has("no snapshot found") || has("no matching ID found") || has("failed to find snapshot") {
         return ResticError::NoSnapshot;
     }
     // restic 0.18 loads a snapshot whose whole name it is given without looking for it first.
-    if has("failed to load snapshot") && short().ends_with("does not exist") {
+    if has("failed to load snapshot") && main_line().ends_with("does not exist") {
         return ResticError::NoSnapshot;
     }
-    // A repository without a config, or no repository.
+
+    // Either the repository has no config, or there is none.
     if has("Is there a repository at the following location?") || has("repository does not exist") {
         return if has("(404)") || has("does not exist") || has("404 Not Found") {
             ResticError::Missing
         } else {
-            ResticError::Unreachable(short())
+            ResticError::Unreachable(main_line())
         };
     }
+
     if has("repository contains errors") {
         // The lines before that name the error.
-        let found = words.iter().find(|line| !line.trim().is_empty());
-        return ResticError::Damaged(main_error_line(
-            &found.cloned().into_iter().collect::<Vec<_>>(),
-            repository,
-        ));
+        let first_line: Vec<_> =
+            lines.iter().find(|line| !line.trim().is_empty()).cloned().into_iter().collect();
+        return ResticError::Damaged(main_error_line(&first_line, repository));
     }
     let damage = ["ciphertext verification failed", "does not match", "invalid data"];
     if damage.iter().any(|text| has(text)) {
-        return ResticError::Damaged(short());
+        return ResticError::Damaged(main_line());
     }
-    ResticError::Failed(short())
+    ResticError::Failed(main_line())
 }
 
-/// The most useful line, without passwords and of limited length: the one marked as fatal, or the last one.
-pub(super) fn main_error_line(words: &[String], repository: &Repository) -> String {
-    let words: Vec<String> = words.iter().flat_map(|line| plain_lines(line)).collect();
-    let fatal = words.iter().find(|line| line.contains("Fatal: "));
-    let line = fatal.or(words.iter().rev().find(|line| !line.trim().is_empty()));
+/// Returns the most useful line, without passwords and of limited length: the one marked as fatal, or the last one.
+pub(super) fn main_error_line(lines: &[String], repository: &Repository) -> String {
+    let lines: Vec<String> = lines.iter().flat_map(|line| plain_lines(line)).collect();
+    let fatal = lines.iter().find(|line| line.contains("Fatal: "));
+    let line = fatal.or(lines.iter().rev().find(|line| !line.trim().is_empty()));
+
     let text = line.map_or("no error text", |line| line.trim());
     let text = text.split_once("Fatal: ").map_or(text, |(_, rest)| rest);
     repository.redact(text).chars().take(TEXT_MAX).collect()
 }
 
-/// With `--json`, restic 0.18 prints its last error as JSON.
+/// Returns the lines of text in a line of output. With `--json`, restic 0.18 prints its last error as JSON.
 fn plain_lines(line: &str) -> Vec<String> {
     let json = serde_json::from_str::<serde_json::Value>(line).unwrap_or_default();
-    match json["message"].as_str().filter(|_| json["message_type"] == "exit_error") {
-        Some(message) => message.lines().map(str::to_owned).collect(),
-        None => vec![line.to_owned()],
+    match json["message"].as_str() {
+        Some(message) if json["message_type"] == "exit_error" => message.lines().map(str::to_owned).collect(),
+        _ => vec![line.to_owned()],
     }
 }
 

@@ -6,13 +6,13 @@ use thermidor_model::backup_images::PartImage;
 
 const PREFIX: &str = "/.thermidor-image/";
 
-/// The argument of `backup` that stores an image in the snapshot.
+/// Returns the argument of `backup` that stores an image in the snapshot.
 pub(super) fn argument(PartImage { part, image, version }: &PartImage) -> String {
     format!("--exclude={PREFIX}{part}={}={image}", version.as_deref().unwrap_or_default())
 }
 
 impl Snapshot {
-    /// Empty if an earlier version made it.
+    /// Returns the images that have written the files, or none if an earlier version made the snapshot.
     pub fn images(&self) -> Vec<PartImage> {
         self.excludes.iter().filter_map(|path| parse(path.strip_prefix(PREFIX)?)).collect()
     }

@@ -1,6 +1,6 @@
-//! restic's key files, which hold the master key encrypted with a password. restic makes each guess of that password cost
-//! a quarter of a second, and pays the same at every start. Ours are derived from the kit's 256 random bits, which nobody
-//! can guess, so a new key file gets the smallest cost that the format allows.
+//! restic's key files, which hold the master key encrypted with a password. restic makes each guess of that password
+//! cost a quarter of a second, and pays the same at every start. Our passwords are derived from the kit's 256 random
+//! bits, which nobody can guess, so a new key file gets the smallest cost that the format allows.
 
 use super::reader::MasterKey;
 use super::repository::Secret;
@@ -30,9 +30,11 @@ struct KeyFile {
     other_fields: serde_json::Map<String, serde_json::Value>,
 }
 
-/// The same key file with the smallest cost; `None` if the password does not open it. Blocks as long as a start of restic.
+/// Returns the same key file with the smallest cost, or `None` if the password does not open it. Blocks as long as a
+/// start of restic.
 ///
-/// Salt and nonce stay, so that an upload that restic repeats gives no second key. The other cost makes another key of them.
+/// Salt and nonce stay, so that an upload that restic repeats gives no second key file. Reusing the nonce is safe
+/// because the other cost derives another key.
 pub(super) fn with_smallest_cost(original: &[u8], password: &Secret) -> Option<Vec<u8>> {
     let file: KeyFile = serde_json::from_slice(original).ok()?;
     let salt = BASE64_STANDARD.decode(&file.salt).ok()?;
@@ -60,7 +62,8 @@ mod tests {
     fn a_key_file_is_always_rewritten_alike_and_only_with_its_password() {
         let password = Secret::new("sesame");
         let stored = derive(&password, b"salt", Cost { n: 16, r: 8, p: 2 }).unwrap().encrypt(b"master key");
-        let [salt, data] = [&b"salt"[..], &stored].map(|bytes| BASE64_STANDARD.encode(bytes));
+        let salt = BASE64_STANDARD.encode(b"salt");
+        let data = BASE64_STANDARD.encode(&stored);
         let original = format!(r#"{{"kdf":"scrypt","N":16,"r":8,"p":2,"salt":"{salt}","data":"{data}"}}"#);
 
         let rewritten = with_smallest_cost(original.as_bytes(), &password).unwrap();

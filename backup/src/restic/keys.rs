@@ -14,9 +14,9 @@ use std::ffi::OsString;
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct RepositoryKey {
-    /// The start of its name, at least eight digits.
+    /// The start of the key's name, at least eight digits.
     pub id: String,
-    /// Whether it has opened the repository.
+    /// Whether this is the key that has opened the repository.
     pub current: bool,
 }
 
@@ -27,7 +27,7 @@ impl RepositoryKey {
 }
 
 impl Restic {
-    /// All keys; exactly one of them is current.
+    /// Lists all keys. Exactly one of them is current.
     pub async fn keys(&self, repository: &Repository) -> Result<Vec<RepositoryKey>, ResticError> {
         let printed = self.output(repository, &["key", "list", "--json", NO_LOCK]).await?;
         let keys: Vec<RepositoryKey> =
@@ -47,10 +47,10 @@ impl Restic {
         self.trim().await?;
         let _in_use = self.cache.read().await;
         let settings = &self.settings;
-        let patience = self.patience_with(repository);
+        let timeouts = self.patience_with(repository);
         let arguments = ["key", "add", "--new-password-file=/dev/stdin"].map(OsString::from).to_vec();
-        let orders = ResticCommand { settings, arguments, dir: None, patience, input: Some(password) };
-        process::run(orders, repository, |_| LineUse::Kept).await?.into_output(repository).map(drop)
+        let command = ResticCommand { settings, arguments, dir: None, timeouts, input: Some(password) };
+        process::run(command, repository, |_| LineUse::Kept).await?.into_output(repository).map(drop)
     }
 }
 

@@ -3,42 +3,44 @@
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Bytes that are read at once.
-const PIECE: usize = 16 << 10;
+/// How many bytes are read at once.
+const CHUNK_BYTES: usize = 16 << 10;
 
 pub(super) struct Lines<R> {
-    from: R,
+    reader: R,
     buffer: Vec<u8>,
     /// No line ends before this position.
-    looked: usize,
+    scanned: usize,
     max: usize,
     /// Whether the stream has ended.
     pub at_end: bool,
 }
 
 impl<R: AsyncRead + Unpin> Lines<R> {
-    pub fn new(from: R, max: usize) -> Self {
-        Self { from, buffer: Vec::new(), looked: 0, max, at_end: false }
+    pub fn new(reader: R, max: usize) -> Self {
+        Self { reader, buffer: Vec::new(), scanned: 0, max, at_end: false }
     }
 
-    /// The next line without its end, or `None` at the end of the stream. Cancel-safe.
+    /// Returns the next line without its end, or `None` at the end of the stream. Cancel-safe.
     pub async fn next(&mut self) -> io::Result<Option<String>> {
         loop {
-            if let Some(at) = self.buffer[self.looked..].iter().position(|b| *b == b'\n') {
-                let rest = self.buffer.split_off(self.looked + at + 1);
+            if let Some(at) = self.buffer[self.scanned..].iter().position(|b| *b == b'\n') {
+                let rest = self.buffer.split_off(self.scanned + at + 1);
                 let line = std::mem::replace(&mut self.buffer, rest);
-                self.looked = 0;
+                self.scanned = 0;
                 return Ok(Some(text(&line)));
             }
-            self.looked = self.buffer.len();
-            if self.looked > self.max {
+
+            self.scanned = self.buffer.len();
+            if self.scanned > self.max {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "the line is too long"));
             }
-            self.buffer.reserve(PIECE);
-            if self.from.read_buf(&mut self.buffer).await? == 0 {
+
+            self.buffer.reserve(CHUNK_BYTES);
+            if self.reader.read_buf(&mut self.buffer).await? == 0 {
                 self.at_end = true;
                 let line = std::mem::take(&mut self.buffer);
-                self.looked = 0;
+                self.scanned = 0;
                 return Ok((!line.is_empty()).then(|| text(&line)));
             }
         }

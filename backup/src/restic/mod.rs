@@ -45,36 +45,39 @@ use thermidor_model::volume_history::VolumePosition;
 use tokio::sync::{RwLock, watch};
 use tokio::time::timeout;
 
-/// Debian 12 has this version.
-const OLDEST: (u32, u32) = (0, 14);
+/// The oldest version that is supported, which Debian 12 has.
+const OLDEST_VERSION: (u32, u32) = (0, 14);
 /// From this version on restic gives up on a silent request by itself.
-const STUCK_REQUESTS: (u32, u32) = (0, 18);
+const STUCK_REQUESTS_SINCE: (u32, u32) = (0, 18);
 /// From this version on the target of a link need not be UTF-8.
-const RAW_LINKS: (u32, u32) = (0, 17);
+const RAW_LINKS_SINCE: (u32, u32) = (0, 17);
 /// From this version on a snapshot has the number and the size of its files.
-const SUMMARIES: (u32, u32) = (0, 17);
+const SUMMARIES_SINCE: (u32, u32) = (0, 17);
+
 /// How many times as long restic may show no progress with a spread backup.
-const SPREAD_SILENCE_TIMES: u32 = 6;
-/// Exit code of a backup that lacks some of the files.
-const INCOMPLETE: i32 = 3;
-/// For commands that only read.
+const SPREAD_TIMEOUT_FACTOR: u32 = 6;
+
+/// The exit code of a backup that lacks some of the files.
+const EXIT_INCOMPLETE: i32 = 3;
+/// The option for commands that only read.
 const NO_LOCK: &str = "--no-lock";
 
 #[derive(Debug, Clone)]
 pub struct ResticSettings {
     /// The program, by name or path.
     pub program: PathBuf,
-    /// Folder for the cache and temporary files, which nobody else may use.
+    /// The folder for the cache and temporary files, which nobody else may use.
     pub cache: PathBuf,
     /// Size beyond which the caches of repositories that are no longer used are deleted, in bytes.
     pub cache_max: u64,
-    /// When a run is stopped.
+    /// The timeouts after which a run is stopped.
+    #[deprecated = "patience=>timeouts"]
     pub patience: ResticTimeouts,
     pub priority: ResticPriority,
 }
 
 impl ResticSettings {
-    /// The installed restic, 1 GiB of cache, low priority.
+    /// Returns the settings for the installed restic, with 1 GiB of cache and low priority.
     pub fn new(cache: PathBuf) -> Self {
         let program = PathBuf::from("restic");
         Self {
@@ -86,7 +89,7 @@ impl ResticSettings {
         }
     }
 
-    /// The same at normal priority.
+    /// Like [`Self::new`], but at normal priority.
     pub fn for_restore(cache: PathBuf) -> Self {
         Self { priority: ResticPriority::Normal, ..Self::new(cache) }
     }
@@ -94,7 +97,7 @@ impl ResticSettings {
 
 #[derive(Debug, Clone)]
 pub struct Source {
-    /// Must not change during the backup. Its content is at the root of the snapshot.
+    /// The folder to back up, which must not change meanwhile. Its content is at the root of the snapshot.
     pub dir: PathBuf,
     /// The home, whichever radiator makes the backup.
     pub home: HomeName,
@@ -102,11 +105,11 @@ pub struct Source {
     pub tag: String,
     /// The previous snapshot, also if another folder was backed up. Unchanged files are not read again.
     pub parent: Option<SnapshotId>,
-    /// Stored in the snapshot.
+    /// The backup's order, which is stored in the snapshot.
     pub order: Option<BackupOrder>,
-    /// Stored in the snapshot too.
+    /// The positions of the volumes, which are stored in the snapshot.
     pub positions: Vec<VolumePosition>,
-    /// Stored in the snapshot too.
+    /// The images that have written the files, which are stored in the snapshot.
     pub images: Vec<PartImage>,
     /// Patterns for `VOLUME/PATH` that are left out.
     pub exclude: Vec<String>,
@@ -115,16 +118,16 @@ pub struct Source {
 /// Which files a backup reads. Only data that the repository lacks is sent in either case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FilesRead {
-    /// Those that differ from the previous snapshot.
+    /// Only the files that differ from the previous snapshot.
     Changed,
-    /// All of them, because the previous snapshot may lack data.
+    /// All files, because the previous snapshot may lack data.
     All,
 }
 
 #[derive(Debug, Clone)]
 pub struct Restore {
     pub snapshot: SnapshotId,
-    /// Existing files of the same names are replaced.
+    /// The folder to restore into. Existing files of the same names are replaced.
     pub target: PathBuf,
     /// Restore only this file or folder, as a path from the snapshot's root.
     pub only: Option<String>,
@@ -143,38 +146,39 @@ pub struct Restic {
 impl Restic {
     /// Finds restic and its version.
     pub async fn find(settings: ResticSettings) -> Result<Self, ResticError> {
-        let broken = |e| ResticError::Io(settings.program.clone(), e);
+        let io_error = |e| ResticError::Io(settings.program.clone(), e);
         let mut command = process::wrapped_command(&settings.program, settings.priority);
-        let patience = Duration::from_secs(30);
-        let done = timeout(patience, command.arg("version").output()).await;
-        let done = done.map_err(|_| ResticError::Stuck(patience))?.map_err(broken)?;
-        let printed = String::from_utf8_lossy(&done.stdout).trim().to_owned();
-        let version = match output::parse_version(&printed) {
-            Some(version) if done.status.success() => version,
-            _ if done.status.success() => {
-                return Err(ResticError::Unreadable(printed.chars().take(100).collect()));
-            }
-            _ => return Err(ResticError::NotInstalled),
+        let version_timeout = Duration::from_secs(30);
+        let finished = timeout(version_timeout, command.arg("version").output()).await;
+        let finished = finished.map_err(|_| ResticError::Stuck(version_timeout))?.map_err(io_error)?;
+        let printed = String::from_utf8_lossy(&finished.stdout).trim().to_owned();
+
+        if !finished.status.success() {
+            return Err(ResticError::NotInstalled);
+        }
+        let Some(version) = output::parse_version(&printed) else {
+            return Err(ResticError::Unreadable(printed.chars().take(100).collect()));
         };
-        if version < OLDEST {
+
+        if version < OLDEST_VERSION {
             return Err(ResticError::TooOld(format!("{}.{}", version.0, version.1)));
         }
         Ok(Self { settings, version, cache: RwLock::new(()) })
     }
 
-    /// Version 0.14 is `(0, 14)`.
+    /// Returns restic's version, such as `(0, 14)` for 0.14.
     pub fn version(&self) -> (u32, u32) {
         self.version
     }
 
-    /// Whether its snapshots have a [`SnapshotSummary`].
+    /// Whether this version stores a [`SnapshotSummary`] in its snapshots.
     pub fn stores_summaries(&self) -> bool {
-        self.version >= SUMMARIES
+        self.version >= SUMMARIES_SINCE
     }
 
-    /// A symbolic link below a folder that this version would store with a wrong target.
+    /// Finds a symbolic link below a folder that this version would store with a wrong target.
     pub async fn spoiled_link(&self, dir: &Path) -> std::io::Result<Option<PathBuf>> {
-        if self.version >= RAW_LINKS {
+        if self.version >= RAW_LINKS_SINCE {
             return Ok(None);
         }
         let dir = dir.to_owned();
@@ -196,7 +200,7 @@ impl Restic {
         self.backup_reading(repository, source, FilesRead::Changed, progress).await
     }
 
-    /// The same, with a choice of the files that are read.
+    /// Like [`Self::backup`], with a choice of the files that are read.
     pub async fn backup_reading(
         &self,
         repository: &Repository,
@@ -204,25 +208,11 @@ impl Restic {
         read: FilesRead,
         progress: &watch::Sender<Progress>,
     ) -> Result<Backup, ResticError> {
-        let mut arguments = ["backup", "--json", "--host", source.home.as_str()].map(OsString::from).to_vec();
-        arguments.push(format!("--tag={}", source.tag).into());
-        if read == FilesRead::All {
-            arguments.push("--force".into());
-        } else if let Some(parent) = &source.parent {
-            arguments.push(format!("--parent={parent}").into());
-        }
-        let dir = source.dir.clone();
-        let patterns = source.exclude.clone();
-        let exclusions = tokio::task::spawn_blocking(move || source_files::exclusions(&dir, &patterns)).await;
-        let exclusions = exclusions.unwrap_or_else(|e| Err(std::io::Error::other(e)));
-        arguments.extend(exclusions.map_err(|e| ResticError::Io(source.dir.clone(), e))?);
-        arguments.extend(source.order.map(output::order_argument).map(OsString::from));
-        arguments.extend(source.positions.iter().map(positions::argument).map(OsString::from));
-        arguments.extend(source.images.iter().map(images::argument).map(OsString::from));
-        arguments.push(".".into());
+        let arguments = backup_arguments(source, read).await?;
+
         let mut made = None;
         let mut unread = 0;
-        let mut first = None;
+        let mut first_unread = None;
         let mut last = Progress::default();
         let mut has_vanished = false;
         let on_line = |text: &str| match output::parse_progress(text) {
@@ -244,18 +234,19 @@ impl Restic {
             }
             Some(Line::Unread(what)) => {
                 unread += 1;
-                first.get_or_insert(what);
+                first_unread.get_or_insert(what);
                 LineUse::Taken
             }
         };
+
         let ended = self.run(repository, arguments, Some(&source.dir), on_line).await?;
         match (ended.status.code(), made) {
             (Some(0), Some(made)) if unread == 0 => Ok(made),
-            (Some(INCOMPLETE), Some(made)) if unread == 0 && has_vanished => Ok(made),
-            (Some(0 | INCOMPLETE), Some(made)) => Err(ResticError::Incomplete {
+            (Some(EXIT_INCOMPLETE), Some(made)) if unread == 0 && has_vanished => Ok(made),
+            (Some(0 | EXIT_INCOMPLETE), Some(made)) => Err(ResticError::Incomplete {
                 snapshot: made.snapshot.to_string(),
                 count: unread.max(1),
-                first: first.unwrap_or_else(|| error::main_error_line(&ended.words, repository)),
+                first: first_unread.unwrap_or_else(|| error::main_error_line(&ended.words, repository)),
             }),
             (Some(0), None) => Err(ResticError::Unreadable("it reported no snapshot".into())),
             _ => Err(ended.error(repository)),
@@ -276,8 +267,8 @@ impl Restic {
         self.output(repository, &["check", "--with-cache", NO_LOCK]).await.map(drop)
     }
 
-    /// All snapshots, the oldest first. Commands that only read take no lock: a vault with a full disk has no space for
-    /// one, and it deletes nothing before the agreed time anyway.
+    /// Lists all snapshots, the oldest first. Commands that only read take no lock: a vault with a full disk has no
+    /// space for one, and it deletes nothing before the agreed time anyway.
     pub async fn snapshots(&self, repository: &Repository) -> Result<Vec<Snapshot>, ResticError> {
         output::parse_snapshots(&self.output(repository, &["snapshots", "--json", NO_LOCK]).await?)
     }
@@ -294,17 +285,18 @@ impl Restic {
             arguments.push("--recursive".into());
             arguments.push(format!("/{}", only.trim_matches('/')).into());
         }
-        let mut all = ContentSize::default();
+
+        let mut total = ContentSize::default();
         let on_line = |text: &str| match output::parse_file(text) {
             None => LineUse::Kept,
-            Some(one) => {
-                all.files += 1;
-                all.bytes += one.size;
+            Some(entry) => {
+                total.files += 1;
+                total.bytes += entry.size;
                 LineUse::Progress
             }
         };
         self.run(repository, arguments, None, on_line).await?.into_output(repository)?;
-        Ok(all)
+        Ok(total)
     }
 
     /// Opens a repository for reading its folders and files. `cache` is a folder for this repository alone.
@@ -312,7 +304,7 @@ impl Restic {
         self.reader(repository, cache).await?.with_present_index().await
     }
 
-    /// A reader that has no index yet.
+    /// Returns a reader that has no index yet.
     async fn reader(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
         let key = Secret::new(self.output(repository, &["cat", "masterkey", NO_LOCK]).await?);
         Reader::new(repository, key.expose(), cache, self.patience_with(repository))
@@ -361,24 +353,28 @@ impl Restic {
     ) -> Result<ProcessResult, ResticError> {
         self.trim().await?;
         let _in_use = self.cache.read().await;
-        let patience = self.patience_with(repository);
+        let timeouts = self.patience_with(repository);
+
         if repository.folder.is_spread() {
             arguments.push(
                 format!("--option=rest.connections={}", crate::vault::spread_format::PACKS_AT_ONCE).into(),
             );
-            if self.version >= STUCK_REQUESTS {
-                arguments.push(format!("--stuck-request-timeout={}s", patience.silence.as_secs()).into());
+            if self.version >= STUCK_REQUESTS_SINCE {
+                arguments.push(format!("--stuck-request-timeout={}s", timeouts.silence.as_secs()).into());
             }
         }
-        let orders = ResticCommand { settings: &self.settings, arguments, dir, patience, input: None };
-        process::run(orders, repository, on_line).await
+
+        let command = ResticCommand { settings: &self.settings, arguments, dir, timeouts, input: None };
+        process::run(command, repository, on_line).await
     }
 
-    /// The server of a spread backup is silent while whole packs travel, and watches each friend's line itself.
+    /// Returns the timeouts for a repository. The server of a spread backup is silent while whole packs travel, and
+    /// watches each friend's line itself.
+    #[deprecated = "patience_with=>timeouts_for"]
     fn patience_with(&self, repository: &Repository) -> ResticTimeouts {
-        let patience = self.settings.patience;
-        let times = if repository.folder.is_spread() { SPREAD_SILENCE_TIMES } else { 1 };
-        ResticTimeouts { silence: patience.silence * times, ..patience }
+        let timeouts = self.settings.patience;
+        let factor = if repository.folder.is_spread() { SPREAD_TIMEOUT_FACTOR } else { 1 };
+        ResticTimeouts { silence: timeouts.silence * factor, ..timeouts }
     }
 
     /// Reduces the cache to its limit, unless a restic is using it.
@@ -386,14 +382,37 @@ impl Restic {
         let Ok(_alone) = self.cache.try_write() else { return Ok(()) };
         let dir = self.settings.cache.clone();
         let max = self.settings.cache_max;
-        let broken = |e| ResticError::Io(self.settings.cache.clone(), e);
+        let io_error = |e| ResticError::Io(self.settings.cache.clone(), e);
         let trimmed = tokio::task::spawn_blocking(move || cache::trim(&dir, max)).await;
-        trimmed.map_err(|e| broken(std::io::Error::other(e)))?.map_err(broken).map(drop)
+        trimmed.map_err(|e| io_error(std::io::Error::other(e)))?.map_err(io_error).map(drop)
     }
 }
 
-/// A pattern that matches only this path.
+async fn backup_arguments(source: &Source, read: FilesRead) -> Result<Vec<OsString>, ResticError> {
+    let mut arguments = ["backup", "--json", "--host", source.home.as_str()].map(OsString::from).to_vec();
+    arguments.push(format!("--tag={}", source.tag).into());
+    if read == FilesRead::All {
+        arguments.push("--force".into());
+    } else if let Some(parent) = &source.parent {
+        arguments.push(format!("--parent={parent}").into());
+    }
+
+    let dir = source.dir.clone();
+    let patterns = source.exclude.clone();
+    let exclusions = tokio::task::spawn_blocking(move || source_files::exclusions(&dir, &patterns)).await;
+    let exclusions = exclusions.unwrap_or_else(|e| Err(std::io::Error::other(e)));
+    arguments.extend(exclusions.map_err(|e| ResticError::Io(source.dir.clone(), e))?);
+
+    // Order, positions and images are stored as excluded paths that do not exist.
+    arguments.extend(source.order.map(output::order_argument).map(OsString::from));
+    arguments.extend(source.positions.iter().map(positions::argument).map(OsString::from));
+    arguments.extend(source.images.iter().map(images::argument).map(OsString::from));
+    arguments.push(".".into());
+    Ok(arguments)
+}
+
+/// Returns a pattern that matches only this path.
 fn escape_pattern(path: &str) -> String {
-    let one = |c: char| if matches!(c, '*' | '?' | '[' | '\\') { format!("\\{c}") } else { c.to_string() };
-    path.chars().map(one).collect()
+    let escape = |c: char| if matches!(c, '*' | '?' | '[' | '\\') { format!("\\{c}") } else { c.to_string() };
+    path.chars().map(escape).collect()
 }

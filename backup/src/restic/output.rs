@@ -11,10 +11,11 @@ use thermidor_model::name::UnixMs;
 
 /// How far the clocks of two radiators may differ.
 pub(super) const AHEAD_MAX: SignedDuration = SignedDuration::from_hours(1);
-/// A snapshot has its order as an excluded path that does not exist. A tag would put each snapshot into a group of its
-/// own, of which `forget` deletes nothing.
-const ORDER: &str = "/.thermidor-order/";
-/// The same for the mark of a snapshot in which a repair has replaced damaged files.
+
+/// The prefix of a snapshot's order, which is stored as an excluded path that does not exist. A tag would put each
+/// snapshot into a group of its own, of which `forget` deletes nothing.
+const ORDER_PREFIX: &str = "/.thermidor-order/";
+/// The excluded path that marks a snapshot in which a repair has replaced damaged files.
 pub(super) const DAMAGED: &str = "/.thermidor-damaged";
 
 /// Progress of a backup.
@@ -22,7 +23,7 @@ pub(super) const DAMAGED: &str = "/.thermidor-damaged";
 #[serde(default)]
 pub struct Progress {
     pub files_done: u64,
-    /// Found so far.
+    /// The bytes that restic has found so far.
     pub total_bytes: u64,
     pub bytes_done: u64,
 }
@@ -74,7 +75,7 @@ impl TryFrom<String> for SnapshotId {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Snapshot {
     pub id: SnapshotId,
-    /// Start of the backup, by the clock of the machine that made it.
+    /// The start of the backup, by the clock of the machine that made it.
     #[serde(deserialize_with = "time")]
     pub time: Timestamp,
     pub hostname: String,
@@ -91,10 +92,10 @@ pub struct Snapshot {
     /// The snapshot that this one has replaced.
     #[serde(default)]
     pub original: Option<SnapshotId>,
-    /// Its root folder.
+    /// The snapshot's root folder.
     #[serde(default)]
     pub tree: Option<BlobName>,
-    /// Recorded by restic 0.17 and newer.
+    /// The number and size of the files, which restic 0.17 and newer records.
     #[serde(default)]
     pub summary: Option<SnapshotSummary>,
 }
@@ -108,15 +109,16 @@ pub struct SnapshotSummary {
     pub bytes: u64,
 }
 
-/// The argument of `backup` that stores an order in the snapshot.
+/// Returns the argument of `backup` that stores an order in the snapshot.
 pub(super) fn order_argument(BackupOrder { generation, number, restore }: BackupOrder) -> String {
-    format!("--exclude={ORDER}{generation}-{number}-{restore}")
+    format!("--exclude={ORDER_PREFIX}{generation}-{number}-{restore}")
 }
 
 impl Snapshot {
-    /// Its place among the backups at all friends. `None`: an earlier version made it, so before all that have one.
+    /// Returns the snapshot's position among the backups at all friends. Returns `None` if an earlier version made it,
+    /// which puts it before all that have an order.
     pub fn order(&self) -> Option<BackupOrder> {
-        let text = self.excludes.iter().find_map(|path| path.strip_prefix(ORDER))?;
+        let text = self.excludes.iter().find_map(|path| path.strip_prefix(ORDER_PREFIX))?;
         let mut numbers = text.split('-').map(|number| number.parse::<u64>().ok());
         Some(BackupOrder {
             generation: numbers.next()??,
@@ -135,19 +137,20 @@ impl Snapshot {
         self.order().is_some_and(|order| order.generation >= generation)
     }
 
-    /// Whether it was made after a loss, which a home of this generation has dated by a clock that may have been ahead.
+    /// Whether the snapshot was made after a loss. A home of this generation has dated the loss, by a clock that may
+    /// have been ahead.
     pub fn is_after_loss(&self, lost: Timestamp, generation: u64) -> bool {
         self.time >= lost || self.is_of_generation(generation)
     }
 
-    /// The newer of two snapshots has the higher rank, also at different friends. Times decide only where orders do not,
-    /// and one that is ahead of `now` loses.
+    /// Returns a rank that is higher for the newer of two snapshots, also at different friends. Times decide only where
+    /// orders do not, and a time that is ahead of `now` loses.
     pub fn rank(&self, now: UnixMs) -> (Option<BackupOrder>, bool, Timestamp) {
         (self.order(), !self.is_ahead(now), self.time)
     }
 
-    /// Whether its time is later than `now` (ms since the Unix epoch): it was made while a clock was ahead, and may be
-    /// older than all others.
+    /// Whether the snapshot's time is well after `now`. It was then made while a clock was ahead, and may be older than
+    /// all others.
     pub fn is_ahead(&self, now: UnixMs) -> bool {
         let now = i64::try_from(now).unwrap_or(i64::MAX);
         self.time.as_millisecond().saturating_sub(now) > AHEAD_MAX.as_millis() as i64
@@ -161,7 +164,7 @@ fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Timestamp, D::Error> {
 /// Content of a snapshot or of a folder in it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ContentSize {
-    /// Files, folders and links.
+    /// The number of files, folders and links.
     pub files: u64,
     pub bytes: u64,
 }
@@ -169,7 +172,7 @@ pub struct ContentSize {
 /// A file, folder or link in the output of `ls --json`.
 #[derive(Debug, Deserialize)]
 pub(super) struct ListedEntry {
-    /// Since restic 0.17, which deprecates `struct_type`.
+    /// The kind of line, since restic 0.17, which deprecates `struct_type`.
     message_type: Option<String>,
     struct_type: Option<String>,
     #[serde(default, rename = "type")]
@@ -180,7 +183,7 @@ pub(super) struct ListedEntry {
     pub size: u64,
 }
 
-/// Parses a line of `ls --json`; `None` if it is not about a file.
+/// Parses a line of `ls --json`. Returns `None` if it is not about a file.
 pub(super) fn parse_file(text: &str) -> Option<ListedEntry> {
     let entry: ListedEntry = serde_json::from_str(text).ok()?;
     let is_node = entry.message_type.as_deref().or(entry.struct_type.as_deref()) == Some("node");
@@ -215,7 +218,7 @@ enum Message {
     },
 }
 
-/// Parses a line of `backup --json`; `None` if it does not matter.
+/// Parses a line of `backup --json`. Returns `None` if the line does not matter.
 pub(super) fn parse_progress(text: &str) -> Option<Line> {
     Some(match serde_json::from_str(text).ok()? {
         Message::Status(progress) => Line::Progress(progress),
@@ -232,9 +235,9 @@ pub(super) fn parse_progress(text: &str) -> Option<Line> {
             Line::Made(Backup { snapshot: snapshot_id, files, bytes, added: data_added, is_unchanged })
         }
         Message::Error { item, error } => {
-            let why = error.get("message").or_else(|| error.get("Err")).unwrap_or(&error);
-            let why = why.as_str().map_or_else(|| why.to_string(), str::to_owned);
-            Line::Unread(format!("{item} ({why})"))
+            let reason = error.get("message").or_else(|| error.get("Err")).unwrap_or(&error);
+            let reason = reason.as_str().map_or_else(|| reason.to_string(), str::to_owned);
+            Line::Unread(format!("{item} ({reason})"))
         }
     })
 }
@@ -242,23 +245,26 @@ pub(super) fn parse_progress(text: &str) -> Option<Line> {
 /// Parses the output of `snapshots --json`, the oldest first.
 pub(super) fn parse_snapshots(text: &str) -> Result<Vec<Snapshot>, ResticError> {
     let all: Option<Vec<Snapshot>> = json(text)?;
-    Ok(in_order(all.unwrap_or_default()))
+    Ok(sort_snapshots(all.unwrap_or_default()))
 }
 
 /// Sorts by order and then by time, but no snapshot before its parent, since a clock may have been wrong for a while.
-fn in_order(mut all: Vec<Snapshot>) -> Vec<Snapshot> {
+fn sort_snapshots(mut all: Vec<Snapshot>) -> Vec<Snapshot> {
     all.sort_by(|one, other| (one.order(), one.time, &one.id).cmp(&(other.order(), other.time, &other.id)));
+
     let mut waiting: HashMap<SnapshotId, Vec<Snapshot>> = HashMap::new();
-    let mut missing: HashSet<SnapshotId> = all.iter().map(|snapshot| snapshot.id.clone()).collect();
+    let mut unplaced: HashSet<SnapshotId> = all.iter().map(|snapshot| snapshot.id.clone()).collect();
     let mut ordered = Vec::with_capacity(all.len());
     for snapshot in all {
-        if let Some(parent) = snapshot.parent.as_ref().filter(|parent| missing.contains(*parent)) {
+        if let Some(parent) = snapshot.parent.as_ref().filter(|parent| unplaced.contains(*parent)) {
             waiting.entry(parent.clone()).or_default().push(snapshot);
             continue;
         }
+
+        // Place the snapshot, and then the descendants that have waited for it.
         let mut next = vec![snapshot];
         while let Some(snapshot) = next.pop() {
-            missing.remove(&snapshot.id);
+            unplaced.remove(&snapshot.id);
             next.extend(waiting.remove(&snapshot.id).into_iter().flatten().rev());
             ordered.push(snapshot);
         }
@@ -266,7 +272,7 @@ fn in_order(mut all: Vec<Snapshot>) -> Vec<Snapshot> {
     ordered
 }
 
-/// The snapshots that `forget --dry-run --json` would remove.
+/// Parses the output of `forget --dry-run --json` into the snapshots that it would remove.
 pub(super) fn parse_forgotten(text: &str) -> Result<Vec<Snapshot>, ResticError> {
     #[derive(Deserialize)]
     struct ForgetGroup {
@@ -297,6 +303,7 @@ mod tests {
         let status = r#"{"message_type":"status","percent_done":0.5,"total_files":4,"files_done":2,"total_bytes":30,"bytes_done":15,"current_files":["/a"]}"#;
         let progress = Progress { files_done: 2, total_bytes: 30, bytes_done: 15 };
         assert_eq!(parse_progress(status), Some(Line::Progress(progress)));
+
         let made = r#"{"message_type":"summary","files_new":2,"data_added":300,"total_files_processed":2,"total_bytes_processed":30,"total_duration":0.27,"snapshot_id":"c172cae9"}"#;
         let backup = Backup {
             snapshot: SnapshotId::new("c172cae9").unwrap(),
@@ -306,10 +313,12 @@ mod tests {
             is_unchanged: false,
         };
         assert_eq!(parse_progress(made), Some(Line::Made(backup)));
+
         let old = r#"{"message_type":"error","error":{"Op":"open","Path":"/x","Err":13},"during":"archival","item":"/x"}"#;
         assert_eq!(parse_progress(old), Some(Line::Unread("/x (13)".into())));
         let new = r#"{"message_type":"error","error":{"message":"permission denied"},"during":"archival","item":"/x"}"#;
         assert_eq!(parse_progress(new), Some(Line::Unread("/x (permission denied)".into())));
+
         for other in ["", "nonsense", "{}", r#"{"message_type":"verbose_status"}"#] {
             assert_eq!(parse_progress(other), None, "{other}");
         }
@@ -317,7 +326,7 @@ mod tests {
 
     #[test]
     fn snapshots_are_ordered_by_parent_despite_a_wrong_clock() {
-        let one = |id: &str, time: &str, parent: Option<&str>| {
+        let snapshot = |id: &str, time: &str, parent: Option<&str>| {
             let parent = parent.map(|parent| parent.repeat(64));
             serde_json::json!({ "id": id.repeat(64), "time": time, "hostname": "bob", "parent": parent })
         };
@@ -325,21 +334,26 @@ mod tests {
             let all = parse_snapshots(&serde_json::to_string(all).unwrap()).unwrap();
             all.iter().map(|s| s.id.as_str()[..1].to_owned()).collect::<String>()
         };
+
         let right = [
-            one("c", "2026-12-19T12:00:00Z", Some("b")),
-            one("a", "2026-12-19T10:00:00Z", None),
-            one("b", "2026-12-19T11:00:00Z", Some("a")),
+            snapshot("c", "2026-12-19T12:00:00Z", Some("b")),
+            snapshot("a", "2026-12-19T10:00:00Z", None),
+            snapshot("b", "2026-12-19T11:00:00Z", Some("a")),
         ];
         assert_eq!(order(&right), "abc");
+
         let ahead = [
-            one("a", "2026-12-19T10:00:00Z", None),
-            one("b", "2027-12-19T11:00:00Z", Some("a")),
-            one("c", "2026-12-19T12:00:00Z", Some("b")),
-            one("d", "2026-12-19T13:00:00Z", Some("c")),
+            snapshot("a", "2026-12-19T10:00:00Z", None),
+            snapshot("b", "2027-12-19T11:00:00Z", Some("a")),
+            snapshot("c", "2026-12-19T12:00:00Z", Some("b")),
+            snapshot("d", "2026-12-19T13:00:00Z", Some("c")),
         ];
         assert_eq!(order(&ahead), "abcd");
-        let behind =
-            [one("a", "2026-12-19T10:00:00Z", Some("f")), one("b", "2020-01-01T00:00:00Z", Some("a"))];
+
+        let behind = [
+            snapshot("a", "2026-12-19T10:00:00Z", Some("f")),
+            snapshot("b", "2020-01-01T00:00:00Z", Some("a")),
+        ];
         assert_eq!(order(&behind), "ab", "a parent that was deleted does not matter");
     }
 

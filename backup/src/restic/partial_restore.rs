@@ -8,7 +8,7 @@ use super::{NO_LOCK, Restic, escape_pattern};
 use std::ffi::OsString;
 use std::path::Path;
 
-/// Each file is an argument of restic, and a pattern that it compares with every name.
+/// The most files that are drawn. Each is an argument of restic, and a pattern that it compares with every name.
 const FILES_MAX: u64 = 500;
 /// Each file costs a request too, so a small budget draws one for this many bytes, but at least `FILES_MIN`.
 const BUDGET_PER_FILE: u64 = 1 << 20;
@@ -34,16 +34,16 @@ impl Restic {
         let arguments = ["ls", "--json", NO_LOCK, snapshot.as_str()].map(OsString::from).to_vec();
         let mut drawn = DrawnFiles::default();
         let files_max = (budget / BUDGET_PER_FILE).clamp(FILES_MIN, FILES_MAX) as usize;
-        // The files with the lowest lots.
+
+        // Each file draws a random lot, and those with the lowest lots are kept.
         let mut lots = std::collections::BTreeMap::<u64, ListedEntry>::new();
         let on_line = |text: &str| {
             let Some(entry) = output::parse_file(text) else { return LineUse::Kept };
             drawn.skips_large_files |= entry.size > budget;
-            // JSON can't tell a name that is not UTF-8.
-            if entry.kind == "file"
-                && entry.size <= budget
-                && !entry.path.contains(char::REPLACEMENT_CHARACTER)
-            {
+
+            // A name that is not UTF-8 does not survive JSON.
+            let has_exact_name = !entry.path.contains(char::REPLACEMENT_CHARACTER);
+            if entry.kind == "file" && entry.size <= budget && has_exact_name {
                 lots.insert(rand::random(), entry);
             }
             if lots.len() > files_max {
@@ -52,10 +52,11 @@ impl Restic {
             LineUse::Progress
         };
         self.run(repository, arguments, None, on_line).await?.into_output(repository)?;
+
         for entry in lots.into_values() {
             if drawn.size.bytes + entry.size <= budget {
-                drawn.size =
-                    ContentSize { files: drawn.size.files + 1, bytes: drawn.size.bytes + entry.size };
+                drawn.size.files += 1;
+                drawn.size.bytes += entry.size;
                 drawn.paths.push(entry.path);
             }
         }
@@ -74,6 +75,7 @@ impl Restic {
         if drawn.paths.is_empty() {
             return std::fs::create_dir_all(target).map_err(|e| ResticError::of_file(target, e));
         }
+
         let mut arguments =
             ["restore", NO_LOCK, "--verify", snapshot.as_str(), "--target"].map(OsString::from).to_vec();
         arguments.push(target.into());

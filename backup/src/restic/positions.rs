@@ -7,7 +7,7 @@ use thermidor_model::volume_history::{Branch, VolumePosition};
 
 const PREFIX: &str = "/.thermidor-position/";
 
-/// The argument of `backup` that stores a position in the snapshot.
+/// Returns the argument of `backup` that stores a position in the snapshot.
 pub(super) fn argument(VolumePosition { volume, branches, position }: &VolumePosition) -> String {
     let mut text = format!("--exclude={PREFIX}{volume}/{}-{}", position.epoch, position.seq);
     for Branch { id, from, is_restored } in branches {
@@ -17,7 +17,7 @@ pub(super) fn argument(VolumePosition { volume, branches, position }: &VolumePos
 }
 
 impl Snapshot {
-    /// Where its replicated volumes were. Empty if an earlier version made it.
+    /// Returns the positions of the replicated volumes, or none if an earlier version made the snapshot.
     pub fn positions(&self) -> Vec<VolumePosition> {
         self.excludes.iter().filter_map(|path| parse(path.strip_prefix(PREFIX)?)).collect()
     }
@@ -27,6 +27,7 @@ fn parse(text: &str) -> Option<VolumePosition> {
     let mut names = text.split('/');
     let volume = names.next()?.parse().ok()?;
     let [epoch, seq] = numbers(names.next()?)?;
+
     let branch = |name| {
         let [id, epoch, seq, restored] = numbers(name)?;
         Some(Branch { id, from: Position { epoch, seq }, is_restored: restored == 1 })

@@ -18,20 +18,22 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-/// Lines of error output that are kept: that many from the start, and that many from the end.
-const WORDS_MAX: usize = 40;
+/// How many lines of error output are kept from the start, and how many from the end.
+const ERROR_LINES_MAX: usize = 40;
+
 /// How long restic may clean up after SIGINT: it removes its lock.
-const GRACE: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait for output after restic has ended.
-const ECHO: Duration = Duration::from_secs(5);
-/// Limit for output that is kept, in bytes.
-const OUT_MAX: usize = 64 << 20;
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The most output that is kept, in bytes.
+const OUTPUT_MAX: usize = 64 << 20;
 
 /// restic's share of processor and disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResticPriority {
     Low,
-    /// That of any program, because a person waits.
+    /// The priority of any other program, for a run that a person waits for.
     Normal,
 }
 
@@ -40,27 +42,29 @@ pub(super) struct ResticCommand<'a> {
     pub settings: &'a ResticSettings,
     pub arguments: Vec<OsString>,
     pub dir: Option<&'a Path>,
-    pub patience: ResticTimeouts,
-    /// A password for its standard input. It has to fit into a pipe's buffer.
+    pub timeouts: ResticTimeouts,
+    /// A password for restic's standard input. It has to fit into a pipe's buffer.
     pub input: Option<&'a Secret>,
 }
 
 /// What to do with a line of output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LineUse {
+    /// The line shows that restic makes progress.
     Progress,
-    /// Already handled.
+    /// The line was handled, and is dropped.
     Taken,
-    /// Keep it for the caller.
+    /// The line is kept for the caller.
     Kept,
 }
 
 #[derive(Debug)]
 pub(super) struct ProcessResult {
     pub status: ExitStatus,
-    /// Kept lines of standard output.
+    /// The kept lines of standard output.
     pub out: String,
-    /// Kept lines of standard error, as far as there is space for them.
+    /// The kept lines of standard error, as far as there is space for them.
+    #[deprecated = "words=>error_lines"]
     pub words: Vec<String>,
 }
 
@@ -87,81 +91,89 @@ impl Drop for ProcessGroup {
 /// Runs restic on a repository and calls `on_line` for each line of output. If the future is dropped, the whole process
 /// group is killed.
 pub(super) async fn run(
-    orders: ResticCommand<'_>,
+    invocation: ResticCommand<'_>,
     repository: &Repository,
     mut on_line: impl FnMut(&str) -> LineUse,
 ) -> Result<ProcessResult, ResticError> {
-    let (mut child, mut group) = spawn(&orders, repository)?;
-    let broken = |e| ResticError::Io(orders.settings.program.clone(), e);
-    if let (Some(secret), Some(mut input)) = (orders.input, child.stdin.take()) {
+    let (mut child, mut group) = spawn(&invocation, repository)?;
+    let io_error = |e| ResticError::Io(invocation.settings.program.clone(), e);
+    if let (Some(secret), Some(mut input)) = (invocation.input, child.stdin.take()) {
         // If restic ended before it read this, its output has the reason.
         if let Err(error) = input.write_all(secret.expose().as_bytes()).await {
             tracing::debug!(%error, "restic did not read its input");
         }
     }
     let (Some(out), Some(err)) = (child.stdout.take(), child.stderr.take()) else {
-        return Err(broken(std::io::Error::other("no pipe to restic")));
+        return Err(io_error(std::io::Error::other("no pipe to restic")));
     };
-    let mut out = Lines::new(out, OUT_MAX);
-    let mut err = Lines::new(err, OUT_MAX);
+
+    let mut out = Lines::new(out, OUTPUT_MAX);
+    let mut err = Lines::new(err, OUTPUT_MAX);
+
     let pid = child.id();
-    let begun = Instant::now();
-    let mut detector = StallDetector::new(orders.patience);
-    let mut ticks =
-        interval((orders.patience.silence / 20).clamp(Duration::from_millis(50), Duration::from_secs(5)));
+    let started = Instant::now();
+    let mut detector = StallDetector::new(invocation.timeouts);
+    let check_interval =
+        (invocation.timeouts.silence / 20).clamp(Duration::from_millis(50), Duration::from_secs(5));
+    let mut ticks = interval(check_interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let mut kept = String::new();
-    let mut words = OutputExcerpt::default();
-    let mut last_complaint = None::<String>;
+    let mut error_lines = OutputExcerpt::default();
+    let mut last_retry = None::<String>;
     let mut status = None;
     let mut printed = 0;
+
     while status.is_none() || !out.at_end || !err.at_end {
         let (line, is_error) = tokio::select! {
-            line = out.next(), if !out.at_end => (line.map_err(broken)?, false),
-            line = err.next(), if !err.at_end => (line.map_err(broken)?, true),
-            ended = child.wait(), if status.is_none() => {
-                status = Some(ended.map_err(broken)?);
-                // The process id may be reused from now on.
-                group.0 = None;
-                continue;
-            }
-            _ = ticks.tick(), if status.is_none() => {
-                let mut sign = pid.map_or(ProcessCounters::default(), read_counters);
-                // A status line every second is no progress.
-                sign.bytes = sign.bytes.saturating_sub(printed);
-                let error = match detector.check(begun.elapsed(), sign) {
-                    Verdict::Alive => continue,
-                    Verdict::Stuck => ResticError::Stuck(orders.patience.silence),
-                    Verdict::TooLong => ResticError::TooLong(orders.patience.longest),
-                    Verdict::Troubled => {
-                        ResticError::Unreachable(error::main_error_line(last_complaint.as_slice(), repository))
+                    line = out.next(), if !out.at_end => (line.map_err(io_error)?, false),
+                    line = err.next(), if !err.at_end => (line.map_err(io_error)?, true),
+                    ended = child.wait(), if status.is_none() => {
+                        status = Some(ended.map_err(io_error)?);
+                        // The process id may be reused from now on.
+                        group.0 = None;
+                        continue;
                     }
+                    _ = ticks.tick(), if status.is_none() => {
+        let mut counters = pid.map(read_counters).unwrap_or_default();
+                        // The status line that restic prints every second does not count as progress.
+                        counters.bytes = counters.bytes.saturating_sub(printed);
+                        let error = match detector.check(started.elapsed(), counters) {
+                            Verdict::Alive => continue,
+                            Verdict::Stuck => ResticError::Stuck(invocation.timeouts.silence),
+                            Verdict::TooLong => ResticError::TooLong(invocation.timeouts.longest),
+                            Verdict::Troubled => {
+                                ResticError::Unreachable(error::main_error_line(last_retry.as_slice(), repository))
+                            }
+                        };
+                        terminate(&mut child, group).await;
+                        return Err(error);
+                    }
+                    () = tokio::time::sleep(DRAIN_TIMEOUT), if status.is_some() => break,
                 };
-                end(&mut child, group).await;
-                return Err(error);
-            }
-            () = tokio::time::sleep(ECHO), if status.is_some() => break,
-        };
         let Some(line) = line else { continue };
         printed += line.len() as u64 + 1;
+
+        // restic retries by itself. That is cut short if it can't help.
         if is_error && error::is_retry_message(&line) {
             let shown = repository.redact(&line);
             tracing::debug!(shown, "restic tries again");
             if let Some(error) = error::permanent_error(&line) {
-                end(&mut child, group).await;
+                terminate(&mut child, group).await;
                 return Err(error);
             }
-            detector.report_retry(begun.elapsed());
-            last_complaint = Some(shown);
+            detector.report_retry(started.elapsed());
+            last_retry = Some(shown);
             continue;
         }
+
         match on_line(&line) {
-            LineUse::Progress => detector.report_progress(begun.elapsed()),
+            LineUse::Progress => detector.report_progress(started.elapsed()),
             LineUse::Taken => {}
-            LineUse::Kept if is_error => words.add(line),
+            LineUse::Kept if is_error => error_lines.add(line),
             LineUse::Kept => {
-                if kept.len() + line.len() > OUT_MAX {
-                    end(&mut child, group).await;
+                if kept.len() + line.len() > OUTPUT_MAX {
+                    terminate(&mut child, group).await;
                     return Err(ResticError::Unreadable("too much output".into()));
                 }
                 kept.push_str(&line);
@@ -169,17 +181,18 @@ pub(super) async fn run(
             }
         }
     }
-    let status = status.ok_or_else(|| broken(std::io::Error::other("no exit status")))?;
-    Ok(ProcessResult { status, out: kept, words: words.all() })
+
+    let status = status.ok_or_else(|| io_error(std::io::Error::other("no exit status")))?;
+    Ok(ProcessResult { status, out: kept, words: error_lines.all() })
 }
 
 impl ProcessResult {
-    /// The kept output, if restic succeeded.
+    /// Returns the kept output, if restic succeeded.
     pub fn into_output(self, repository: &Repository) -> Result<String, ResticError> {
         if self.status.success() { Ok(self.out) } else { Err(self.error(repository)) }
     }
 
-    /// Why restic failed.
+    /// Returns why restic failed.
     pub fn error(&self, repository: &Repository) -> ResticError {
         if let Some(signal) = self.status.signal() {
             return ResticError::Killed(signal);
@@ -191,33 +204,39 @@ impl ProcessResult {
     }
 }
 
-fn spawn(orders: &ResticCommand<'_>, repository: &Repository) -> Result<(Child, ProcessGroup), ResticError> {
-    let temporary = orders.settings.cache.join("tmp");
+fn spawn(
+    invocation: &ResticCommand<'_>,
+    repository: &Repository,
+) -> Result<(Child, ProcessGroup), ResticError> {
+    let temporary = invocation.settings.cache.join("tmp");
     std::fs::create_dir_all(&temporary).map_err(|e| ResticError::Io(temporary.clone(), e))?;
-    let mut command = wrapped_command(&orders.settings.program, orders.settings.priority);
+
+    let mut command = wrapped_command(&invocation.settings.program, invocation.settings.priority);
     command
-        .args(&orders.arguments)
+        .args(&invocation.arguments)
         .env("RESTIC_REPOSITORY", repository.url().expose())
         .env("RESTIC_PASSWORD", repository.key.expose())
-        .env("RESTIC_CACHE_DIR", &orders.settings.cache)
+        .env("RESTIC_CACHE_DIR", &invocation.settings.cache)
         .env("RESTIC_PROGRESS_FPS", "1")
         // /tmp may be a small memory file system.
         .env("TMPDIR", temporary);
-    if let Some(dir) = orders.dir {
+    if let Some(dir) = invocation.dir {
         command.current_dir(dir);
     }
-    if orders.input.is_some() {
+    if invocation.input.is_some() {
         command.stdin(Stdio::piped());
     }
-    let child = command.spawn().map_err(|e| ResticError::Io(orders.settings.program.clone(), e))?;
+
+    let child = command.spawn().map_err(|e| ResticError::Io(invocation.settings.program.clone(), e))?;
     let group = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
     Ok((child, ProcessGroup(group)))
 }
 
-/// A program with an empty environment and the given priority, and the first to be killed when memory is short. The
-/// wrappers replace themselves with the program, so there is a single process. The kernel kills it when the thread that
-/// starts it ends, and so when this process is killed: start it from the runtime's own threads, not from one for
-/// blocking work.
+/// Returns a command that runs a program with an empty environment and the given priority, as the first to be killed
+/// when memory is short. The wrappers replace themselves with the program, so there is a single process.
+///
+/// The kernel kills the program when the thread that starts it ends, and so when this process is killed. Start it from
+/// the runtime's own threads, not from one for blocking work.
 pub(crate) fn wrapped_command(program: &Path, priority: ResticPriority) -> Command {
     // `nice` adds to this thread's value, which is negative in the daemon. The disk's classes are idle and best effort.
     let (added, disk_class) = match priority {
@@ -225,6 +244,7 @@ pub(crate) fn wrapped_command(program: &Path, priority: ResticPriority) -> Comma
         ResticPriority::Normal => (getpriority_process(None).map_or(10, |own| (-own).max(0)), "2"),
     };
     let added = added.to_string();
+
     let path = std::env::var_os("PATH").unwrap_or_else(|| OsString::from("/usr/local/bin:/usr/bin:/bin"));
     let mut command = Command::new("nice");
     command
@@ -243,9 +263,9 @@ pub(crate) fn wrapped_command(program: &Path, priority: ResticPriority) -> Comma
 }
 
 /// Stops a process group: SIGINT first, so that restic can remove its lock, then SIGKILL.
-async fn end(child: &mut Child, mut group: ProcessGroup) {
+async fn terminate(child: &mut Child, mut group: ProcessGroup) {
     group.signal(Signal::INT);
-    let _ = timeout(GRACE, child.wait()).await;
+    let _ = timeout(SHUTDOWN_TIMEOUT, child.wait()).await;
     group.signal(Signal::KILL);
     if let Err(error) = child.wait().await {
         tracing::warn!(%error, "can't wait for restic");
@@ -259,10 +279,11 @@ fn read_counters(pid: u32) -> ProcessCounters {
         std::fs::read_to_string(PathBuf::from(format!("/proc/{pid}/{name}"))).unwrap_or_default()
     };
     let number = |text: &str| text.trim().parse::<u64>().unwrap_or(0);
-    let of = |line: &str| line.strip_prefix("rchar:").or(line.strip_prefix("wchar:")).map_or(0, number);
-    let bytes = read("io").lines().map(of).sum();
-    // Fields are counted after the name in brackets: the state is field 3, processor time in hundredths of a second 14
-    // and 15.
+    let io_bytes = |line: &str| line.strip_prefix("rchar:").or(line.strip_prefix("wchar:")).map_or(0, number);
+    let bytes = read("io").lines().map(io_bytes).sum();
+
+    // The fields are counted after the name in brackets. The state is field 3, and fields 14 and 15 have the processor
+    // time in hundredths of a second.
     let stat = read("stat");
     let fields = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace();
     let cpu_ms = fields.skip(11).take(2).map(number).sum::<u64>() * 10;
@@ -278,10 +299,10 @@ struct OutputExcerpt {
 
 impl OutputExcerpt {
     fn add(&mut self, line: String) {
-        if self.first.len() < WORDS_MAX {
+        if self.first.len() < ERROR_LINES_MAX {
             return self.first.push(line);
         }
-        if self.last.len() == WORDS_MAX {
+        if self.last.len() == ERROR_LINES_MAX {
             self.last.pop_front();
         }
         self.last.push_back(line);

@@ -33,7 +33,7 @@ use tokio::task::JoinSet;
 const LIST_MAX: usize = 64 << 20;
 /// The longest key file that is read, in bytes; restic writes about 450.
 const KEY_FILE_MAX: usize = 64 << 10;
-/// Connections at the same time; restic uses five.
+/// The most connections that are served at the same time; restic uses five.
 const CONNECTIONS_MAX: usize = 32;
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -63,49 +63,51 @@ pub(super) struct ResticProxy {
 }
 
 impl ResticProxy {
-    /// A proxy that records deletions. It has its own password, so that other local programs can't record any.
-    pub async fn recording_deletions(over: &Repository) -> Result<Self, ResticError> {
-        Self::start(over, Some(Mutex::default()), None, None).await
+    /// Starts a proxy that records deletions. It has its own password, so that other local programs can't record any.
+    pub async fn recording_deletions(target: &Repository) -> Result<Self, ResticError> {
+        Self::start(target, Some(Mutex::default()), None, None).await
     }
 
-    /// The same, with some snapshots hidden from the start.
+    /// Like [`Self::recording_deletions`], with some snapshots hidden from the start.
     pub async fn hiding_snapshots(
-        over: &Repository,
+        target: &Repository,
         snapshots: impl Iterator<Item = BlobName>,
     ) -> Result<Self, ResticError> {
-        Self::hiding(over, snapshots.map(|name| (BlobKind::Snapshots, name)).collect()).await
+        Self::hiding(target, snapshots.map(|name| (BlobKind::Snapshots, name)).collect()).await
     }
 
-    /// The same with blobs of any kind, which count as recorded deletions.
-    pub async fn hiding(over: &Repository, hidden: Deleted) -> Result<Self, ResticError> {
-        Self::start(over, Some(Mutex::new(hidden)), None, None).await
+    /// Like [`Self::hiding_snapshots`], with blobs of any kind. They count as recorded deletions.
+    pub async fn hiding(target: &Repository, hidden: Deleted) -> Result<Self, ResticError> {
+        Self::start(target, Some(Mutex::new(hidden)), None, None).await
     }
 
-    /// A proxy that stores a new key for this password with the smallest cost: see [`key_file`].
-    pub async fn rewriting_keys(over: &Repository, password: &Secret) -> Result<Self, ResticError> {
-        Self::start(over, None, None, Some(password.clone())).await
+    /// Starts a proxy that stores a new key for this password with the smallest cost: see [`key_file`].
+    pub async fn rewriting_keys(target: &Repository, password: &Secret) -> Result<Self, ResticError> {
+        Self::start(target, None, None, Some(password.clone())).await
     }
 
     async fn start(
-        over: &Repository,
+        target: &Repository,
         deleted: Option<Mutex<Deleted>>,
         drawn: Option<SharedChallenges>,
         new_password: Option<Secret>,
     ) -> Result<Self, ResticError> {
-        let failed = |e| ResticError::Io("the loopback interface".into(), e);
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(failed)?;
+        let io_error = |e| ResticError::Io("the loopback interface".into(), e);
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.map_err(io_error)?;
+
         let password = Secret::new(BlobName::of(&rand::random::<[u8; 32]>()).to_string());
-        let credentials = BASE64_STANDARD.encode(format!("{}:{}", over.home, password.expose()));
+        let credentials = BASE64_STANDARD.encode(format!("{}:{}", target.home, password.expose()));
         let state = Arc::new(ProxyState {
-            vault: over.at,
-            home: over.home.clone(),
+            vault: target.at,
+            home: target.home.clone(),
             authorization: format!("Basic {credentials}"),
             deleted,
             drawn,
             new_password,
         });
-        let at = listener.local_addr().map_err(failed)?;
-        let repository = Repository { at, password: Some(password), ..over.clone() };
+
+        let at = listener.local_addr().map_err(io_error)?;
+        let repository = Repository { at, password: Some(password), ..target.clone() };
         Ok(Self { _task: JoinSet::from_iter([accept(listener, state.clone())]), state, repository })
     }
 
@@ -121,7 +123,7 @@ impl ProxyState {
         self.deleted.as_ref().map(|deleted| deleted.lock())
     }
 
-    fn is_gone(&self, blob: (BlobKind, BlobName)) -> bool {
+    fn is_deleted(&self, blob: (BlobKind, BlobName)) -> bool {
         self.deleted().is_some_and(|deleted| deleted.contains(&blob))
     }
 }
@@ -137,19 +139,21 @@ async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
                 continue;
             }
         };
+
         while served.len() >= CONNECTIONS_MAX {
             served.join_next().await;
         }
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "short answers of restic's proxy may be delayed");
         }
+
         let state = state.clone();
         served.spawn(async move {
             let upstream = Arc::new(tokio::sync::Mutex::new(None));
             let service = service_fn(|request| {
                 let state = state.clone();
                 let upstream = upstream.clone();
-                async move { answer(&state, &upstream, request).await.map_err(io::Error::other) }
+                async move { handle(&state, &upstream, request).await.map_err(io::Error::other) }
             });
             if let Err(error) = http1::Builder::new().serve_connection(TokioIo::new(stream), service).await {
                 tracing::debug!(%error, "a connection to restic's proxy broke");
@@ -160,39 +164,39 @@ async fn accept(listener: TcpListener, state: Arc<ProxyState>) {
 
 type Upstream = tokio::sync::Mutex<Option<SendRequest<SampledBody>>>;
 
-/// Answers a request. An error closes the connection, as if the vault had closed it.
-async fn answer(
+/// Handles a request. An error closes the connection, as if the vault had closed it.
+async fn handle(
     state: &ProxyState,
     upstream: &Upstream,
     request: Request<Incoming>,
 ) -> Result<ProxyResponse, Failure> {
     // The password is random, long, and used for one run, so timing reveals nothing.
-    if request.headers().get(header::AUTHORIZATION).map(|given| given.as_bytes())
-        != Some(state.authorization.as_bytes())
-    {
-        return Ok(plain(StatusCode::UNAUTHORIZED, Bytes::new()));
+    let authorization = request.headers().get(header::AUTHORIZATION).map(|given| given.as_bytes());
+    if authorization != Some(state.authorization.as_bytes()) {
+        return Ok(plain_response(StatusCode::UNAUTHORIZED, Bytes::new()));
     }
-    let place = match request_path::read(request.uri().path()) {
-        Some(RequestPath::Restic(_, View::Live, place)) => place,
-        _ => return Ok(plain(StatusCode::NOT_FOUND, Bytes::new())),
+
+    let resource = match request_path::read(request.uri().path()) {
+        Some(RequestPath::Restic(_, View::Live, resource)) => resource,
+        _ => return Ok(plain_response(StatusCode::NOT_FOUND, Bytes::new())),
     };
-    match (place, request.method()) {
+    match (resource, request.method()) {
         (Resource::Blob(kind, name), &Method::DELETE)
             if kind != BlobKind::Locks && state.deleted.is_some() =>
         {
             if let Some(mut deleted) = state.deleted() {
                 deleted.insert((kind, name));
             }
-            Ok(plain(StatusCode::OK, Bytes::new()))
+            Ok(plain_response(StatusCode::OK, Bytes::new()))
         }
         (Resource::Config | Resource::Whole, &Method::DELETE) => {
-            Ok(plain(StatusCode::FORBIDDEN, Bytes::new()))
+            Ok(plain_response(StatusCode::FORBIDDEN, Bytes::new()))
         }
         (Resource::Blob(BlobKind::Keys, _), &Method::POST) if let Some(password) = &state.new_password => {
             upload_key(state, upstream, request, password.clone()).await
         }
         (Resource::Blob(kind, name), method) => {
-            let is_gone = state.is_gone((kind, name));
+            let is_deleted = state.is_deleted((kind, name));
             match *method {
                 // A blob that is sent again is kept.
                 Method::POST => {
@@ -201,15 +205,15 @@ async fn answer(
                     }
                     upload(state, upstream, request, kind, name).await
                 }
-                _ if is_gone => Ok(plain(StatusCode::NOT_FOUND, Bytes::new())),
+                _ if is_deleted => Ok(plain_response(StatusCode::NOT_FOUND, Bytes::new())),
                 Method::GET => download(state, upstream, request, kind, name).await,
-                _ => pass(state, upstream, request.map(SampledBody::pass_through)).await.map(pass_through),
+                _ => forward(state, upstream, request.map(SampledBody::pass_through)).await.map(pass_through),
             }
         }
         (Resource::List(kind), &Method::GET) if state.deleted.is_some() => {
             list(state, upstream, request, kind).await
         }
-        _ => pass(state, upstream, request.map(SampledBody::pass_through)).await.map(pass_through),
+        _ => forward(state, upstream, request.map(SampledBody::pass_through)).await.map(pass_through),
     }
 }
 
@@ -227,7 +231,8 @@ async fn upload(
         Some(_) if kind == BlobKind::Data => SampledBody::upload(body, &parts.headers, name, &pending),
         _ => SampledBody::pass_through(body),
     };
-    let reply = pass(state, upstream, Request::from_parts(parts, body)).await?;
+
+    let reply = forward(state, upstream, Request::from_parts(parts, body)).await?;
     let challenge = pending.lock().take();
     if let (Some(drawn), Some(challenge), StatusCode::OK) = (&state.drawn, challenge, reply.status()) {
         drawn.lock().add(challenge, &mut rand::rng());
@@ -255,7 +260,7 @@ async fn upload_key(
 
     let folder = parts.uri.path().rsplit_once('/').unwrap_or_default().0;
     let request = Request::post(format!("{folder}/{}", BlobName::of(&content)));
-    pass(state, upstream, request.body(SampledBody::whole(content))?).await.map(pass_through)
+    forward(state, upstream, request.body(SampledBody::whole(content))?).await.map(pass_through)
 }
 
 async fn download(
@@ -265,10 +270,10 @@ async fn download(
     kind: BlobKind,
     name: BlobName,
 ) -> Result<ProxyResponse, Failure> {
-    let (parts, body) = pass(state, upstream, request.map(SampledBody::pass_through)).await?.into_parts();
+    let (parts, body) = forward(state, upstream, request.map(SampledBody::pass_through)).await?.into_parts();
     let body = match &state.drawn {
         Some(drawn) if kind == BlobKind::Data && parts.status.is_success() => {
-            SampledBody::answer(body, &parts.headers, name, drawn)
+            SampledBody::download(body, &parts.headers, name, drawn)
         }
         _ => SampledBody::pass_through(body),
     };
@@ -279,14 +284,14 @@ fn pass_through(reply: Response<Incoming>) -> ProxyResponse {
     reply.map(|body| Either::Left(SampledBody::pass_through(body)))
 }
 
-fn plain(status: StatusCode, body: Bytes) -> ProxyResponse {
+fn plain_response(status: StatusCode, body: Bytes) -> ProxyResponse {
     let mut reply = Response::new(Either::Right(Full::new(body)));
     *reply.status_mut() = status;
     reply
 }
 
-/// Passes a request on. Each connection to the proxy has one to the vault, which is opened again when it was closed.
-async fn pass(
+/// Passes a request on. Each connection to the proxy has its own to the vault, which is reopened if it was closed.
+async fn forward(
     state: &ProxyState,
     upstream: &Upstream,
     mut request: Request<SampledBody>,
@@ -296,23 +301,25 @@ async fn pass(
     headers.remove(header::AUTHORIZATION);
     headers.remove(header::CONNECTION);
     headers.insert(header::HOST, state.home.as_str().parse()?);
-    let mut before: Option<SendRequest<SampledBody>> = upstream.take();
-    let is_open = match &mut before {
-        Some(send) => send.ready().await.is_ok(),
+
+    let mut previous: Option<SendRequest<SampledBody>> = upstream.take();
+    let is_open = match &mut previous {
+        Some(sender) => sender.ready().await.is_ok(),
         None => false,
     };
-    let mut send = match before {
-        Some(send) if is_open => send,
+    let mut sender = match previous {
+        Some(sender) if is_open => sender,
         _ => {
             let stream = TcpStream::connect(state.vault).await?;
             stream.set_nodelay(true)?;
-            let (send, connection) = handshake(TokioIo::new(stream)).await?;
+            let (sender, connection) = handshake(TokioIo::new(stream)).await?;
             tokio::spawn(connection);
-            send
+            sender
         }
     };
-    let reply = send.send_request(request).await?;
-    *upstream = Some(send);
+
+    let reply = sender.send_request(request).await?;
+    *upstream = Some(sender);
     Ok(reply)
 }
 
@@ -323,46 +330,48 @@ async fn list(
     request: Request<Incoming>,
     kind: BlobKind,
 ) -> Result<ProxyResponse, Failure> {
-    let reply = pass(state, upstream, request.map(SampledBody::pass_through)).await?;
+    let reply = forward(state, upstream, request.map(SampledBody::pass_through)).await?;
     let (mut parts, body) = reply.into_parts();
     let body = Limited::new(body, LIST_MAX).collect().await?.to_bytes();
     if parts.status != StatusCode::OK {
         return Ok(Response::from_parts(parts, Either::Right(Full::new(body))));
     }
+
     let mut all: Vec<serde_json::Value> = serde_json::from_slice(&body)?;
     all.retain(|entry| {
         let name = entry.as_str().or_else(|| entry.get("name")?.as_str()).and_then(BlobName::read);
-        name.is_none_or(|name| !state.is_gone((kind, name)))
+        name.is_none_or(|name| !state.is_deleted((kind, name)))
     });
+
     parts.headers.remove(header::CONTENT_LENGTH);
     parts.headers.remove(header::TRANSFER_ENCODING);
     Ok(Response::from_parts(parts, Either::Right(Full::new(serde_json::to_vec(&all)?.into()))))
 }
 
-/// Draws a retention challenge for each pack that restic sends or reads completely, as long as it exists.
+/// A proxy that draws a retention challenge for each pack that restic sends or reads completely.
 pub struct SamplingProxy {
-    /// `None` for a spread backup, whose own server draws challenges about the shares.
+    /// The proxy, or `None` for a spread backup, whose own server draws challenges about the shares.
     proxy: Option<ResticProxy>,
-    over: Repository,
+    target: Repository,
 }
 
 impl SamplingProxy {
     /// Starts the proxy; new challenges are added to `store`.
-    pub async fn begin(over: &Repository, store: ChallengeStore) -> Result<Self, ResticError> {
-        let proxy = if over.folder.is_spread() {
+    pub async fn begin(target: &Repository, store: ChallengeStore) -> Result<Self, ResticError> {
+        let proxy = if target.folder.is_spread() {
             None
         } else {
-            Some(ResticProxy::start(over, None, Some(Arc::new(Mutex::new(store))), None).await?)
+            Some(ResticProxy::start(target, None, Some(Arc::new(Mutex::new(store))), None).await?)
         };
-        Ok(Self { proxy, over: over.clone() })
+        Ok(Self { proxy, target: target.clone() })
     }
 
     /// The repository to give to restic.
     pub fn repository(&self) -> &Repository {
-        self.proxy.as_ref().map_or(&self.over, |proxy| &proxy.repository)
+        self.proxy.as_ref().map_or(&self.target, |proxy| &proxy.repository)
     }
 
-    /// The stock with the challenges so far.
+    /// Returns the store with the challenges so far.
     pub fn challenge_store(&self) -> ChallengeStore {
         let drawn = self.proxy.as_ref().and_then(|proxy| proxy.state.drawn.as_ref());
         drawn.map(|drawn| drawn.lock().clone()).unwrap_or_default()

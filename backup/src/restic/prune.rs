@@ -13,47 +13,53 @@ use std::ffi::OsString;
 use thermidor_model::backup::Retention;
 use thermidor_model::kept_backups::Cutoff;
 
-/// Which snapshots to keep. Counted in days and not in snapshots, so that forged ones can't push others out. 0 keeps
-/// none.
+/// Which snapshots to keep. The periods are counted in days and not in snapshots, so that forged snapshots can't push
+/// others out. A period of 0 keeps none.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RetentionPolicy {
-    /// All snapshots of the last days.
+    /// For how many days all snapshots are kept.
     pub all_days: u32,
-    /// One per day.
+    /// For how many days one snapshot per day is kept.
     pub daily_days: u32,
-    /// One per week.
+    /// For how many days one snapshot per week is kept.
     pub weekly_days: u32,
-    /// One per month.
+    /// For how many days one snapshot per month is kept.
     pub monthly_days: u32,
     /// Keep the last snapshot before each of these too, however old it is.
     pub kept: Vec<Cutoff>,
     /// Keep all snapshots of the home's generations before this one.
     pub all_before_generation: Option<u64>,
-    /// For a place, where no second clock confirms the time. A longer pause between two snapshots, in ms, may be a jump
-    /// of the clock, and makes none of them older.
+    /// The longest gap between two snapshots that counts as time passed, at a place, where no second clock confirms
+    /// the time. A longer pause may be a jump of the clock, and makes no snapshot older.
     pub pause_max_ms: Option<u64>,
     /// Keep the keys of the previous recovery kit, because a recovery may still need it.
     pub old_keys: bool,
 }
 
 impl RetentionPolicy {
-    /// How many days before the newest of these times, in ms, a period of `days` begins if pauses don't count.
+    /// Returns how many days before the newest of `times` a period of `days` begins, if pauses don't count. The times
+    /// are in milliseconds.
     fn days_with_pauses(&self, days: u32, times: &BTreeSet<i64>) -> u64 {
         const DAY_MS: u64 = 86_400_000;
         let mut counted = 0;
         let mut paused = 0;
         for (later, earlier) in times.iter().rev().zip(times.iter().rev().skip(1)) {
-            match later.abs_diff(*earlier) {
-                _ if counted >= u64::from(days) * DAY_MS => break,
-                gap if self.is_pause(gap) => paused += gap,
-                gap => counted += gap,
+            if counted >= u64::from(days) * DAY_MS {
+                break;
+            }
+
+            let gap = later.abs_diff(*earlier);
+            if self.is_pause(gap) {
+                paused += gap;
+            } else {
+                counted += gap;
             }
         }
         u64::from(days) + paused.div_ceil(DAY_MS)
     }
 
     pub(crate) fn is_pause(&self, gap_ms: u64) -> bool {
-        self.pause_max_ms.is_some_and(|most| gap_ms > most)
+        self.pause_max_ms.is_some_and(|max_ms| gap_ms > max_ms)
     }
 }
 
@@ -85,9 +91,11 @@ const UNUSED_MAX: &str = "10%";
 /// Snapshots that don't count when the others are selected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IgnoredSnapshots {
-    /// To be deleted in any case, for example incomplete ones that a complete one has followed.
+    /// Snapshots to delete in any case, for example incomplete ones that a complete one has followed.
+    #[deprecated = "go=>delete"]
     pub go: BTreeSet<BlobName>,
-    /// To be kept without replacing any other, for example because their time is wrong.
+    /// Snapshots to keep without replacing any other, for example because their time is wrong.
+    #[deprecated = "stay=>keep"]
     pub stay: BTreeSet<BlobName>,
 }
 
@@ -97,20 +105,20 @@ pub struct PrunePlan {
     pub snapshots: BTreeSet<SnapshotId>,
     /// All blobs to delete, including the snapshots.
     pub blobs: Vec<(BlobKind, BlobName)>,
-    /// All snapshots when this was computed.
+    /// All snapshots that existed when the plan was computed.
     known: BTreeSet<BlobName>,
 }
 
 impl PrunePlan {
-    /// Whether it is still valid for the vault's present listing. A newer snapshot may need blobs in it; then it has to
-    /// be computed again.
+    /// Whether the plan is still valid for the vault's present listing. A newer snapshot may need blobs that the plan
+    /// deletes; then it has to be computed again.
     pub fn is_valid_for(&self, listed: &Head) -> bool {
         listed.snapshots().is_subset(&self.known)
     }
 }
 
 impl Restic {
-    /// The snapshots that are too old at `now`, also those that [`kept_snapshots`] spares. Changes nothing.
+    /// Returns the snapshots that are too old at `now`, also those that [`kept_snapshots`] spares. Changes nothing.
     pub async fn forget_dry_run(
         &self,
         repository: &Repository,
@@ -122,73 +130,78 @@ impl Restic {
         if let Some(forged) = all.iter().find(|s| s.time > soon) {
             return Err(ResticError::Future(forged.id.to_string()));
         }
+
         let mut arguments =
             ["forget", "--dry-run", "--json", "--group-by=host,tags"].map(OsString::from).to_vec();
-        let terms = [
+        let periods = [
             ("", keep.all_days),
             ("-daily", keep.daily_days),
             ("-weekly", keep.weekly_days),
             ("-monthly", keep.monthly_days),
         ];
-        if terms.iter().all(|(_, days)| *days == 0) {
+        if periods.iter().all(|(_, days)| *days == 0) {
             return Ok(Vec::new());
         }
+
         let times = all.iter().map(|snapshot| snapshot.time.as_millisecond()).collect();
-        for (which, days) in terms.iter().filter(|(_, days)| *days > 0) {
+        for (suffix, days) in periods.iter().filter(|(_, days)| *days > 0) {
             let days = keep.days_with_pauses(*days, &times);
-            arguments.push(format!("--keep-within{which}={days}d").into());
+            arguments.push(format!("--keep-within{suffix}={days}d").into());
         }
         output::parse_forgotten(&self.output(repository, &arguments).await?)
     }
 
-    /// The snapshots that are no longer needed at `now`, if some don't count. Changes nothing.
+    /// Returns the snapshots that are no longer needed at `now`, when some are ignored. Changes nothing.
     pub async fn expired_snapshots(
         &self,
         repository: &Repository,
         keep: &RetentionPolicy,
         now: Timestamp,
-        aside: &IgnoredSnapshots,
+        ignored: &IgnoredSnapshots,
     ) -> Result<BTreeSet<BlobName>, ResticError> {
-        let expired = if *aside == IgnoredSnapshots::default() {
+        let expired = if *ignored == IgnoredSnapshots::default() {
             self.forget_dry_run(repository, keep, now).await?
         } else {
             let hidden =
-                ResticProxy::hiding_snapshots(repository, aside.go.union(&aside.stay).copied()).await?;
+                ResticProxy::hiding_snapshots(repository, ignored.go.union(&ignored.stay).copied()).await?;
             self.forget_dry_run(&hidden.repository, keep, now).await?
         };
-        expired.iter().map(name_of).chain(aside.go.iter().copied().map(Ok)).collect()
+        expired.iter().map(name_of).chain(ignored.go.iter().copied().map(Ok)).collect()
     }
 
-    /// Computes what can be deleted with these snapshots, or without any, by letting restic prune the repository through
-    /// a proxy that only records deletions. Partly used packs are packed again and sent, at most `repack_max` bytes. No
-    /// backup may be made to this repository until the list has been announced.
+    /// Computes what can be deleted with these snapshots, or without any, by letting restic prune the repository
+    /// through a proxy that only records deletions. Partly used packs are repacked and sent, at most `repack_max`
+    /// bytes. No backup may be made to this repository until the list has been announced.
     pub async fn plan_prune(
         &self,
         repository: &Repository,
-        going: &BTreeSet<BlobName>,
+        to_delete: &BTreeSet<BlobName>,
         repack_max: Option<u64>,
     ) -> Result<PrunePlan, ResticError> {
         let known = self.snapshots(repository).await?;
-        let overlay = ResticProxy::recording_deletions(repository).await?;
-        let command: &[&str] = if going.is_empty() { &["prune"] } else { &["forget", "--prune"] };
+        let proxy = ResticProxy::recording_deletions(repository).await?;
+
+        let command: &[&str] = if to_delete.is_empty() { &["prune"] } else { &["forget", "--prune"] };
         let mut arguments: Vec<OsString> = command.iter().map(OsString::from).collect();
         arguments.push(format!("--max-unused={UNUSED_MAX}").into());
         arguments.extend(repack_max.map(|bytes| format!("--max-repack-size={bytes}").into()));
-        arguments.extend(going.iter().map(|name| name.to_string().into()));
-        self.output(&overlay.repository, &arguments).await?;
-        let blobs: Vec<_> = overlay.deleted().into_iter().collect();
-        let noted =
+        arguments.extend(to_delete.iter().map(|name| name.to_string().into()));
+        self.output(&proxy.repository, &arguments).await?;
+
+        let blobs: Vec<_> = proxy.deleted().into_iter().collect();
+        let recorded =
             blobs.iter().filter(|(kind, _)| *kind == BlobKind::Snapshots).map(|(_, name)| *name).collect();
-        if *going != noted {
+        if *to_delete != recorded {
             return Err(ResticError::Unreadable("it removed other snapshots than requested".into()));
         }
-        let snapshots = going.iter().filter_map(|name| SnapshotId::new(&name.to_string())).collect();
+
+        let snapshots = to_delete.iter().filter_map(|name| SnapshotId::new(&name.to_string())).collect();
         Ok(PrunePlan { snapshots, blobs, known: known.iter().map(name_of).collect::<Result<_, _>>()? })
     }
 }
 
-/// The snapshots that stay for these cutoffs, of `all` with the oldest first: the last complete one before each. If
-/// that one is damaged, so does the last that is not. An incomplete one stays if there is no other.
+/// Returns the snapshots that stay for these cutoffs: the last complete one before each. If that one is damaged, the
+/// last undamaged one stays too. An incomplete one stays if there is no other. `all` has the oldest first.
 pub fn kept_snapshots<'a>(
     all: &'a [Snapshot],
     cutoffs: &[Cutoff],
@@ -217,7 +230,7 @@ pub(super) fn name_of(snapshot: &Snapshot) -> Result<BlobName, ResticError> {
 mod tests {
     use super::*;
 
-    /// Each has a number as its id, and was made that many seconds after the epoch.
+    /// Returns snapshots that each have a number as their id, and were made that many seconds after the epoch.
     fn snapshots(excludes: &[&[&str]]) -> Vec<Snapshot> {
         let snapshot = |(number, excludes): (usize, _)| {
             let json = serde_json::json!({
@@ -241,9 +254,11 @@ mod tests {
             &["/.thermidor-order/2-1-0"],
         ]);
         let kept = |cutoff, incomplete: &[i64]| {
-            let kept = kept_snapshots(&all, &[cutoff], |it| !incomplete.contains(&it.time.as_second()));
-            Vec::from_iter(kept.iter().map(|it| it.time.as_second()))
+            let kept =
+                kept_snapshots(&all, &[cutoff], |snapshot| !incomplete.contains(&snapshot.time.as_second()));
+            Vec::from_iter(kept.iter().map(|snapshot| snapshot.time.as_second()))
         };
+
         assert_eq!(kept(Cutoff::generation(2), &[]), [3]);
         assert_eq!(kept(Cutoff::generation(2), &[3]), [2, 1]);
         assert_eq!(kept(Cutoff::generation(2), &[0, 1, 2, 3]), [3]);

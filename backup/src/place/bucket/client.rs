@@ -1,9 +1,9 @@
-//! The five requests of S3 that a place needs. A file goes up in one request, so no part of an upload stays behind. None
-//! is a HEAD, whose refusal has no reason, and none names a version, which Cloudflare R2 refuses.
+//! The five requests of S3 that a place needs. A file goes up in one request, so no part of an upload stays behind.
+//! None is a HEAD, whose refusal has no reason, and none names a version, which Cloudflare R2 refuses.
 
 use super::signature::{Credentials, canonical_target};
 use crate::place::error::PlaceError;
-use crate::place::files::Pieces;
+use crate::place::files::ChunkStream;
 use crate::place::http::{self, HttpClient};
 use crate::vault::BlobName;
 use base64::Engine as _;
@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The pauses before further attempts. Providers answer 500 or 503 now and then, and expect a client to try again.
+/// The delays before further attempts. Providers respond with 500 or 503 now and then, and expect a retry.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(2)];
 /// How many characters of a provider's explanation are kept.
 const REASON_MAX: usize = 300;
@@ -33,13 +33,13 @@ pub(super) struct S3Client {
     has_left_delete_marker: AtomicBool,
 }
 
-/// Up to a thousand objects. Most providers sort them by their keys.
+/// One page of a list, with up to a thousand objects. Most providers sort them by their keys.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Page {
     #[serde(default)]
     pub contents: Vec<Object>,
-    /// A server that does not tell this has not answered with a list.
+    /// Whether more pages follow. It has no default, because a response without it is not a list.
     pub is_truncated: bool,
     next_marker: Option<String>,
 }
@@ -72,12 +72,12 @@ impl S3Client {
         }
     }
 
-    /// The first few objects whose keys have this prefix.
+    /// Lists the first `count` objects whose keys have this prefix.
     pub async fn first_objects(&self, prefix: &str, count: usize) -> Result<Page, PlaceError> {
         self.page(prefix, Some(("max-keys", &count.to_string()))).await
     }
 
-    /// All objects whose keys have this prefix, and follow `after` in the provider's order.
+    /// Lists all objects whose keys have this prefix, and follow `after` in the provider's order.
     pub async fn objects(&self, prefix: &str, mut after: Option<String>) -> Result<Vec<Object>, PlaceError> {
         let mut objects = Vec::new();
         loop {
@@ -96,18 +96,21 @@ impl S3Client {
         }
     }
 
-    /// This is the first version of the request, which every server knows.
+    /// Requests one page. It uses the first version of the list request, which every server knows.
     async fn page(&self, prefix: &str, option: Option<(&str, &str)>) -> Result<Page, PlaceError> {
-        let url = self.url(None, &Vec::from_iter([("prefix", prefix)].into_iter().chain(option)))?;
-        xml(accepted(self.send(Method::GET, &url, Headers::new(), Bytes::new()).await?).await?).await
+        let query: Vec<_> = [("prefix", prefix)].into_iter().chain(option).collect();
+        let url = self.url(None, &query)?;
+        let response = self.send(Method::GET, &url, Headers::new(), Bytes::new()).await?;
+        parse_xml(ensure_success(response).await?).await
     }
 
-    /// Without a range, the whole object.
-    pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Pieces, PlaceError> {
+    /// Downloads a range of an object, or the whole object if there is no range.
+    pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<ChunkStream, PlaceError> {
         let headers = Headers::from_iter(range.iter().map(|range| ("range", http::range_header(range))));
         let response = self.send(Method::GET, &self.url(Some(key), &[])?, headers, Bytes::new()).await?;
+
         // Every task has listed something before, so the login is right.
-        let response = accepted(response).await.map_err(|error| match error {
+        let response = ensure_success(response).await.map_err(|error| match error {
             PlaceError::Denied(code) => PlaceError::ReadsRefused(code),
             error => error,
         })?;
@@ -115,7 +118,7 @@ impl S3Client {
         if response.status() != StatusCode::PARTIAL_CONTENT && range.is_some_and(|range| range.start > 0) {
             return Err(PlaceError::failed("it sends a whole file instead of a part"));
         }
-        Ok(http::pieces(response))
+        Ok(http::chunks(response))
     }
 
     /// Stores a small object. Each task begins with one, and so learns whether the bucket needs checksums.
@@ -145,11 +148,12 @@ impl S3Client {
         key: &str,
         hash: BlobName,
         size: u64,
-        pieces: Pieces,
+        chunks: ChunkStream,
     ) -> Result<(), PlaceError> {
-        let request = self.signed(Method::PUT, &self.url(Some(key), &[])?, self.upload_headers(hash), hash);
-        let request = request.header("content-length", size).body(http::body(pieces));
-        accepted(self.http.send(request).await?).await.map(drop)
+        let request =
+            self.signed_request(Method::PUT, &self.url(Some(key), &[])?, self.upload_headers(hash), hash);
+        let request = request.header("content-length", size).body(http::body(chunks));
+        ensure_success(self.http.send(request).await?).await.map(drop)
     }
 
     fn upload_headers(&self, hash: BlobName) -> Headers {
@@ -164,14 +168,15 @@ impl S3Client {
     pub async fn delete(&self, key: &str) -> Result<(), PlaceError> {
         let response =
             self.send(Method::DELETE, &self.url(Some(key), &[])?, Headers::new(), Bytes::new()).await?;
-        if accepted(response).await?.headers().get("x-amz-delete-marker").is_some_and(|value| value == "true")
-        {
+        let response = ensure_success(response).await?;
+        if response.headers().get("x-amz-delete-marker").is_some_and(|value| value == "true") {
             self.has_left_delete_marker.store(true, Ordering::Relaxed);
         }
         Ok(())
     }
 
-    /// Whether deleted objects stay as old versions. A key may lack the right to ask, so an earlier deletion tells too.
+    /// Whether deleted objects stay as old versions. A key may lack the right to query that, so a delete marker from an
+    /// earlier deletion counts too.
     pub async fn keeps_versions(&self) -> Result<bool, PlaceError> {
         if self.has_left_delete_marker.load(Ordering::Relaxed) {
             return Ok(true);
@@ -183,18 +188,27 @@ impl S3Client {
             return Ok(false);
         }
 
-        // A server without versions may answer with nothing. Suspending keeps the versions that exist.
-        let text = http::whole(http::pieces(accepted(response).await?)).await?;
+        // A server without versions may send an empty response. Suspending keeps the versions that exist.
+        let text = http::whole(http::chunks(ensure_success(response).await?)).await?;
         let text = String::from_utf8_lossy(&text);
         Ok(text.contains("<Status>Enabled</Status>") || text.contains("<Status>Suspended</Status>"))
     }
 
     fn url(&self, key: Option<&str>, query: &[(&str, &str)]) -> Result<Url, PlaceError> {
-        let path = key.map_or_else(|| self.bucket.clone(), |key| format!("{}/{key}", self.bucket));
+        let path = match key {
+            Some(key) => format!("{}/{key}", self.bucket),
+            None => self.bucket.clone(),
+        };
         format!("{}{}", self.endpoint, canonical_target(&path, query)).parse().map_err(PlaceError::failed)
     }
 
-    fn signed(&self, method: Method, url: &Url, headers: Headers, content: BlobName) -> RequestBuilder {
+    fn signed_request(
+        &self,
+        method: Method,
+        url: &Url,
+        headers: Headers,
+        content: BlobName,
+    ) -> RequestBuilder {
         let headers = self.credentials.sign(&method, url, headers, content, Timestamp::now());
         let request = self.http.request(method, url.as_str());
         headers.into_iter().fold(request, |request, (name, value)| request.header(name, value))
@@ -210,46 +224,46 @@ impl S3Client {
     ) -> Result<Response, PlaceError> {
         let mut delays = RETRY_DELAYS.into_iter();
         loop {
-            let mut request = self.signed(method.clone(), url, headers.clone(), BlobName::of(&body));
+            let mut request = self.signed_request(method.clone(), url, headers.clone(), BlobName::of(&body));
             if method == Method::PUT {
                 request = request.header("content-length", body.len()).body(body.clone());
             }
             let sent = self.http.send(request).await;
 
-            let may_pass = match &sent {
+            let is_transient = match &sent {
                 Ok(response) => matches!(response.status().as_u16(), 408 | 429 | 500 | 502..=504),
                 Err(error) => matches!(error, PlaceError::Unreachable(_)),
             };
             match delays.next() {
-                Some(delay) if may_pass => tokio::time::sleep(delay).await,
+                Some(delay) if is_transient => tokio::time::sleep(delay).await,
                 _ => return sent,
             }
         }
     }
 }
 
-async fn accepted(response: Response) -> Result<Response, PlaceError> {
+async fn ensure_success(response: Response) -> Result<Response, PlaceError> {
     match response.status() {
         status if status.is_success() => Ok(response),
         status => Err(BucketRefusal::of(response).await.into_error(status)),
     }
 }
 
-async fn xml<T: DeserializeOwned>(response: Response) -> Result<T, PlaceError> {
-    let text = http::whole(http::pieces(response)).await?;
+async fn parse_xml<T: DeserializeOwned>(response: Response) -> Result<T, PlaceError> {
+    let text = http::whole(http::chunks(response)).await?;
     quick_xml::de::from_str(&String::from_utf8_lossy(&text))
         .map_err(|error| PlaceError::Failed(format!("it does not answer like a bucket ({error})")))
 }
 
 impl BucketRefusal {
-    /// It is empty if a proxy has answered with a page of its own.
+    /// Reads the refusal in a response. It is empty if a proxy has responded with a page of its own.
     async fn of(response: Response) -> Self {
-        xml(response).await.unwrap_or_default()
+        parse_xml(response).await.unwrap_or_default()
     }
 
     fn into_error(self, status: StatusCode) -> PlaceError {
-        let words = Vec::from_iter(self.message.split_whitespace()).join(" ");
-        let message = String::from_iter(words.chars().filter(|c| !c.is_control()).take(REASON_MAX));
+        let normalized = Vec::from_iter(self.message.split_whitespace()).join(" ");
+        let message = String::from_iter(normalized.chars().filter(|c| !c.is_control()).take(REASON_MAX));
         let is_about =
             |topic| message.to_lowercase().contains(topic) || self.code.to_lowercase().contains(topic);
 

@@ -1,12 +1,12 @@
 //! A place that is an S3 bucket. Providers count requests, and Backblaze allows only 2,500 lists and 2,500 reads a day
-//! for free. A job and its runs of restic ask the same things many times, so this remembers the answers during one task.
+//! for free. A job and its runs of restic repeat the same requests many times, so responses are cached during one task.
 
 mod client;
 mod signature;
 
 use super::claims::CLAIMS;
 use super::error::PlaceError;
-use super::files::{NamesAndSizes, Pieces, RepositoryFile, TOP};
+use super::files::{ChunkStream, NamesAndSizes, RepositoryFile, TOP};
 use super::http::{self, HttpClient};
 use crate::restic::Secret;
 use crate::vault::{BlobKind, BlobName};
@@ -19,22 +19,22 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// What servers without regions accept, and Cloudflare R2 too.
+/// The region that servers without regions accept, and Cloudflare R2 too.
 const DEFAULT_REGION: &str = "us-east-1";
-/// How long a list is used again.
+/// How long a cached list is used.
 const LIST_AGE_MAX: Duration = Duration::from_secs(300);
 /// A file of up to this many bytes is held in memory, so that its upload can be repeated.
 const SMALL_FILE_MAX: u64 = 1 << 20;
-/// So many objects show whether a provider sorts its lists.
+/// How many objects are listed to find out whether a provider sorts its lists.
 const ORDER_SAMPLE: usize = 40;
 
 pub struct Bucket {
     client: S3Client,
-    /// How the keys of all our objects begin.
+    /// The prefix of the keys of all our objects.
     top: String,
-    /// Locked while a list is fetched, so that none from before a change is stored after it.
+    /// The cached lists. They stay locked while one is fetched, so that none from before a change is stored after it.
     lists: tokio::sync::Mutex<Lists>,
-    /// By key. A file never changes under its name, so these and the next don't age.
+    /// The sizes of files, by key. A file never changes under its name, so neither sizes nor contents expire.
     sizes: Mutex<HashMap<String, u64>>,
     /// The configs, keys, locks, claims and heads that were read.
     contents: Mutex<HashMap<String, Bytes>>,
@@ -56,15 +56,23 @@ impl Part {
 
 #[derive(Default)]
 struct Lists {
-    /// By repository.
+    /// The lists, by repository and part.
     fetched: HashMap<(String, Part), FetchedList>,
-    /// Only then can a list skip the packs. Storj, for one, has an order of its own.
+    /// Whether the provider sorts its lists, once that is known. Only a sorted list can skip the packs. Storj, for
+    /// example, has an order of its own.
     are_sorted: Option<bool>,
 }
 
 struct FetchedList {
     at: Instant,
-    files: Vec<(BlobKind, BlobName, u64)>,
+    files: Vec<BucketFile>,
+}
+
+#[derive(Clone, Copy)]
+struct BucketFile {
+    kind: BlobKind,
+    name: BlobName,
+    size: u64,
 }
 
 impl Bucket {
@@ -91,6 +99,7 @@ impl Bucket {
 
     pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
         let mut lists = self.lists.lock().await;
+
         // Locks, heads and claims show what others do, and what is listed after them must not be older.
         if kind == BlobKind::Locks || repository == CLAIMS {
             lists.fetched.retain(|(listed, _), _| listed != repository);
@@ -101,14 +110,16 @@ impl Bucket {
         if !lists.fetched.contains_key(&wanted) {
             self.fetch(&mut lists, repository, Part::with(kind)).await?;
         }
-        let of_kind = lists.fetched[&wanted].files.iter().filter(|(of, ..)| *of == kind);
-        Ok(of_kind.map(|&(_, name, size)| (name, size)).collect())
+        let of_kind = lists.fetched[&wanted].files.iter().filter(|file| file.kind == kind);
+        Ok(of_kind.map(|file| (file.name, file.size)).collect())
     }
 
     /// Lists a part of a repository, or all of it if that takes no more requests.
     async fn fetch(&self, lists: &mut Lists, repository: &str, part: Part) -> Result<(), PlaceError> {
         const ALL: &[Part] = &[Part::Packs, Part::Others];
         let folder = format!("{}{repository}/", self.top);
+
+        // A first sample shows whether the provider sorts its lists, or is the whole repository already.
         let mut whole = None;
         if lists.are_sorted.is_none() {
             let first = self.client.first_objects(&folder, ORDER_SAMPLE).await?;
@@ -131,14 +142,14 @@ impl Bucket {
 
         let files = self.own_files(repository, objects);
         for &part in parts {
-            let files = files.iter().copied().filter(|(kind, ..)| Part::with(*kind) == part).collect();
+            let files = files.iter().copied().filter(|file| Part::with(file.kind) == part).collect();
             lists.fetched.insert((repository.to_owned(), part), FetchedList { at: Instant::now(), files });
         }
         Ok(())
     }
 
-    /// Leaves out the objects that are no files of the repository, and remembers the sizes of the others.
-    fn own_files(&self, repository: &str, objects: Vec<Object>) -> Vec<(BlobKind, BlobName, u64)> {
+    /// Leaves out the objects that are not files of the repository, and remembers the sizes of the others.
+    fn own_files(&self, repository: &str, objects: Vec<Object>) -> Vec<BucketFile> {
         let folder = format!("{}{repository}/", self.top);
         let own_file = |Object { key, size }| {
             let kind = BlobKind::of(key.strip_prefix(&folder)?.split('/').next()?)?;
@@ -147,7 +158,7 @@ impl Bucket {
                 return None;
             }
             self.sizes.lock().insert(key, size);
-            Some((kind, name, size))
+            Some(BucketFile { kind, name, size })
         };
         objects.into_iter().filter_map(own_file).collect()
     }
@@ -159,7 +170,7 @@ impl Bucket {
             return Ok(*size);
         }
 
-        // One list tells all sizes, also to those who have waited for it.
+        // One list has all sizes, so a task that has waited for the lock may not need another.
         let mut lists = self.lists.lock().await;
         if !self.sizes.lock().contains_key(&key) {
             self.fetch(&mut lists, &file.repository, Part::with(kind)).await?;
@@ -167,14 +178,18 @@ impl Bucket {
         self.sizes.lock().get(&key).copied().ok_or(PlaceError::NotFound)
     }
 
-    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+    pub(super) async fn read(
+        &self,
+        file: &RepositoryFile,
+        range: Range<u64>,
+    ) -> Result<ChunkStream, PlaceError> {
         if !matches!(file.blob, None | Some((BlobKind::Keys | BlobKind::Locks, _))) {
             return self.client.get(&self.key(file), Some(range)).await;
         }
 
         let content = self.content(file).await?;
-        let within = |offset: u64| offset.min(content.len() as u64) as usize;
-        Ok(stream::iter([Ok(content.slice(within(range.start)..within(range.end)))]).boxed())
+        let clamp = |offset: u64| offset.min(content.len() as u64) as usize;
+        Ok(stream::iter([Ok(content.slice(clamp(range.start)..clamp(range.end)))]).boxed())
     }
 
     async fn content(&self, file: &RepositoryFile) -> Result<Bytes, PlaceError> {
@@ -192,14 +207,14 @@ impl Bucket {
         &self,
         file: &RepositoryFile,
         size: u64,
-        pieces: Pieces,
+        chunks: ChunkStream,
     ) -> Result<(), PlaceError> {
         let key = self.key(file);
         let written = match file.blob {
             Some((_, name)) if size > SMALL_FILE_MAX => {
-                self.client.put_streamed(&key, name, size, pieces).await
+                self.client.put_streamed(&key, name, size, chunks).await
             }
-            _ => self.client.put(&key, http::whole(pieces).await?.into()).await,
+            _ => self.client.put(&key, http::whole(chunks).await?.into()).await,
         };
         self.forget(file).await;
         written

@@ -1,4 +1,4 @@
-//! Signs a request to a bucket with AWS Signature Version 4. Pure.
+//! Signs a request to a bucket with AWS Signature Version 4.
 
 use crate::restic::Secret;
 use crate::vault::BlobName;
@@ -16,7 +16,7 @@ pub(super) struct Credentials {
     pub region: String,
 }
 
-/// The path and the query of a request, in the one spelling that a signature allows.
+/// Returns the path and the query of a request, in the one spelling that a signature allows.
 pub(super) fn canonical_target(path: &str, query: &[(&str, &str)]) -> String {
     let encoded = |text: &str| utf8_percent_encode(text, RESERVED).to_string();
     let path = Vec::from_iter(path.split('/').map(encoded)).join("/");
@@ -27,8 +27,8 @@ pub(super) fn canonical_target(path: &str, query: &[(&str, &str)]) -> String {
 }
 
 impl Credentials {
-    /// Returns `headers`, whose names are in lower case, with those that authorize the request. `content` is the SHA-256
-    /// of its body, and `url` ends in a [`canonical_target`].
+    /// Returns `headers`, whose names are in lower case, with those that authorize the request. `content` is the
+    /// SHA-256 of its body, and `url` ends in a [`canonical_target`].
     pub fn sign(
         &self,
         method: &Method,
@@ -46,15 +46,18 @@ impl Credentials {
         let names = Vec::from_iter(headers.keys().copied()).join(";");
         let lines = String::from_iter(headers.iter().map(|(name, value)| format!("{name}:{value}\n")));
         let query = url.query().unwrap_or_default();
-        let request = format!("{method}\n{}\n{query}\n{lines}\n{names}\n{content}", url.path());
+        let canonical_request = format!("{method}\n{}\n{query}\n{lines}\n{names}\n{content}", url.path());
 
         // Each part of the scope derives the next key, and the last key signs.
         let day = now.strftime("%Y%m%d").to_string();
         let scope = [day.as_str(), &self.region, "s3", "aws4_request"];
-        let signed =
-            format!("AWS4-HMAC-SHA256\n{time}\n{}\n{}", scope.join("/"), BlobName::of(request.as_bytes()));
+        let string_to_sign = format!(
+            "AWS4-HMAC-SHA256\n{time}\n{}\n{}",
+            scope.join("/"),
+            BlobName::of(canonical_request.as_bytes())
+        );
         let mut key = format!("AWS4{}", self.secret_key.expose()).into_bytes();
-        for part in scope.into_iter().chain([signed.as_str()]) {
+        for part in scope.into_iter().chain([string_to_sign.as_str()]) {
             key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec();
         }
 
@@ -72,7 +75,7 @@ impl Credentials {
 mod tests {
     use super::*;
 
-    /// Both are from the page "Signature Calculations for the Authorization Header" of Amazon's manual.
+    /// Both examples are from the page "Signature Calculations for the Authorization Header" of Amazon's manual.
     #[test]
     fn amazons_examples_get_their_signatures() {
         let credentials = Credentials {

@@ -7,9 +7,9 @@ mod ssh;
 
 pub(super) use ssh::SshLogin;
 
-use super::error::{PlaceError, if_there};
+use super::error::{PlaceError, if_exists};
 use super::files::{
-    NamesAndSizes, Pieces, RepositoryFile, TOP, is_pack_folder, is_upload, unfinished_folder,
+    ChunkStream, NamesAndSizes, RepositoryFile, TOP, is_pack_folder, is_upload, unfinished_folder,
 };
 use crate::vault::{BlobKind, BlobName};
 use bytes::{Bytes, BytesMut};
@@ -24,12 +24,12 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-/// The bytes of one read or write. Every server takes that many.
-const CHUNK: usize = 32 << 10;
+/// The size of one read or write, in bytes. Every server accepts that many.
+const TRANSFER_BYTES: usize = 32 << 10;
 /// How many reads or writes of one file may be on their way.
-const CHUNKS_AT_ONCE: usize = 32;
-const FOLDERS_AT_ONCE: usize = 16;
-/// In bytes.
+const CONCURRENT_TRANSFERS_MAX: usize = 32;
+const CONCURRENT_LISTS_MAX: usize = 16;
+/// The largest upload that uses the connection for requests, in bytes.
 const SMALL_UPLOAD_MAX: u64 = 256 << 10;
 
 /// The servers that some task uses.
@@ -45,7 +45,7 @@ struct SharedServer {
 struct SharedConnection(tokio::sync::Mutex<Option<Arc<SftpConnection>>>);
 
 impl SharedConnection {
-    /// It is opened when it is first needed, and again after it has ended.
+    /// Returns the connection. It is opened when it is first needed, and again after it has ended.
     async fn get(&self, login: &SshLogin) -> Result<Arc<SftpConnection>, PlaceError> {
         let mut current = self.0.lock().await;
         match &*current {
@@ -87,27 +87,28 @@ impl SftpFolder {
         format!("{}/{below}", self.top)
     }
 
-    /// The names in a folder, with what each is.
+    /// Lists the names in a folder, with their attributes.
     async fn entries(&self, folder: &str) -> Result<Vec<(String, Attributes)>, PlaceError> {
         let connection = self.connection().await?;
         let handle = connection.handle(Request::new(Operation::OpenFolder).string(self.path(folder))).await?;
 
         let mut entries = Vec::new();
-        while let Some(mut answer) = connection.ask_for_more(handle.request(Operation::ReadFolder)).await? {
-            for _ in 0..answer.u32()? {
-                let name = String::from_utf8_lossy(&answer.string()?).into_owned();
-                let _line_of_ls = answer.string()?;
-                entries.push((name, answer.attributes()?));
+        while let Some(mut response) = connection.call_for_more(handle.request(Operation::ReadFolder)).await?
+        {
+            for _ in 0..response.u32()? {
+                let name = String::from_utf8_lossy(&response.string()?).into_owned();
+                let _line_of_ls = response.string()?;
+                entries.push((name, response.attributes()?));
             }
         }
         Ok(entries)
     }
 
-    /// The files in a folder that are named like ours and begin with `prefix`.
+    /// Lists the files in a folder that are named like ours and begin with `prefix`.
     async fn blobs_in(&self, folder: &str, prefix: &str) -> Result<NamesAndSizes, PlaceError> {
         let entries = self.entries(folder).await?.into_iter();
-        let files = entries.filter(|(name, about)| name.starts_with(prefix) && !about.is_folder);
-        Ok(files.filter_map(|(name, about)| Some((BlobName::read(&name)?, about.size?))).collect())
+        let files = entries.filter(|(name, attributes)| name.starts_with(prefix) && !attributes.is_folder);
+        Ok(files.filter_map(|(name, attributes)| Some((BlobName::read(&name)?, attributes.size?))).collect())
     }
 
     pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {
@@ -119,32 +120,37 @@ impl SftpFolder {
         let names = self.entries(folder).await?.into_iter().map(|(name, _)| name);
         let pack_folders = Vec::from_iter(names.filter(|name| is_pack_folder(name)));
         let packs_in = |name: String| async move {
-            if_there(self.blobs_in(&format!("{folder}/{name}"), &name).await).map(Option::unwrap_or_default)
+            if_exists(self.blobs_in(&format!("{folder}/{name}"), &name).await).map(Option::unwrap_or_default)
         };
-        stream::iter(pack_folders).map(packs_in).buffer_unordered(FOLDERS_AT_ONCE).try_concat().await
+        stream::iter(pack_folders).map(packs_in).buffer_unordered(CONCURRENT_LISTS_MAX).try_concat().await
     }
 
     pub(super) async fn size(&self, file: &RepositoryFile) -> Result<u64, PlaceError> {
         let stat = Request::new(Operation::Stat).string(self.path(&file.path()));
-        self.connection().await?.ask(stat).await?.attributes()?.size.ok_or_else(malformed)
+        self.connection().await?.call(stat).await?.attributes()?.size.ok_or_else(malformed)
     }
 
-    pub(super) async fn read(&self, file: &RepositoryFile, range: Range<u64>) -> Result<Pieces, PlaceError> {
+    pub(super) async fn read(
+        &self,
+        file: &RepositoryFile,
+        range: Range<u64>,
+    ) -> Result<ChunkStream, PlaceError> {
         let open =
             Request::new(Operation::Open).string(self.path(&file.path())).u32(FOR_READING).no_attributes();
         let handle = Arc::new(self.connection().await?.handle(open).await?);
 
         let end = range.end;
-        let chunk = move |offset: u64| read_chunk(handle.clone(), offset..end.min(offset + CHUNK as u64));
-        Ok(stream::iter(range.step_by(CHUNK)).map(chunk).buffered(CHUNKS_AT_ONCE).boxed())
+        let chunk =
+            move |offset: u64| read_chunk(handle.clone(), offset..end.min(offset + TRANSFER_BYTES as u64));
+        Ok(stream::iter(range.step_by(TRANSFER_BYTES)).map(chunk).buffered(CONCURRENT_TRANSFERS_MAX).boxed())
     }
 
-    /// The file gets its name only once it is complete.
+    /// Uploads a file, which gets its name only once it is complete.
     pub(super) async fn write(
         &self,
         file: &RepositoryFile,
         size: u64,
-        pieces: Pieces,
+        chunks: ChunkStream,
     ) -> Result<(), PlaceError> {
         let SharedServer { login, for_requests, for_large_uploads } = &*self.server;
         let shared = if size > SMALL_UPLOAD_MAX { for_large_uploads } else { for_requests };
@@ -162,17 +168,17 @@ impl SftpFolder {
                 create().await?
             }
         };
-        write_all(handle, pieces).await?;
+        write_all(handle, chunks).await?;
 
-        self.give_name(&upload, file, size).await?;
+        self.rename_upload(&upload, file, size).await?;
         self.sync_folder(&file.folder()).await
     }
 
-    async fn give_name(&self, upload: &str, file: &RepositoryFile, size: u64) -> Result<(), PlaceError> {
+    async fn rename_upload(&self, upload: &str, file: &RepositoryFile, size: u64) -> Result<(), PlaceError> {
         let connection = self.connection().await?;
         let target = self.path(&file.path());
-        let rename = |request: Request| connection.ask(request.string(upload).string(&target));
-        let best = || {
+        let rename = |request: Request| connection.call(request.string(upload).string(&target));
+        let best_rename = || {
             if connection.offers(POSIX_RENAME) {
                 Request::extended(POSIX_RENAME)
             } else {
@@ -180,18 +186,18 @@ impl SftpFolder {
             }
         };
 
-        if rename(best()).await.is_ok() {
+        if rename(best_rename()).await.is_ok() {
             return Ok(());
         }
         make_folder(&connection, &self.path(&file.folder())).await?;
-        if rename(best()).await.is_ok() {
+        if rename(best_rename()).await.is_ok() {
             return Ok(());
         }
 
-        // The plain rename replaces no file. One of the same name and size is the same, as after a lost answer.
-        match if_there(self.size(file).await)? {
-            Some(there) if there == size => {
-                return connection.ask(Request::new(Operation::Remove).string(upload)).await.map(drop);
+        // The plain rename replaces no file. A file of this name and size is the same, as after a lost response.
+        match if_exists(self.size(file).await)? {
+            Some(stored_size) if stored_size == size => {
+                return connection.call(Request::new(Operation::Remove).string(upload)).await.map(drop);
             }
             Some(_) => self.remove(&file.path()).await?,
             None => {}
@@ -217,73 +223,77 @@ impl SftpFolder {
     }
 
     pub(super) async fn remove(&self, path: &str) -> Result<(), PlaceError> {
-        self.connection().await?.ask(Request::new(Operation::Remove).string(self.path(path))).await.map(drop)
+        self.connection().await?.call(Request::new(Operation::Remove).string(self.path(path))).await.map(drop)
     }
 
     pub(super) async fn remove_unfinished(&self, repository: &str) -> Result<(), PlaceError> {
         let folder = unfinished_folder(repository);
         let mut outcome = Ok(());
-        for (name, about) in self.entries(&folder).await? {
-            if is_upload(&name) && !about.is_folder {
+        for (name, attributes) in self.entries(&folder).await? {
+            if is_upload(&name) && !attributes.is_folder {
                 outcome = outcome.and(self.remove(&format!("{folder}/{name}")).await);
             }
         }
         outcome
     }
 
-    /// Not every server tells that.
+    /// Returns the free space, or `None` if the server does not report it.
     pub(super) async fn free_bytes(&self) -> Result<Option<u64>, PlaceError> {
         let connection = self.connection().await?;
         if !connection.offers(STATVFS) {
             return Ok(None);
         }
-        let Ok(mut answer) = connection.ask(Request::extended(STATVFS).string(&self.top)).await else {
+        let Ok(mut response) = connection.call(Request::extended(STATVFS).string(&self.top)).await else {
             return Ok(None);
         };
 
-        let [_block_size, fragment_size, blocks, _free_for_root, free] =
-            std::array::from_fn(|_| answer.u64());
+        let _block_size = response.u64();
+        let fragment_size = response.u64();
+        let blocks = response.u64();
+        let _free_for_root = response.u64();
+        let free = response.u64();
         Ok(if blocks? == 0 { None } else { Some(free?.saturating_mul(fragment_size?)) })
     }
 }
 
-/// A server may return less than it was asked for.
+/// Reads a range of a file. This may take several requests, since a server may return less than was requested.
 async fn read_chunk(file: Arc<Handle>, range: Range<u64>) -> Result<Bytes, PlaceError> {
     let mut content = BytesMut::new();
     let mut offset = range.start;
     while offset < range.end {
         let request = file.request(Operation::Read).u64(offset).u32((range.end - offset) as u32);
-        let answer = file.connection.ask_for_more(request).await?;
-        let piece = answer.ok_or(PlaceError::Unreadable)?.string()?;
-        if piece.is_empty() {
+        let response = file.connection.call_for_more(request).await?;
+        let chunk = response.ok_or(PlaceError::Unreadable)?.string()?;
+        if chunk.is_empty() {
             return Err(malformed());
         }
-        offset += piece.len() as u64;
-        content.extend_from_slice(&piece);
+        offset += chunk.len() as u64;
+        content.extend_from_slice(&chunk);
     }
     Ok(content.freeze())
 }
 
 /// Fills a new file, has it written to the disk if the server can be asked to, and closes it.
-async fn write_all(file: Handle, mut pieces: Pieces) -> Result<(), PlaceError> {
+async fn write_all(file: Handle, mut chunks: ChunkStream) -> Result<(), PlaceError> {
     let connection = file.connection.clone();
-    let mut unanswered = VecDeque::new();
+    let mut pending = VecDeque::new();
     let mut offset = 0;
-    while let Some(piece) = pieces.try_next().await? {
-        for chunk in piece.chunks(CHUNK) {
-            let write = file.request(Operation::Write).u64(offset).string(chunk);
-            unanswered.push_back(connection.send_write(write).await?);
-            offset += chunk.len() as u64;
+    while let Some(chunk) = chunks.try_next().await? {
+        for part in chunk.chunks(TRANSFER_BYTES) {
+            let write = file.request(Operation::Write).u64(offset).string(part);
+            pending.push_back(connection.send_write(write).await?);
+            offset += part.len() as u64;
 
-            if unanswered.len() >= CHUNKS_AT_ONCE
-                && let Some(oldest) = unanswered.pop_front()
+            if pending.len() >= CONCURRENT_TRANSFERS_MAX
+                && let Some(oldest) = pending.pop_front()
             {
-                connection.answer(oldest).await?.ok_or_else(malformed)?;
+                connection.wait_for(oldest).await?.ok_or_else(malformed)?;
             }
         }
     }
-    for write in unanswered {
-        connection.answer(write).await?.ok_or_else(malformed)?;
+
+    for write in pending {
+        connection.wait_for(write).await?.ok_or_else(malformed)?;
     }
 
     if connection.offers(FSYNC) {
@@ -297,13 +307,13 @@ async fn write_all(file: Handle, mut pieces: Pieces) -> Result<(), PlaceError> {
 }
 
 async fn sync(handle: &Handle) -> Result<(), PlaceError> {
-    handle.connection.ask(Request::extended(FSYNC).string(handle.name())).await.map(drop)
+    handle.connection.call(Request::extended(FSYNC).string(handle.name())).await.map(drop)
 }
 
 /// Makes a folder, and those above it that are missing.
 async fn make_folder(connection: &SftpConnection, path: &str) -> Result<(), PlaceError> {
     let exists = |path: String| async move {
-        if_there(connection.ask(Request::new(Operation::Stat).string(path)).await)
+        if_exists(connection.call(Request::new(Operation::Stat).string(path)).await)
             .map(|found| found.is_some())
     };
 
@@ -317,7 +327,7 @@ async fn make_folder(connection: &SftpConnection, path: &str) -> Result<(), Plac
     }
 
     for folder in missing.into_iter().rev() {
-        let made = connection.ask(Request::new(Operation::MakeFolder).string(&folder).no_attributes()).await;
+        let made = connection.call(Request::new(Operation::MakeFolder).string(&folder).no_attributes()).await;
         // Another upload may have been faster.
         if made.is_err() && !exists(folder).await? {
             return made.map(drop);

@@ -1,5 +1,5 @@
-//! The packets of SFTP version 3 that a place needs, as draft-ietf-secsh-filexfer-02 and OpenSSH's file PROTOCOL describe
-//! them. Pure.
+//! The packets of SFTP version 3 that a place needs, as draft-ietf-secsh-filexfer-02 and OpenSSH's file PROTOCOL
+//! describe them.
 
 use crate::place::error::PlaceError;
 use bytes::{Buf, BufMut, Bytes};
@@ -71,14 +71,14 @@ impl Request {
     }
 }
 
-/// What a server tells about a file or a folder.
+/// What a server reports about a file or a folder.
 pub(super) struct Attributes {
     pub size: Option<u64>,
     pub is_folder: bool,
 }
 
 /// A packet of the server, whose fields are taken in their order.
-pub(super) struct SftpAnswer {
+pub(super) struct SftpResponse {
     kind: u8,
     /// The id of the request, or the version in the first packet.
     pub id: u32,
@@ -89,21 +89,22 @@ pub(super) fn malformed() -> PlaceError {
     PlaceError::failed("the server does not answer in SFTP")
 }
 
-impl SftpAnswer {
+impl SftpResponse {
     const STATUS: u8 = 101;
 
-    /// `packet` is what follows the length.
+    /// Parses a packet without its length prefix.
     pub fn parse(mut packet: Bytes) -> Result<Self, PlaceError> {
         let kind = packet.try_get_u8().map_err(|_| malformed())?;
         let id = packet.try_get_u32().map_err(|_| malformed())?;
         Ok(Self { kind, id, fields: packet })
     }
 
-    /// Turns a status into its error. `None` is the end of a file or a folder.
+    /// Turns a status into its error. Returns `None` at the end of a file or a folder.
     pub fn checked(mut self) -> Result<Option<Self>, PlaceError> {
         if self.kind != Self::STATUS {
             return Ok(Some(self));
         }
+
         match self.u32()? {
             0 => Ok(Some(Self { fields: Bytes::new(), ..self })),
             1 => Ok(None),

@@ -15,6 +15,7 @@ use tokio::process::Child;
 
 /// The server's name in the list of known hosts.
 const HOST_ALIAS: &str = "place";
+
 const OPTIONS: [&str; 12] = [
     "StrictHostKeyChecking=yes",
     "GlobalKnownHostsFile=/dev/null",
@@ -35,7 +36,7 @@ pub(in crate::place) struct SshLogin {
     pub user: String,
     pub host: String,
     pub port: u16,
-    /// A password or a private key.
+    /// The password or the private key.
     pub secret: Secret,
     pub host_keys: Vec<String>,
 }
@@ -98,7 +99,7 @@ impl SshLogin {
     }
 }
 
-/// Why ssh has ended, from what it has printed.
+/// Returns why ssh has ended, judging by what it has printed.
 pub(super) fn explain(printed: &str) -> PlaceError {
     let last_line = printed.trim().lines().last().unwrap_or("the connection was closed");
     let reason = last_line.rsplit(": ").next().unwrap_or_default().replace(char::is_control, "");
