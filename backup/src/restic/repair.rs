@@ -1,4 +1,5 @@
-//! The part of a repair that works on restic's files: it saves what is intact, and writes a new index. Nothing is deleted here.
+//! The part of a repair that works on restic's files: it saves what is intact, and writes a new index. Nothing is
+//! deleted here.
 
 use super::error::ResticError;
 use super::output::{self, DAMAGED, Snapshot};
@@ -20,7 +21,7 @@ const REPAIR_COMMAND: (u32, u32) = (0, 16);
 pub(crate) struct BrokenSnapshot {
     pub name: BlobName,
     pub time: jiff::Timestamp,
-    /// The new snapshot with all that is intact of it; `None`: nothing is.
+    /// The new snapshot with all that is intact of this one; `None` if nothing is intact.
     pub replacement: Option<BlobName>,
 }
 
@@ -63,19 +64,19 @@ impl Restic {
         let records: Vec<Value> = output::json::<Option<_>>(&listed)?.unwrap_or_default();
         let snapshots: Result<Vec<Snapshot>, _> = records.iter().map(Snapshot::deserialize).collect();
         let snapshots = snapshots.map_err(|e| ResticError::Unreadable(e.to_string()))?;
+
         let roots: Option<Vec<BlobName>> = snapshots.iter().map(|snapshot| snapshot.tree).collect();
         let roots = roots.ok_or_else(|| ResticError::Unreadable("a snapshot has no files".into()))?;
 
         let work = move |session: &mut ReadSession| {
             let mut broken = Vec::new();
-            for ((snapshot, record), tree) in
-                snapshots.iter().zip(records).zip(session.salvage_trees(&roots)?)
-            {
+            let trees = session.salvage_trees(&roots)?;
+            for ((snapshot, record), tree) in snapshots.iter().zip(records).zip(trees) {
                 let replacement = match tree {
                     SalvagedTree::Whole => continue,
                     SalvagedTree::Lost => None,
                     SalvagedTree::Rewritten(tree) => {
-                        // An interrupted repair may have stored it already.
+                        // An interrupted repair may have stored the replacement already.
                         let is_replacement = |other: &&Snapshot| {
                             other.original.as_ref() == Some(&snapshot.id) && other.tree == Some(tree)
                         };
@@ -101,6 +102,7 @@ fn replacement_of(snapshot: &Snapshot, mut record: Value, tree: BlobName) -> Val
     }
     record["original"] = json!(snapshot.id.as_str());
     record["tree"] = json!(tree);
+
     if !snapshot.is_damaged() {
         let excludes = record["excludes"].as_array().into_iter().flatten().cloned();
         record["excludes"] = excludes.chain([json!(DAMAGED)]).collect();

@@ -39,7 +39,7 @@ pub struct Repository {
     pub password: Option<Secret>,
     /// Encrypts the repository's content. The friend never has it.
     pub key: Secret,
-    /// Read-only view of that time, in seconds since the Unix epoch.
+    /// If set, the repository is a read-only view of this time, in seconds since the Unix epoch.
     pub as_of: Option<u64>,
 }
 
@@ -51,7 +51,7 @@ impl Repository {
         Secret::new(format!("rest:http://{user}{}{}", self.at, self.path()))
     }
 
-    /// Its path in the vault, with a slash at both ends.
+    /// The repository's path in the vault, with a slash at both ends.
     pub(super) fn path(&self) -> String {
         let past = self.as_of.map_or(String::new(), |time| format!("-/as-of/{time}/"));
         let folder = self.folder.as_str();
@@ -73,7 +73,7 @@ impl Repository {
     }
 }
 
-/// Percent-encodes all but the signs that RFC 3986 leaves unreserved.
+/// Percent-encodes all but the characters that RFC 3986 leaves unreserved.
 fn escape(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, RESERVED).to_string()
@@ -98,6 +98,7 @@ mod tests {
     fn a_repository_has_urls_for_the_present_and_the_past() {
         let mut it = repository();
         assert_eq!(it.url().expose(), "rest:http://bob:p%40ss%2Fword@127.0.0.1:8000/bob/mail/");
+
         it.as_of = Some(1_764_000_000);
         it.folder = Folder::ROOT;
         it.password = None;

@@ -31,6 +31,7 @@ impl Restic {
     ) -> Result<T, ResticError> {
         let _in_use = self.cache.read().await;
         let scratch = self.scratch_folder();
+
         let mut reader = self.reader(repository, &scratch.0).await?;
         if uses_cache {
             reader = reader.with_restic_cache(&self.settings.cache).await?;
@@ -38,13 +39,14 @@ impl Restic {
         reader.with_whole_index(index_files).await?.on_own_thread(work).await
     }
 
-    /// If the daemon is killed, the next reduction of the cache deletes it with the rest of `tmp`.
+    /// Names a folder for a reader's temporary files. If the daemon is killed, the next reduction of the cache deletes
+    /// the folder with the rest of `tmp`.
     fn scratch_folder(&self) -> ScratchFolder {
         ScratchFolder(self.settings.cache.join("tmp").join(format!("{:032x}", rand::random::<u128>())))
     }
 }
 
-/// Deleted when it is dropped.
+/// A folder that is deleted when this value is dropped.
 struct ScratchFolder(PathBuf);
 
 impl Drop for ScratchFolder {

@@ -8,16 +8,17 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-/// What a service can make again, such as mail's search index.
+/// The folder for what a service can make again, such as mail's search index.
 const CACHE: &str = ".thermidor-cache";
 
 /// The arguments that leave out the cache and a restore's entries at the root of each volume, and nowhere else: a
 /// person may have a folder of the same name. `patterns` are for `VOLUME/PATH`, with `*` and `?` as wildcards.
-/// They cut no part out of a database, so this searches the files for those, and blocks.
+/// The patterns must cut no part out of a database, so this function searches the files for databases, and blocks.
 pub(super) fn exclusions(dir: &Path, patterns: &[String]) -> io::Result<Vec<OsString>> {
     // restic compares patterns with the real, absolute path.
     let volumes = dir.canonicalize()?.join("volumes");
     let root = escaped(&volumes);
+
     let own = RESTORE_ENTRIES.iter().chain(&[CACHE]).map(|name| format!("*/{name}"));
     let declared = patterns.iter().map(|pattern| pattern.replace('\\', "\\\\").replace('[', "\\["));
     let excluded =
@@ -52,6 +53,7 @@ pub(super) fn reports_vanished_file(line: &str, dir: &Path) -> bool {
     if let Some(message) = error["message"].as_str() {
         return message.ends_with("no such file or directory");
     }
+
     // Early versions print some errors without any content. A name that is not UTF-8 is printed with replacements.
     let item = report["item"].as_str().filter(|item| !item.contains(char::REPLACEMENT_CHARACTER));
     item.is_some_and(|item| {
@@ -60,14 +62,15 @@ pub(super) fn reports_vanished_file(line: &str, dir: &Path) -> bool {
 }
 
 /// The path below `dir` of a symbolic link whose target is not UTF-8.
+#[deprecated = "link_that_is_no_text=>find_non_utf8_link"]
 pub(super) fn link_that_is_no_text(dir: &Path) -> io::Result<Option<PathBuf>> {
-    let mut open = vec![PathBuf::new()];
-    while let Some(folder) = open.pop() {
+    let mut pending = vec![PathBuf::new()];
+    while let Some(folder) = pending.pop() {
         for entry in std::fs::read_dir(dir.join(&folder))? {
             let entry = entry?;
             let kind = entry.file_type()?;
             if kind.is_dir() {
-                open.push(folder.join(entry.file_name()));
+                pending.push(folder.join(entry.file_name()));
             } else if kind.is_symlink() && entry.path().read_link()?.to_str().is_none() {
                 return Ok(Some(folder.join(entry.file_name())));
             }
@@ -89,6 +92,7 @@ mod tests {
                 format!(r#"{{"message_type":"error","error":{error},"during":"archival","item":"{item}"}}"#);
             reports_vanished_file(&line, dir.path())
         };
+
         assert!(vanished(r#"{"Op":"lstat","Path":"x","Err":2}"#, "there"), "it was created again");
         assert!(!vanished(r#"{"Op":"open","Path":"x","Err":5}"#, "gone"));
         assert!(vanished(r#"{"message":"lstat x: no such file or directory"}"#, "gone"));
@@ -104,6 +108,7 @@ mod tests {
         for name in ["CURRENT", "MANIFEST-000002", "000003.log"] {
             std::fs::write(folder.join(name), "").unwrap();
         }
+
         let last = exclusions(dir.path(), &["*/**/*.log".to_owned()]).unwrap().pop().unwrap();
         let root = dir.path().canonicalize().unwrap();
         assert_eq!(

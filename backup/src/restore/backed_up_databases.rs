@@ -17,13 +17,13 @@ use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// In a staging folder: the databases that were not fetched for a merge.
+/// The file in a staging folder that lists the databases that were not fetched for a merge.
 const LEFT_ALONE: &str = "left-alone.json";
 
 /// A database as people know it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NamedDatabase {
-    /// Its main file, or its folder.
+    /// The path of the database's main file, or of its folder.
     pub path: String,
     pub engine: String,
 }
@@ -41,9 +41,9 @@ impl NamedDatabase {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DatabaseAtPath {
     pub database: NamedDatabase,
-    /// The path is only a part of it, such as a log or a table.
+    /// Whether the path is only a part of the database, such as a log or a table.
     pub is_part: bool,
-    /// Its log or some of its tables are kept in another place than the rest.
+    /// Whether the database's log or some of its tables are kept in another place than the rest.
     pub is_split: bool,
 }
 
@@ -62,10 +62,10 @@ pub fn database_owning(tree: &mut dyn FileTree, path: &Path) -> io::Result<Optio
     DatabaseAtPath::new(tree, &folder, &database, is_part).map(Some)
 }
 
-/// The same, or the database whose own folder the path is.
+/// Like [`database_owning`], but also finds the database whose own folder the path is.
 fn database_at(tree: &mut dyn FileTree, path: &Path) -> io::Result<Option<DatabaseAtPath>> {
-    if let Some(found) = database_owning(tree, path)? {
-        return Ok(Some(found));
+    if let Some(database) = database_owning(tree, path)? {
+        return Ok(Some(database));
     }
     let own = database_filling(CopySide::read(tree, path)?)?;
     own.map(|database| DatabaseAtPath::new(tree, path, &database, false)).transpose()
@@ -112,6 +112,7 @@ fn split_database_among(
     folder: &Path,
 ) -> io::Result<Option<NamedDatabase>> {
     session.ensure_wanted().map_err(io::Error::other)?;
+
     let mut tree = SnapshotFolder { session, entries, reads_single_files: false };
     let here = Path::new("");
     let databases = folder_databases(&mut [CopySide::read(&mut tree, here)?])?;
@@ -125,8 +126,8 @@ fn split_database_among(
     for Child { entry, trees } in entries {
         if entry.kind == EntryKind::Dir && !databases.iter().any(|database| database.has(&entry.name)) {
             let inside = children(session, trees, false, &mut None).map_err(io::Error::other)?;
-            if let Some(found) = split_database_among(session, &inside, &folder.join(&entry.name))? {
-                return Ok(Some(found));
+            if let Some(database) = split_database_among(session, &inside, &folder.join(&entry.name))? {
+                return Ok(Some(database));
             }
         }
     }
@@ -167,9 +168,12 @@ impl FileTree for SnapshotFolder<'_> {
 
     fn head(&mut self, file: &Path) -> io::Result<Vec<u8>> {
         let entries = self.entries_of(file.parent().unwrap_or(file))?;
-        let found = entries.iter().find(|child| Some(child.entry.name.as_os_str()) == file.file_name());
-        let Some(first) = found.and_then(|child| child.entry.content.first()) else { return Ok(Vec::new()) };
-        match self.session.blob(*first) {
+        let child = entries.iter().find(|child| Some(child.entry.name.as_os_str()) == file.file_name());
+        let Some(first_blob) = child.and_then(|child| child.entry.content.first()) else {
+            return Ok(Vec::new());
+        };
+
+        match self.session.blob(*first_blob) {
             Ok(blob) => Ok(blob[..blob.len().min(HEAD_BYTES)].to_vec()),
             Err(ResticError::Damaged(_)) => Ok(Vec::new()),
             Err(e) => Err(io::Error::other(e)),
@@ -189,33 +193,33 @@ fn restic_error(path: &Path, error: io::Error) -> ResticError {
 #[derive(Default)]
 pub(super) struct MergedDatabases {
     pub left_alone: Vec<Database>,
-    /// These have the files of one snapshot.
+    /// The databases that the merge brings back. Each has the files of one snapshot.
     pub coming_back: Vec<Database>,
 }
 
-/// A folder that a restore passes.
+/// A folder that a restore passes through.
 pub(super) struct RestoredFolder<'a> {
     pub session: &'a mut ReadSession,
     pub path: &'a Path,
-    /// Its versions, the newest first.
+    /// The folder's versions, the newest first.
     pub trees: &'a [BlobName],
 }
 
 impl RestoredFolder<'_> {
-    /// The database to which one of its `entries` belongs.
+    /// The database to which the entry `name` of the folder's `entries` belongs.
     pub fn database_with(
         &mut self,
         entries: &[Child],
         name: &OsStr,
     ) -> Result<Option<Database>, ResticError> {
         let mut backup = SnapshotFolder { session: self.session, entries, reads_single_files: false };
-        let found =
+        let database =
             CopySide::read(&mut backup, Path::new("")).and_then(|side| database_with(&mut [side], name));
-        found.map_err(|e| restic_error(self.path, e))
+        database.map_err(|e| restic_error(self.path, e))
     }
 
-    /// Takes the databases that a merge must leave alone out of the entries. `wanted`: the only entry that the restore
-    /// is about.
+    /// Takes the databases that a merge must leave alone out of the entries. If `wanted` is set, it is the only entry
+    /// that the restore is about.
     pub fn prepare_merge(
         &mut self,
         entries: &mut Vec<Child>,
@@ -230,11 +234,13 @@ impl RestoredFolder<'_> {
             let comes_back = wanted.is_none()
                 && (present.is_none() || may_come_back(&database))
                 && !self.is_split(entries, &database)?;
+
             if !comes_back {
                 entries.retain(|child| !database.has(&child.entry.name));
                 merged.left_alone.push(database);
                 continue;
             }
+
             if self.trees.len() > 1 {
                 entries.retain(|child| !database.has(&child.entry.name));
                 entries.extend(self.newest_files(&database)?);
@@ -261,6 +267,7 @@ impl RestoredFolder<'_> {
             sides.push(CopySide::read(present, Path::new(""))?);
         }
         sides.push(CopySide::read(&mut backup, Path::new(""))?);
+
         let names = entries.iter().map(|child| child.entry.name.as_os_str());
         databases_among(&mut sides, names.filter(|name| wanted.is_none_or(|wanted| wanted == *name)))
     }
@@ -278,10 +285,11 @@ impl RestoredFolder<'_> {
     }
 }
 
-/// Whether a merge may add a database to a folder that exists. Its sides are the present files and the restored ones.
+/// Whether a merge may add a database to a folder that exists. The database's sides are the present files and the
+/// restored ones.
 ///
-/// Nothing of it may be left. And since the service runs, it must appear in one step: a main file does, after its logs,
-/// but a server could start on half of its many files.
+/// No file of the database may be left. And since the service runs, the database must appear in one step: a main file
+/// does, after its logs, but a server could start on half of its many files.
 pub(super) fn may_come_back(database: &Database) -> bool {
     let [present, restored] = &database.sides[..] else { return false };
     database.is_file() && present.members.is_empty() && restored.anchor.is_some()

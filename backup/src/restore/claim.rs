@@ -22,7 +22,7 @@ impl FolderClaim {
         Self(folder.to_owned())
     }
 
-    /// `None` if somebody else has the folder.
+    /// Claims the folder without waiting. Returns `None` if somebody else has it.
     pub fn if_free(folder: &Path) -> Option<Self> {
         let is_free = CLAIMED.lock().insert(folder.to_owned());
         is_free.then(|| Self(folder.to_owned()))

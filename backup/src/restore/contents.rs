@@ -22,8 +22,8 @@ pub(super) fn is_hole(blob: BlobName) -> bool {
     blob == *ZEROS_ID
 }
 
-/// What all names of one file have in common; `None` if it has only one. The content counts too, since an inode's
-/// number may belong to another file in another snapshot.
+/// A key that all names of one file have in common; `None` if the file has only one name. The content counts too,
+/// since an inode's number may belong to another file in another snapshot.
 pub(super) fn hard_link_key(file: &Entry) -> Option<BlobName> {
     let is_linked = file.kind == EntryKind::File && file.links > 1;
     is_linked
@@ -33,9 +33,9 @@ pub(super) fn hard_link_key(file: &Entry) -> Option<BlobName> {
 /// The size of a path as a listing shows it: each name of a file counts, and so do holes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedSize {
-    /// Files, folders and links.
+    /// The number of files, folders and links.
     pub entries: u64,
-    /// Regular files.
+    /// The number of regular files.
     pub files: u64,
     pub bytes: u64,
 }
@@ -53,9 +53,10 @@ impl ListedSize {
 pub struct NeededSpace {
     /// Inodes and bytes: a file with several names counts once, and holes do not count.
     pub size: ContentSize,
-    /// Names of files and links that the restore is about, and databases that a merge will report instead.
+    /// The number of names of files and links that the restore is about, and of databases that a merge will report
+    /// instead.
     pub names: u64,
-    /// Whether a folder can't be read, or the index lacks a piece of a file. These do not count.
+    /// Whether a folder can't be read, or the index lacks a chunk of a file. What is missing is not counted.
     pub is_damaged: bool,
 }
 
@@ -63,7 +64,7 @@ pub struct NeededSpace {
 #[derive(Clone)]
 pub struct Contents {
     pub(super) reader: Reader,
-    /// Pieces and entries that a restore collects before it downloads them. It holds two such batches at most.
+    /// How many chunks and entries a restore collects before it downloads them. It holds two such batches at most.
     pub batch: usize,
     /// Sizes of the folders seen so far. Snapshots share most of theirs.
     sizes: Arc<Mutex<HashMap<BlobName, ListedSize>>>,
@@ -74,14 +75,14 @@ impl Contents {
         Self { reader, batch: 10_000, sizes: Arc::default() }
     }
 
-    /// The size of a path in the snapshot with this root folder; zero if nothing is there. A file of a database stands for
-    /// all of them, because most of its rows may be in its log.
+    /// The size of a path in the snapshot with this root folder; zero if nothing is there. A file of a database stands
+    /// for all of the database's files, because most of its rows may be in its log.
     pub async fn size(&self, tree: BlobName, path: &str) -> Result<ListedSize, ResticError> {
         let (size, damage) = self.measure(tree, path).await?;
         unless_damaged(size, damage)
     }
 
-    /// The same without the content of folders that are damaged.
+    /// Like [`Self::size`], but leaves out the content of damaged folders and does not fail because of them.
     pub async fn readable_size(&self, tree: BlobName, path: &str) -> Result<ListedSize, ResticError> {
         Ok(self.measure(tree, path).await?.0)
     }
@@ -91,11 +92,11 @@ impl Contents {
         let sizes = self.sizes.clone();
         let work = move |session: &mut ReadSession| {
             let mut damage = None;
-            let found = match database_files(session, tree, &path)? {
+            let entries = match database_files(session, tree, &path)? {
                 Some(files) => files,
                 None => find(session, &[tree], &path, &mut damage)?,
             };
-            Ok((size_of(session, found, &sizes, &mut damage)?, damage))
+            Ok((size_of(session, entries, &sizes, &mut damage)?, damage))
         };
         self.reader.on_own_thread(work).await
     }
@@ -106,14 +107,14 @@ impl Contents {
         let path = path.to_owned();
         let work = move |session: &mut ReadSession| {
             let mut damage = None;
-            let has = !find(session, &trees, &path, &mut damage)?.is_empty();
-            unless_damaged(has, damage.filter(|_| !has))
+            let entries = find(session, &trees, &path, &mut damage)?;
+            if entries.is_empty() { unless_damaged(false, damage) } else { Ok(true) }
         };
         self.reader.on_own_thread(work).await
     }
 
-    /// The names in a folder of these snapshots; none if there is no such folder. Fails if only a damaged one may have
-    /// any.
+    /// The names in a folder of these snapshots; none if there is no such folder. Fails if only a damaged snapshot may
+    /// have any.
     pub async fn names(&self, trees: &[BlobName], folder: &str) -> Result<Vec<String>, ResticError> {
         let mut trees = trees.to_vec();
         let folder = folder.to_owned();
@@ -121,12 +122,13 @@ impl Contents {
             let mut damage = None;
             for name in parts(&folder) {
                 let entries = children(session, &trees, false, &mut damage)?;
-                let found = entries.into_iter().find(|child| child.entry.name == name);
-                trees = found.map(|child| child.trees).unwrap_or_default();
+                let subfolder = entries.into_iter().find(|child| child.entry.name == name);
+                trees = subfolder.map(|child| child.trees).unwrap_or_default();
             }
+
             let entries = children(session, &trees, false, &mut damage)?;
             let names = entries.iter().map(|child| child.entry.name.to_string_lossy().into_owned()).collect();
-            unless_damaged(names, damage.filter(|_| entries.is_empty()))
+            if entries.is_empty() { unless_damaged(names, damage) } else { Ok(names) }
         };
         self.reader.on_own_thread(work).await
     }
@@ -144,8 +146,11 @@ impl Contents {
     }
 }
 
-fn unless_damaged<T>(found: T, damage: Option<String>) -> Result<T, ResticError> {
-    damage.map_or(Ok(found), |why| Err(ResticError::Damaged(why)))
+fn unless_damaged<T>(value: T, damage: Option<String>) -> Result<T, ResticError> {
+    match damage {
+        Some(reason) => Err(ResticError::Damaged(reason)),
+        None => Ok(value),
+    }
 }
 
 /// The entries that a path stands for.
@@ -156,15 +161,15 @@ fn find(
     damage: &mut Option<String>,
 ) -> Result<Vec<Child>, ResticError> {
     let parts = parts(path);
-    let mut found = children(session, trees, false, damage)?;
+    let mut entries = children(session, trees, false, damage)?;
     for depth in 0..parts.len() {
         if depth > 0 {
-            let trees = found.pop().map(|folder| folder.trees).unwrap_or_default();
-            found = children(session, &trees, false, damage)?;
+            let trees = entries.pop().map(|folder| folder.trees).unwrap_or_default();
+            entries = children(session, &trees, false, damage)?;
         }
-        narrow(&mut found, &parts[depth..]);
+        narrow(&mut entries, &parts[depth..]);
     }
-    Ok(found)
+    Ok(entries)
 }
 
 /// The files of the database to which the last name of a path belongs.
@@ -174,7 +179,7 @@ fn database_files(
     path: &str,
 ) -> Result<Option<Vec<Child>>, ResticError> {
     let Some((folder, name)) = path.rsplit_once('/') else { return Ok(None) };
-    let trees = find(session, &[tree], folder, &mut None)?.pop().map(|it| it.trees).unwrap_or_default();
+    let trees = find(session, &[tree], folder, &mut None)?.pop().map(|child| child.trees).unwrap_or_default();
     let mut entries = children(session, &trees, false, &mut None)?;
 
     let mut folder = RestoredFolder { session, path: Path::new(folder), trees: &trees };
@@ -183,36 +188,41 @@ fn database_files(
     Ok(Some(entries))
 }
 
+/// The size of these entries and all below them. `sizes` caches the sizes of undamaged folders.
 fn size_of(
     session: &mut ReadSession,
     entries: Vec<Child>,
     sizes: &Mutex<HashMap<BlobName, ListedSize>>,
     damage: &mut Option<String>,
 ) -> Result<ListedSize, ResticError> {
-    let mut all = ListedSize::default();
+    let mut total = ListedSize::default();
     for Child { entry, .. } in entries {
         let is_file = entry.kind == EntryKind::File;
-        all.add(ListedSize {
+        total.add(ListedSize {
             entries: 1,
             files: is_file.into(),
             bytes: if is_file { entry.size } else { 0 },
         });
+
         let Some(tree) = entry.subtree else { continue };
         let known = sizes.lock().get(&tree).copied();
         if let Some(below) = known {
-            all.add(below);
+            total.add(below);
             continue;
         }
+
         let mut damage_below = None;
         let inside = children(session, &[tree], false, &mut damage_below)?;
         let below = size_of(session, inside, sizes, &mut damage_below)?;
         match damage_below {
-            None => sizes.lock().extend([(tree, below)]),
-            Some(why) => *damage = Some(why),
+            None => {
+                sizes.lock().insert(tree, below);
+            }
+            Some(reason) => *damage = Some(reason),
         }
-        all.add(below);
+        total.add(below);
     }
-    Ok(all)
+    Ok(total)
 }
 
 struct SpaceCounter {
@@ -240,6 +250,7 @@ impl Visitor for SpaceCounter {
         if hard_link_key(&entry).is_some_and(|key| !self.linked.insert(key)) {
             return Ok(());
         }
+
         self.needed.size.files += 1;
         for blob in entry.content.into_iter().filter(|blob| !is_hole(*blob)) {
             match self.session.locate(blob) {

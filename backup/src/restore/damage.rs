@@ -11,12 +11,12 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// What becomes of a file with zeros in the place of lost pieces, which must not pass for a whole one.
+/// What becomes of a file with zeros in the place of lost chunks. It must not be taken for a whole file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DamagedFiles {
-    /// It gets the ending `.damaged`, and no permissions.
+    /// The file gets the ending `.damaged`, and no permissions.
     Marked,
-    /// For a service, which may read every file of a folder.
+    /// The file is deleted. This is for a service, which may read every file of a folder.
     Deleted,
 }
 
@@ -24,37 +24,37 @@ pub enum DamagedFiles {
 #[derive(Debug, Default)]
 pub struct Damage {
     pub files: BTreeSet<PathBuf>,
-    /// Their lists of entries can't be read, so nobody knows what is missing in them.
+    /// The folders whose lists of entries can't be read, so that nobody knows what is missing in them.
     pub folders: BTreeSet<PathBuf>,
-    pieces: u64,
-    /// The first one, and what is wrong with it.
+    lost_chunks: u64,
+    /// The first damaged path, and what is wrong with it.
     first: Option<(PathBuf, String)>,
 }
 
 impl Damage {
-    /// Counts a lost piece of a file.
-    pub(super) fn add_file(&mut self, path: &Path, why: &str) {
+    /// Counts a lost chunk of a file.
+    pub(super) fn add_file(&mut self, path: &Path, reason: &str) {
         self.files.insert(path.to_owned());
-        self.count(path, why);
+        self.count(path, reason);
     }
 
-    pub(super) fn add_folder(&mut self, path: &Path, why: &str) {
+    pub(super) fn add_folder(&mut self, path: &Path, reason: &str) {
         self.folders.insert(path.to_owned());
-        self.count(path, why);
+        self.count(path, reason);
     }
 
-    fn count(&mut self, path: &Path, why: &str) {
-        self.pieces += 1;
-        self.first.get_or_insert_with(|| (path.to_owned(), why.to_owned()));
+    fn count(&mut self, path: &Path, reason: &str) {
+        self.lost_chunks += 1;
+        self.first.get_or_insert_with(|| (path.to_owned(), reason.to_owned()));
     }
 
     /// Fails if anything is damaged.
     pub fn ensure_none(&self) -> Result<(), ResticError> {
-        let Some((path, why)) = &self.first else { return Ok(()) };
-        let pieces = self.pieces;
+        let Some((path, reason)) = &self.first else { return Ok(()) };
+        let lost_chunks = self.lost_chunks;
         let path = path.display();
         Err(ResticError::Damaged(format!(
-            "{pieces} of the pieces of its files can't be read, for example of {path} ({why})"
+            "{lost_chunks} of the pieces of its files can't be read, for example of {path} ({reason})"
         )))
     }
 }
@@ -66,11 +66,13 @@ impl DamagedFiles {
         if self == Self::Deleted {
             return remove(&above.entry(name));
         }
+
         let held = above.hold(name)?;
         if !held.about.is_file() {
             return Err(replaced());
         }
         std::fs::set_permissions(held.path(), Permissions::from_mode(0o000))?;
+
         let marked = super::merge::with_ending(name, ".damaged");
         match rustix::fs::renameat_with(
             CWD,

@@ -23,10 +23,11 @@ fn merged(present: &[(&str, &[u8])], restored: &[(&str, &[u8])]) -> (String, Str
     fs::create_dir(&root).unwrap();
     put_pages(&root, present);
     put_pages(&staged, restored);
-    let done =
+
+    let result =
         merge(&OpenFolder::open(&staged).unwrap(), &OpenFolder::open(&root).unwrap(), "today").unwrap();
-    let left_alone =
-        Vec::from_iter(done.left_alone.into_iter().map(|database| format!("/{}", database.path)));
+    let left_alone: Vec<_> =
+        result.left_alone.into_iter().map(|database| format!("/{}", database.path)).collect();
     (names(&root).join(" ".as_ref()).into_string().unwrap(), left_alone.join(" "))
 }
 
@@ -49,12 +50,13 @@ fn a_merge_adds_to_no_database_that_is_there_in_part_and_brings_back_one_that_is
     assert_eq!(merged(&[], &server), result("", "/"), "it could start on half of its files");
 }
 
-/// Does a turn, which is cut off after so many steps and then completed. Returns whether it was cut off.
+/// Does a turn, which is cut off after `allowed` steps and then completed. Returns whether it was cut off.
 fn turn_with_power_cut(root: &Path, turn: u32, path: &str, allowed: usize) -> bool {
     let here = Path::new("");
     let path = Path::new(path);
     let mut steps = 0..allowed;
     let mut step = || steps.next().map(drop).ok_or_else(|| io::ErrorKind::Interrupted.into());
+
     let is_cut = exchange_in_steps(root, 1, turn, here, Some(path), &mut step).is_err();
     // The next start of the service may come first, and knows no path.
     if allowed.is_multiple_of(2) {
@@ -109,6 +111,7 @@ fn a_database_in_the_root_is_replaced_without_its_neighbours_or_what_an_update_h
     put(root, &[("CURRENT", "new"), ("MANIFEST-9", "new"), ("9.log", "new"), ("photo", "new")]);
     put(&root.join(BEFORE), &[("written", "during an update")]);
     put(&new_staging(root).unwrap(), &[("CURRENT", "old"), ("MANIFEST-2", "old")]);
+
     exchange_part(root, 1, 0, "".as_ref(), "CURRENT".as_ref()).unwrap();
     delete_kept_files(root).unwrap();
     assert_eq!(names(root), [BEFORE, "CURRENT", "MANIFEST-2", "photo"]);
@@ -127,6 +130,7 @@ fn missing_folders_above_a_replaced_path_come_back_with_their_owners() {
         put(&staged, &[("a/b/file", text)]);
         std::os::unix::fs::chown(staged.join("a/b"), Some(5000), None).unwrap();
     };
+
     stage("first");
     assert!(!swap(1, 0), "nothing is set aside");
     assert_eq!((below(root)["a/b/file"].as_str(), owner("a/b")), ("first", 5000));

@@ -1,5 +1,5 @@
-//! What `exclude:` leaves out is in no backup, so after an exchange it moves from the files that are set aside to those in
-//! use. Each step is a rename that replaces nothing, and all can be repeated after an interruption.
+//! What `exclude:` leaves out is in no backup, so after an exchange it moves from the files that are set aside to those
+//! in use. Each step is a rename that replaces nothing, and all can be repeated after an interruption.
 
 use super::swap::{copy_owner, set_aside_folder};
 use crate::volume_files::databases::{CopySide, Database, TreeEntry, databases_among};
@@ -10,14 +10,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// Puts back what the last exchange has set aside although it matches `patterns`, which are for `VOLUME/PATH`. Returns
-/// the paths that stay aside, such as the log of a database that was exchanged. Nothing else may use the volume meanwhile.
+/// the paths that stay aside, such as the log of a database that was exchanged. Nothing else may use the volume
+/// meanwhile.
 pub fn put_back_excluded(root: &Path, volume: &str, patterns: &[String]) -> io::Result<Vec<PathBuf>> {
     let patterns = Patterns::of_volume(volume, patterns);
-    let Some(aside) = set_aside_folder(root)?.filter(|_| patterns.may_match()) else { return Ok(Vec::new()) };
+    let Some(aside) = set_aside_folder(root)? else { return Ok(Vec::new()) };
+    if !patterns.may_match() {
+        return Ok(Vec::new());
+    }
+
     let aside = OpenFolder::open(&aside)?;
     let in_use = OpenFolder::open(root)?;
     let top = Visit { folder: PathBuf::new(), patterns, is_in_database: false };
-    let mut walk = ExcludedSearch { aside, in_use, pending: vec![top], left: Vec::new() };
+    let mut walk = ExcludedSearch { aside, in_use, pending: vec![top], left_aside: Vec::new() };
 
     while let Some(visit) = walk.pending.pop() {
         // The service waits, and must not do so for ever because of one folder.
@@ -26,19 +31,20 @@ pub fn put_back_excluded(root: &Path, volume: &str, patterns: &[String]) -> io::
                 "can't put back the excluded files of {}: {e}",
                 root.join(&visit.folder).display()
             );
-            walk.left.push(visit.folder);
+            walk.left_aside.push(visit.folder);
         }
     }
+
     rustix::fs::syncfs(walk.in_use.as_file())?;
-    walk.left.sort();
-    Ok(walk.left)
+    walk.left_aside.sort();
+    Ok(walk.left_aside)
 }
 
 /// A folder that may have excluded files.
 struct Visit<'a> {
     folder: PathBuf,
     patterns: Patterns<'a>,
-    /// It belongs to a database that stays aside.
+    /// Whether the folder belongs to a database that stays aside.
     is_in_database: bool,
 }
 
@@ -46,7 +52,7 @@ struct ExcludedSearch<'a> {
     aside: OpenFolder,
     in_use: OpenFolder,
     pending: Vec<Visit<'a>>,
-    left: Vec<PathBuf>,
+    left_aside: Vec<PathBuf>,
 }
 
 impl<'a> ExcludedSearch<'a> {
@@ -56,11 +62,13 @@ impl<'a> ExcludedSearch<'a> {
         let mut in_use = &self.in_use;
         let mut sides = [CopySide::read(&mut aside, folder)?, CopySide::read(&mut in_use, folder)?];
         let mut entries = patterns.concerned(&sides[0].entries, folder.as_os_str().is_empty());
+
         let databases = databases_among(&mut sides, entries.keys().map(OsString::as_os_str))?;
-        for database in databases.iter().filter(|it| is_backed_up_whole(it, patterns)) {
+        for database in databases.iter().filter(|database| is_backed_up_whole(database, patterns)) {
             entries.retain(|name, _| !database.has(name));
         }
-        let staying = Vec::from_iter(databases.iter().filter(|it| !can_move_whole(it, patterns)));
+        let staying: Vec<_> =
+            databases.iter().filter(|database| !can_move_whole(database, patterns)).collect();
 
         let mut moving = Vec::new();
         for (name, entry) in entries {
@@ -68,7 +76,7 @@ impl<'a> ExcludedSearch<'a> {
             let patterns = patterns.below(&name);
             let is_in_database = *is_in_database || staying.iter().any(|database| database.has(&name));
             match (entry, sides[1].entries.get(&name)) {
-                _ if patterns.has_matched() && is_in_database => self.left.push(path),
+                _ if patterns.has_matched() && is_in_database => self.left_aside.push(path),
                 (_, None) if patterns.has_matched() => moving.push(name),
                 (TreeEntry::Folder, other)
                     if !patterns.has_matched() || other == Some(&TreeEntry::Folder) =>
@@ -76,7 +84,7 @@ impl<'a> ExcludedSearch<'a> {
                     self.pending.push(Visit { folder: path, patterns, is_in_database });
                 }
                 // The backup is older than the exclusion.
-                _ => self.left.push(path),
+                _ => self.left_aside.push(path),
             }
         }
 
@@ -100,11 +108,12 @@ impl<'a> ExcludedSearch<'a> {
             }
             to = to.existing_folder(name)?;
         }
+
         names.iter().try_for_each(|name| std::fs::rename(from.entry(name), to.entry(name)))
     }
 }
 
-/// Whether all of a database is excluded, and the files in use have no other of its name.
+/// Whether all of a database is excluded, and the files in use have no other database of its name.
 fn can_move_whole(database: &Database, patterns: &Patterns<'_>) -> bool {
     let aside = &database.sides[0];
     let in_use = &database.sides[1];
@@ -119,7 +128,7 @@ mod tests {
     use crate::restore::{delete_kept_files, exchange, exchange_part, new_staging};
     use crate::volume_files::exclusions::parts_of_kept_databases;
 
-    /// Each file begins like a database of SQLite, and ends with its time.
+    /// Writes files that end with `time`. Those named `*.db` begin like a database of SQLite.
     fn write(root: &Path, files: &str, time: &str) {
         for path in files.split(' ').map(|file| root.join(file)) {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -136,7 +145,7 @@ mod tests {
         dir
     }
 
-    /// Does it twice, as after an interruption.
+    /// Puts the excluded files back twice, as after an interruption.
     fn put_back(root: &Path, patterns: &str) -> Vec<PathBuf> {
         let patterns = Vec::from_iter(patterns.split(' ').map(str::to_owned));
         let left = put_back_excluded(root, "box", &patterns).unwrap();
@@ -204,6 +213,7 @@ mod tests {
         let files = "app.log a.db a.db-wal level/CURRENT level/MANIFEST-000002 level/000003.log level/debug.log \
                      my/ibdata1 my/ib_logfile0 pg/PG_VERSION pg/base/1/2 pg/pg_wal/1";
         write(&dir.path().join("box"), files, "now");
+
         for (pattern, kept) in [
             ("*/**/*.log", "level/000003.log pg/base pg/pg_wal"),
             ("box/*-wal", "a.db-wal"),

@@ -1,12 +1,12 @@
 //! Makes a folder equal to a selection of a backup, whatever an earlier attempt has left in it. Nothing about that
-//! attempt is recorded or believed: each piece of each file is compared with its hash, and fetched if it differs.
+//! attempt is recorded or believed: each chunk of each file is compared with its hash, and fetched if it differs.
 
 use super::backed_up_databases::{NamedDatabase, record_left_alone};
 use super::claim::FolderClaim;
 use super::contents::{Contents, ZEROS, ZEROS_LENGTH, hard_link_key, is_hole};
 use super::damage::{Damage, DamagedFiles};
 use super::metadata;
-use super::pieces::{FetchProgress, MissingPieces, Piece};
+use super::pieces::{Chunk, FetchProgress, MissingChunks};
 use super::selection::{Child, Selection, Visitor, walk};
 use crate::restic::ResticError;
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
@@ -27,8 +27,8 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, SyncSender};
 
 impl Contents {
-    /// Restores a selection into `target`, with the paths that it has in the snapshots, and deletes anything else there.
-    /// A service may be able to change `target`, but not the folders above.
+    /// Restores a selection into `target`, with the paths that it has in the snapshots, and deletes anything else
+    /// there. A service may be able to change `target`, but not the folders above.
     pub async fn fetch(
         &self,
         selection: &Selection,
@@ -38,7 +38,7 @@ impl Contents {
         self.fetch_intact(selection, target, progress, DamagedFiles::Marked).await?.ensure_none()
     }
 
-    /// The same, but damage is no failure: everything else is restored.
+    /// Like [`Self::fetch`], but damage is returned and is no failure: everything else is restored.
     pub async fn fetch_intact(
         &self,
         selection: &Selection,
@@ -50,9 +50,11 @@ impl Contents {
         let target = target.to_owned();
         let progress = progress.clone();
         let batch = self.batch;
+
         let work = move |session: &mut ReadSession| {
-            let _alone = FolderClaim::wait_for(&target);
+            let _claim = FolderClaim::wait_for(&target);
             session.ensure_wanted()?;
+
             let failed = |e| ResticError::of_file(&target, e);
             let target = open_target(&target).map_err(failed)?;
             let damage = Mutex::new(Damage::default());
@@ -74,10 +76,12 @@ impl Contents {
 
                 // The walk ends when a download has failed, so that failure is the one to report.
                 downloader.join().unwrap_or_else(|panic| resume_unwind(panic))?;
-                walked.map(|()| (fetch.left_alone, fetch.other_names))
+                walked?;
+                Ok::<_, ResticError>((fetch.left_alone, fetch.other_names))
             })?;
             record_left_alone(&target, &left_alone).map_err(failed)?;
 
+            // A file that is damaged under its first name is damaged under all.
             let mut damage = damage.into_inner();
             for (first, other) in other_names {
                 if damage.files.contains(&first) {
@@ -120,8 +124,8 @@ fn split(path: &Path) -> (&Path, &OsStr) {
 /// Entries that exist, and still lack their content or their metadata.
 #[derive(Default)]
 struct FetchBatch {
-    missing: MissingPieces,
-    /// Entries that get their metadata once the missing pieces are written; a folder comes after its content.
+    missing: MissingChunks,
+    /// Entries that get their metadata once the missing chunks are written; a folder comes after its content.
     unfinished: Vec<(PathBuf, Entry)>,
 }
 
@@ -144,12 +148,12 @@ struct Fetch<'a> {
     progress: &'a FetchProgress,
     damage: &'a Mutex<Damage>,
     batch: FetchBatch,
-    /// The number of pieces and entries at which a batch is full.
+    /// The number of chunks and entries at which a batch is full.
     batch_max: usize,
     full_batches: SyncSender<FetchBatch>,
     /// The first path of each file that has several.
     linked: HashMap<BlobName, PathBuf>,
-    /// Each further path of these, after the first one.
+    /// The further paths of files that have several, each as a pair of the first path and the further one.
     other_names: Vec<(PathBuf, PathBuf)>,
     /// Inodes with several names that an earlier attempt has left and this one uses.
     reused: HashSet<u64>,
@@ -172,8 +176,8 @@ impl Visitor for Fetch<'_> {
         made.map(drop).map_err(|e| ResticError::of_file(path, e))
     }
 
-    fn damaged_folder(&mut self, path: &Path, why: String) {
-        self.damage.lock().add_folder(path, &why);
+    fn damaged_folder(&mut self, path: &Path, reason: String) {
+        self.damage.lock().add_folder(path, &reason);
     }
 
     fn left_alone(&mut self, database: NamedDatabase) {
@@ -182,7 +186,7 @@ impl Visitor for Fetch<'_> {
 
     fn leave(&mut self, path: &Path, folder: Entry) -> Result<(), ResticError> {
         self.batch.unfinished.push((path.to_owned(), folder));
-        self.send_full_batch()
+        self.send_batch_if_full()
     }
 
     fn visit(&mut self, path: &Path, mut entry: Entry) -> Result<(), ResticError> {
@@ -196,12 +200,15 @@ impl Visitor for Fetch<'_> {
                 None => self.linked.insert(key, path.to_owned()),
             };
         }
+
         match entry.kind {
-            EntryKind::File => self.compare(path, &std::mem::take(&mut entry.content), entry.links > 1)?,
+            EntryKind::File => {
+                self.prepare_file(path, &std::mem::take(&mut entry.content), entry.links > 1)?
+            }
             _ => self.make_special(path, &entry).map_err(failed)?,
         }
         self.batch.unfinished.push((path.to_owned(), entry));
-        self.send_full_batch()
+        self.send_batch_if_full()
     }
 }
 
@@ -229,39 +236,48 @@ impl<'a> Fetch<'a> {
         }
     }
 
-    /// Gives a file its length, and notes the pieces that it lacks.
-    fn compare(&mut self, path: &Path, content: &[BlobName], is_linked: bool) -> Result<(), ResticError> {
+    /// Gives a file its length, and adds the chunks that it lacks to the batch.
+    fn prepare_file(
+        &mut self,
+        path: &Path,
+        content: &[BlobName],
+        is_linked: bool,
+    ) -> Result<(), ResticError> {
         let failed = |e| ResticError::of_file(path, e);
         let blobs = match content.iter().map(|id| self.session.locate(*id)).collect::<Result<Vec<_>, _>>() {
-            // Without the length of one piece the places of the others are unknown, so the file stays empty.
-            Err(ResticError::Damaged(why)) => {
-                self.damage.lock().add_file(path, &why);
+            // Without the length of one chunk the offsets of the others are unknown, so the file stays empty.
+            Err(ResticError::Damaged(reason)) => {
+                self.damage.lock().add_file(path, &reason);
                 Vec::new()
             }
             blobs => blobs?,
         };
+
         let length = blobs.iter().map(|blob| blob.size()).sum();
         let (file, is_new) = self.open_file(path, is_linked).map_err(failed)?;
         file.set_len(length).map_err(failed)?;
-        let shared = Arc::<Path>::from(path);
+
+        let shared_path = Arc::<Path>::from(path);
         let mut offset = 0;
-        let mut there = Vec::new();
+        let mut present_bytes = Vec::new();
         for blob in blobs {
             self.session.ensure_wanted()?;
+
             if !is_new {
-                there.resize(blob.size() as usize, 0);
-                file.read_exact_at(&mut there, offset).map_err(failed)?;
+                present_bytes.resize(blob.size() as usize, 0);
+                file.read_exact_at(&mut present_bytes, offset).map_err(failed)?;
             }
-            let is_blank = there.chunks(ZEROS_LENGTH).all(|part| *part == ZEROS[..part.len()]);
+            let is_blank = present_bytes.chunks(ZEROS_LENGTH).all(|part| *part == ZEROS[..part.len()]);
+
             if is_hole(blob.id) {
                 if !is_blank {
                     file.write_all_at(&ZEROS, offset).map_err(failed)?;
                 }
-            } else if !is_blank && BlobName::of(&there) == blob.id {
+            } else if !is_blank && BlobName::of(&present_bytes) == blob.id {
                 self.progress.kept.fetch_add(blob.size(), Ordering::Relaxed);
             } else {
-                self.batch.missing.add(blob, Piece { file: shared.clone(), offset, is_blank });
-                self.send_full_batch()?;
+                self.batch.missing.add(blob, Chunk { file: shared_path.clone(), offset, is_blank });
+                self.send_batch_if_full()?;
             }
             offset += blob.size();
         }
@@ -281,6 +297,7 @@ impl<'a> Fetch<'a> {
             about.is_file() && (about.nlink() == 1 || (is_linked && self.reused.insert(about.ino())))
         };
         let is_new = above.about(name)?.filter(is_own).is_none();
+
         let file = if is_new {
             remove(&above.entry(name))?;
             File::options().write(true).create_new(true).mode(0o600).open(above.entry(name))?
@@ -312,14 +329,14 @@ impl<'a> Fetch<'a> {
         }
     }
 
-    fn send_full_batch(&mut self) -> Result<(), ResticError> {
+    fn send_batch_if_full(&mut self) -> Result<(), ResticError> {
         if self.batch.missing.count() + self.batch.unfinished.len() >= self.batch_max {
             self.send_batch()?;
         }
         Ok(())
     }
 
-    /// Waits until the batch before this one is finished.
+    /// Hands the batch to the downloader. Waits until the batch before it is finished.
     fn send_batch(&mut self) -> Result<(), ResticError> {
         self.full_batches.send(std::mem::take(&mut self.batch)).map_err(|_| ResticError::Cancelled)
     }

@@ -10,7 +10,8 @@ use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
 
 /// A file needs up to one block more than its bytes, and space for its name.
 const BYTES_PER_FILE: u64 = 4096 + 512;
-/// Minimum reserve for the file system itself and for what is written meanwhile; otherwise a twentieth.
+/// The smallest reserve for the file system itself and for what is written meanwhile. The reserve is a twentieth of the
+/// needed space if that is more.
 const SPARE_MIN: u64 = 16 << 20;
 
 /// A test restore leaves a twentieth of the disk free, but at most `SPARE_MAX` bytes.
@@ -22,7 +23,7 @@ const SPARE_MAX: u64 = 1 << 30;
 pub enum NotEnoughSpace {
     #[error("{} MiB are needed and {} MiB are free", .needed.div_ceil(1 << 20), .free >> 20)]
     Bytes { needed: u64, free: u64 },
-    /// There may be many free bytes.
+    /// There are too few inodes, although many bytes may be free.
     #[error("no room for so many files: {needed} are needed and {free} more fit")]
     Files { needed: u64, free: u64 },
 }
@@ -33,6 +34,7 @@ pub fn free_for_restore(root: &Path, name: &str) -> io::Result<DiskSpace> {
     if let Some(folder) = OpenFolder::open(root)?.folder(name)? {
         add_used(&folder, &mut used, &mut HashSet::new())?;
     }
+
     let space = DiskSpace::of(root)?;
     let free_files = space.free_files.map(|free| free + used.files);
     Ok(DiskSpace { free: space.free + used.bytes, free_files, ..space })
@@ -41,12 +43,12 @@ pub fn free_for_restore(root: &Path, name: &str) -> io::Result<DiskSpace> {
 /// Adds the inodes and blocks below a folder; `linked` has the inodes with several names that were counted.
 fn add_used(folder: &OpenFolder, used: &mut ContentSize, linked: &mut HashSet<u64>) -> io::Result<()> {
     for name in folder.names()? {
-        let Some(about) = folder.about(&name)? else { continue };
-        if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {
+        let Some(metadata) = folder.about(&name)? else { continue };
+        if metadata.is_dir() || metadata.nlink() == 1 || linked.insert(metadata.ino()) {
             used.files += 1;
-            used.bytes += about.blocks() * 512;
+            used.bytes += metadata.blocks() * 512;
         }
-        if about.is_dir()
+        if metadata.is_dir()
             && let Some(inside) = folder.folder(&name)?
         {
             add_used(&inside, used, linked)?;
@@ -82,6 +84,7 @@ pub fn check_space(measured: &ContentSize, space: DiskSpace) -> Result<(), NotEn
     if needed > space.free {
         return Err(NotEnoughSpace::Bytes { needed, free: space.free });
     }
+
     let needed = measured.files.saturating_add((measured.files / 20).max(FILES_MIN));
     match space.free_files {
         Some(free) if needed > free => Err(NotEnoughSpace::Files { needed, free }),

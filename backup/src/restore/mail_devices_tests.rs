@@ -29,10 +29,12 @@ impl Stage {
     fn new() -> Self {
         let stage = Self(tempfile::tempdir().unwrap());
         fs::set_permissions(stage.0.path(), fs::Permissions::from_mode(0o755)).unwrap();
+
         let dir = stage.0.path().display();
         let settings = "mail_location = maildir:~/Maildir\nssl = no\nstats_writer_socket_path =\n\
                         log_path = /dev/stderr\ninfo_log_path = /dev/null\n";
         fs::write(stage.path("dovecot.conf"), format!("{settings}base_dir = {dir}/run\n")).unwrap();
+
         let device = format!(
             "IMAPStore home\nTunnel \"{}\"\n\nMaildirStore device\nPath {dir}/device/\nInbox {dir}/device/INBOX\n\
              SubFolders Verbatim\n\nChannel all\nFar :home:\nNear :device:\nPatterns *\nCreate Near\nExpunge Both\n\
@@ -40,6 +42,7 @@ impl Stage {
             stage.server()
         );
         fs::write(stage.path("mbsyncrc"), format!("FSync no\n\n{device}")).unwrap();
+
         stage.shell(&format!("mkdir -p device volume/{ACCOUNT}"));
         if rustix::process::geteuid().is_root() {
             stage.shell(&format!("chown 65534:65534 volume/{ACCOUNT}"));
@@ -55,7 +58,7 @@ impl Stage {
         self.path("volume")
     }
 
-    /// Runs what follows as the owner of the mailboxes. Dovecot serves no mail as root.
+    /// A prefix that runs a command as the owner of the mailboxes. Dovecot serves no mail as root.
     fn as_owner(&self) -> String {
         let is_root = rustix::process::geteuid().is_root();
         let user = if is_root { "setpriv --reuid 65534 --regid 65534 --clear-groups" } else { "" };
@@ -71,12 +74,12 @@ impl Stage {
     }
 
     fn shell(&self, script: &str) -> String {
-        let ran = self.run(script);
-        assert!(ran.status.success(), "{script}: {ran:?}");
-        String::from_utf8(ran.stdout).unwrap()
+        let output = self.run(script);
+        assert!(output.status.success(), "{script}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
     }
 
-    /// The answers of a session, in which each command waits for the one before.
+    /// Runs an IMAP session, in which each command waits for the one before, and returns the responses.
     fn imap(&self, commands: &[&str]) -> String {
         let mut server = Command::new("sh");
         server
@@ -85,19 +88,21 @@ impl Stage {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut server = server.spawn().unwrap();
+
         let mut lines = io::BufRead::lines(io::BufReader::new(server.stdout.take().unwrap()));
-        let mut answers = String::new();
+        let mut responses = String::new();
         for command in commands.iter().chain(&["LOGOUT"]) {
             write!(server.stdin.as_ref().unwrap(), "t {command}\r\n").unwrap();
             let end = lines.by_ref().map(Result::unwrap).find(|line| {
-                answers += &format!("{line}\n");
+                responses += &format!("{line}\n");
                 line.starts_with("t ")
             });
-            assert!(end.is_some_and(|end| end.starts_with("t OK")), "{command}: {answers}");
+            assert!(end.is_some_and(|end| end.starts_with("t OK")), "{command}: {responses}");
         }
+
         let complaints = String::from_utf8(server.wait_with_output().unwrap().stderr).unwrap();
         assert!(!complaints.contains("Error") && !complaints.contains("Panic"), "{complaints}");
-        answers
+        responses
     }
 
     fn deliver(&self, folder: &str, subjects: &[&str]) {
@@ -112,8 +117,8 @@ impl Stage {
     }
 
     fn numbers(&self, folder: &str) -> Numbers {
-        let answer = self.imap(&[&format!("SELECT {folder} (CONDSTORE)")]);
-        let number = |name| answer.split_once(name).unwrap().1.split_once(']').unwrap().0.parse().unwrap();
+        let response = self.imap(&[&format!("SELECT {folder} (CONDSTORE)")]);
+        let number = |name| response.split_once(name).unwrap().1.split_once(']').unwrap().0.parse().unwrap();
         Numbers {
             validity: number("[UIDVALIDITY "),
             next_uid: number("[UIDNEXT "),
@@ -122,8 +127,8 @@ impl Stage {
     }
 
     fn on_server(&self, folder: &str) -> String {
-        let answer = self.imap(&[&format!("EXAMINE {folder}"), "UID FETCH 1:* BODY.PEEK[HEADER]"]);
-        subjects(&answer)
+        let response = self.imap(&[&format!("EXAMINE {folder}"), "UID FETCH 1:* BODY.PEEK[HEADER]"]);
+        subjects(&response)
     }
 
     /// Lets the device synchronise, and returns what it has then. The server must have the same.
@@ -147,10 +152,10 @@ impl Stage {
     fn start_device_over(&self, folder: &str) {
         let files = || self.shell(&format!("find device/{folder}/{{cur,new}} -type f | sort"));
         let before = files();
-        let ran = self.run("mbsync --config mbsyncrc all");
+        let output = self.run("mbsync --config mbsyncrc all");
         assert!(
-            !ran.status.success() && String::from_utf8_lossy(&ran.stderr).contains("UIDVALIDITY"),
-            "{ran:?}"
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains("UIDVALIDITY"),
+            "{output:?}"
         );
         assert_eq!(files(), before);
         self.shell(&format!("rm -r device/{folder}"));
@@ -164,7 +169,7 @@ impl Stage {
         self.shell(&format!("cp -a backup/. {}", new_staging(&self.root()).unwrap().display()));
     }
 
-    /// A turn of an exchange as the daemon does it, which is cut off before each of its steps and begun again.
+    /// Does a turn of an exchange as the daemon does it. The turn is cut off before each of its steps and begun again.
     fn swap(&self, number: u64, turn: u32) {
         let root = self.root();
         let here = Path::new("");
@@ -174,6 +179,7 @@ impl Stage {
                 let present = OpenFolder::open(&root).unwrap();
                 prepare_mailboxes(&next, BOXES.as_ref(), PresentMail::Replaced(&present), now_s()).unwrap();
             }
+
             let mut steps = 0..allowed;
             let mut step = || steps.next().map(drop).ok_or_else(|| io::ErrorKind::Interrupted.into());
             match exchange_in_steps(&root, number, turn, here, None, &mut step) {
@@ -197,7 +203,7 @@ impl Stage {
         merge(&staged, &present, "today").unwrap();
     }
 
-    /// The volume goes on from an older replica.
+    /// Lets the volume go on from an older replica.
     fn rewind(&self, mark: u64, now_s: u64) {
         self.shell("rm -r volume; cp -a backup volume");
         assert!(renew_mailboxes(&self.root(), BOXES.as_ref(), mark, now_s).unwrap());
@@ -208,7 +214,7 @@ fn now_s() -> u64 {
     unix_ms() / 1000
 }
 
-/// In the order of the alphabet; a message that is there twice is named twice.
+/// The subjects of the messages in `text`, in alphabetical order; a message that is there twice is named twice.
 fn subjects(text: &str) -> String {
     let mut all: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("Subject: ")).collect();
     all.sort_unstable();
@@ -228,11 +234,13 @@ fn a_device_follows_restores_of_the_same_backup_and_an_undo_without_a_new_downlo
     stage.back_up();
     stage.sync("INBOX");
     let kept = stage.file_on_device("kept");
+
     for number in 1..=2 {
         stage.delete_on_device("deleted");
         stage.deliver("INBOX", &["old"]);
         stage.sync("INBOX");
         let before = stage.numbers("INBOX");
+
         stage.restore(number);
         stage.deliver("INBOX", &["new"]);
         // With the UID of `old`, `new` would be deleted unseen.
@@ -240,12 +248,14 @@ fn a_device_follows_restores_of_the_same_backup_and_an_undo_without_a_new_downlo
         assert_eq!(stage.sync("INBOX"), "deleted kept new");
         assert_goes_on(before, stage.numbers("INBOX"));
     }
+
     for (turn, subjects) in [(1, "kept new old"), (2, "deleted kept new")] {
         let before = stage.numbers("INBOX");
         stage.swap(2, turn);
         assert_eq!(stage.sync("INBOX"), subjects);
         assert_goes_on(before, stage.numbers("INBOX"));
     }
+
     fs::write(stage.path("device/INBOX/new/1.written"), "Subject: written\n\nHello\n").unwrap();
     assert_eq!(stage.sync("INBOX"), "deleted kept new written");
     assert_eq!(stage.file_on_device("kept"), kept, "it was downloaded again");
@@ -271,6 +281,7 @@ fn a_device_follows_when_one_folder_is_replaced_and_the_others_stay() {
         let maildir = format!("{ACCOUNT}/Maildir");
         let staging = new_staging(&root).unwrap();
         stage.shell(&format!("cd backup; cp -a --parents {maildir}/{staged} {}", staging.display()));
+
         for (turn, subjects) in [(0, "deleted kept"), (1, "kept newer")] {
             let before = stage.numbers(folder);
             let next = OpenFolder::open(&next_files(&root, 1, turn, here).unwrap().unwrap()).unwrap();
@@ -289,6 +300,7 @@ fn a_device_that_asks_only_for_changes_hears_of_all_that_a_restore_has_changed()
     stage.deliver("INBOX", &["deleted", "flagged", "kept"]);
     stage.numbers("INBOX");
     stage.back_up();
+
     stage.deliver("INBOX", &["newer"]);
     stage.imap(&[
         "SELECT INBOX",
@@ -297,6 +309,7 @@ fn a_device_that_asks_only_for_changes_hears_of_all_that_a_restore_has_changed()
         "EXPUNGE",
     ]);
     let Numbers { validity, modseq, .. } = stage.numbers("INBOX");
+
     stage.restore(1);
     let status = stage.imap(&["STATUS INBOX (MESSAGES UIDNEXT)"]);
     assert!(status.contains("(MESSAGES 3 UIDNEXT 6)"), "{status}");
@@ -313,13 +326,16 @@ fn messages_and_folders_that_were_deleted_come_back_on_a_device() {
         for folder in ["INBOX", "Gone", "Again"] {
             stage.deliver(folder, &[&format!("first-{folder}")]);
         }
+
         stage.back_up();
         stage.deliver("Gone", &["newer"]);
         stage.imap(&["DELETE Again", "CREATE Again"]);
         stage.sync("INBOX");
         stage.delete_on_device("first-INBOX");
         assert_eq!(stage.sync("INBOX"), "");
-        let [inbox, gone, again] = ["INBOX", "Gone", "Again"].map(|folder| stage.numbers(folder));
+        let inbox = stage.numbers("INBOX");
+        let gone = stage.numbers("Gone");
+        let again = stage.numbers("Again");
         stage.imap(&["DELETE Gone"]);
 
         restore(&stage);
@@ -343,6 +359,7 @@ fn after_a_recovery_or_with_an_older_replica_each_folder_starts_anew_whatever_th
     stage.deliver("INBOX", &["deleted", "kept"]);
     stage.back_up();
     stage.sync("INBOX");
+
     let mut used = BTreeSet::new();
     let recover = || {
         stage.shell("rm -r volume; mkdir volume");
@@ -353,6 +370,7 @@ fn after_a_recovery_or_with_an_older_replica_each_folder_starts_anew_whatever_th
         prepare_mailboxes(&staged, BOXES.as_ref(), PresentMail::Replaced(&empty), now_s() + 100_000).unwrap();
         exchange(&stage.root(), 1, 0, Path::new("")).unwrap();
     };
+
     let ways: [&dyn Fn(); 3] = [&|| stage.rewind(1, 0), &recover, &|| stage.rewind(2, now_s() + 200_000)];
     for go_back in ways {
         stage.delete_on_device("deleted");
@@ -371,6 +389,7 @@ fn after_a_recovery_or_with_an_older_replica_each_folder_starts_anew_whatever_th
         assert_eq!(stage.sync("INBOX"), "deleted kept new");
         stage.imap(&["DELETE Later"]);
     }
+
     let before = stage.numbers("INBOX");
     assert!(
         !renew_mailboxes(&stage.root(), BOXES.as_ref(), 2, now_s()).unwrap(),
@@ -386,8 +405,8 @@ fn the_first_message_after_a_rewind_is_the_newest() {
     stage.back_up();
     stage.rewind(1, now_s());
     stage.deliver("INBOX", &["new"]);
-    let answer = stage.imap(&["SELECT INBOX", "SELECT INBOX", "UID FETCH 1:* BODY.PEEK[HEADER]"]);
-    let in_order: Vec<&str> = answer.lines().filter_map(|line| line.strip_prefix("Subject: ")).collect();
+    let response = stage.imap(&["SELECT INBOX", "SELECT INBOX", "UID FETCH 1:* BODY.PEEK[HEADER]"]);
+    let in_order: Vec<&str> = response.lines().filter_map(|line| line.strip_prefix("Subject: ")).collect();
     assert_eq!(in_order, ["one", "two", "three", "new"]);
 }
 
@@ -396,6 +415,7 @@ fn a_folder_whose_present_lists_are_damaged_starts_anew() {
     let stage = Stage::new();
     stage.deliver("INBOX", &["kept"]);
     stage.back_up();
+
     let before = stage.numbers("INBOX");
     stage.shell(&format!("cd volume/{ACCOUNT}/Maildir; rm dovecot.index.log; mkdir dovecot.index.log"));
     stage.restore(1);
@@ -414,25 +434,29 @@ fn keywords_that_have_no_letter_outlast_a_new_start() {
             stage.deliver_with(folder, subject, flags);
         }
     }
+
     let flags = |folder| -> BTreeSet<BTreeSet<String>> {
-        let answer = stage.imap(&[&format!("EXAMINE {folder}"), "FETCH 1:* FLAGS"]).replace("\\Recent", "");
-        let lists = answer.lines().filter_map(|line| line.split_once("FETCH (FLAGS (")?.1.split_once(')'));
+        let response = stage.imap(&[&format!("EXAMINE {folder}"), "FETCH 1:* FLAGS"]).replace("\\Recent", "");
+        let lists = response.lines().filter_map(|line| line.split_once("FETCH (FLAGS (")?.1.split_once(')'));
         lists.map(|(list, _)| list.split_whitespace().map(str::to_owned).collect()).collect()
     };
     let before = folders.map(flags);
     assert_eq!(before[0].len(), 3);
+
     stage.back_up();
     stage.rewind(1, now_s());
-    // As after a crash before the mark was written.
+    // Renew again, as after a crash before the mark was written.
     assert!(renew_mailboxes(&stage.root(), BOXES.as_ref(), 2, now_s()).unwrap());
+
     // The image has Dovecot 2.4, and this machine 2.3.
     let program = include_str!("../../../services/mail/features/keywords/put-back")
         .replace(r#""mail_driver=maildir", f"mail_path="#, r#"f"mail_location=maildir:"#)
         .replace(r#""--no-userdb-lookup", "#, "");
     fs::write(stage.path("put-back"), program).unwrap();
     let former = "$(find $PWD/volume -name 'dovecot-former*')";
-    let said = stage.shell(&format!("{} /usr/bin/python3 put-back {former}", stage.as_owner()));
-    assert_eq!(folders.map(flags), before, "{said}");
+
+    let output = stage.shell(&format!("{} /usr/bin/python3 put-back {former}", stage.as_owner()));
+    assert_eq!(folders.map(flags), before, "{output}");
     assert_eq!(stage.shell(&format!("echo {former}")), "\n");
 }
 
@@ -443,10 +467,12 @@ fn merged_folders_are_subscribed_and_keep_their_keywords() {
     stage.deliver_with("Work", "old", "taxes urgent");
     stage.deliver_with("B&APw-ro.2024", "filed", "paid");
     stage.back_up();
+
     stage.imap(&["DELETE Work", "DELETE B&APw-ro.2024", "CREATE Work"]);
     stage.deliver_with("Work", "new", "urgent $Forwarded");
     stage.merge_backup();
-    let answers = stage.imap(&[
+
+    let responses = stage.imap(&[
         "LSUB \"\" *",
         "EXAMINE Work",
         "SEARCH SUBJECT old KEYWORD taxes KEYWORD urgent UNKEYWORD $Forwarded",
@@ -454,6 +480,6 @@ fn merged_folders_are_subscribed_and_keep_their_keywords() {
         "SEARCH KEYWORD paid",
     ]);
     for line in ["\".\" Work\n", "\".\" B&APw-ro.2024\n", "* SEARCH 2\n", "* SEARCH 1\n"] {
-        assert!(answers.contains(line), "{line}: {answers}");
+        assert!(responses.contains(line), "{line}: {responses}");
     }
 }

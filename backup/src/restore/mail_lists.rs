@@ -14,11 +14,13 @@ pub(super) const SUBSCRIPTIONS: &str = "subscriptions";
 /// After this header the levels of a name are separated by tabs, without it by dots.
 const SUBSCRIPTIONS_HEADER: &[u8] = b"V\t2\n\n";
 const LIST_MAX: u64 = 16 << 20;
-/// Dovecot, too, takes over a lock that has not changed for so long.
-const LOCK_STALE: Duration = Duration::from_secs(120);
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// For the keywords of restored messages: the letter in the backup, and the one in the present folder.
+/// Dovecot, too, takes over a lock that has not changed for so long.
+const LOCK_STALE_AGE: Duration = Duration::from_secs(120);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(300);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Maps the letter that a keyword of restored messages has in the backup to its letter in the present folder.
 pub(super) struct KeywordLetters(BTreeMap<u8, u8>);
 
 impl KeywordLetters {
@@ -31,7 +33,8 @@ impl KeywordLetters {
         if wanted.is_empty() {
             return Ok(Self(letters));
         }
-        extend(into, KEYWORDS, "dovecot-uidlist.lock", |text| {
+
+        extend_list(into, KEYWORDS, "dovecot-uidlist.lock", |text| {
             let mut present = keywords(text);
             for (old, keyword) in wanted {
                 let known =
@@ -67,12 +70,14 @@ impl KeywordLetters {
     }
 }
 
+/// Splits a message's name into the part up to and including `:2,` and the flags after it.
 fn split_flags(name: &OsStr) -> (&[u8], &[u8]) {
     let name = name.as_bytes();
-    name.split_at(name.windows(3).position(|three| three == b":2,").map_or(name.len(), |at| at + 3))
+    let marker = name.windows(3).position(|three| three == b":2,");
+    name.split_at(marker.map_or(name.len(), |at| at + 3))
 }
 
-/// By their letters.
+/// Parses a list of keywords, and returns them by their letters.
 fn keywords(text: &[u8]) -> BTreeMap<u8, String> {
     let keyword = |line: &str| {
         let (number, name) = line.split_once(' ')?;
@@ -93,14 +98,17 @@ pub(super) fn subscribe_missing(from: &OpenFolder, into: &OpenFolder) -> io::Res
             missing.push(folder.to_vec());
         }
     }
+
     if missing.is_empty() {
         return Ok(());
     }
+
     let restored = read(from, SUBSCRIPTIONS)?;
-    extend(into, SUBSCRIPTIONS, "subscriptions.lock", |text| {
+    extend_list(into, SUBSCRIPTIONS, "subscriptions.lock", |text| {
         if text.is_empty() {
             *text = if restored.is_empty() { SUBSCRIPTIONS_HEADER.to_vec() } else { restored };
         }
+
         let separator = if text.starts_with(SUBSCRIPTIONS_HEADER) { b'\t' } else { b'.' };
         for folder in missing {
             let line: Vec<u8> =
@@ -120,7 +128,7 @@ fn add_line(text: &mut Vec<u8>, line: &[u8]) {
     text.push(b'\n');
 }
 
-/// Nothing if there is no regular file of this name.
+/// Reads a list, which is empty if there is no regular file of this name.
 fn read(folder: &OpenFolder, list: &str) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
     if folder.about(list)?.is_some_and(|about| about.is_file()) {
@@ -133,44 +141,55 @@ fn read(folder: &OpenFolder, list: &str) -> io::Result<Vec<u8>> {
 }
 
 /// Lets `add` lengthen a list, and stores it durably.
-fn extend(folder: &OpenFolder, list: &str, lock: &str, add: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
+fn extend_list(
+    folder: &OpenFolder,
+    list: &str,
+    lock: &str,
+    add: impl FnOnce(&mut Vec<u8>),
+) -> io::Result<()> {
     take_lock(folder, lock)?;
     let stored = read(folder, list).and_then(|mut text| {
         let before = text.len();
         add(&mut text);
         if text.len() == before { Ok(()) } else { replace(folder, list, &text) }
     });
-    stored.and(remove(&folder.entry(lock)))?;
+    // The lock is released also after a failure.
+    let unlocked = remove(&folder.entry(lock));
+    stored?;
+    unlocked?;
     folder.as_file().sync_all()
 }
 
 fn replace(folder: &OpenFolder, list: &str, text: &[u8]) -> io::Result<()> {
-    let half = format!("{list}.new");
-    remove(&folder.entry(&half))?;
-    let file = create(folder, &half, text)?;
+    let temporary = format!("{list}.new");
+    remove(&folder.entry(&temporary))?;
+    let file = create(folder, &temporary, text)?;
+
     // Dovecot reads the keywords again only if the file's time is another second.
     if let Some(about) = folder.about(list)?
         && let Some(later) = about.modified()?.checked_add(Duration::from_secs(1))
     {
         file.set_modified(SystemTime::now().max(later))?;
     }
+
     file.sync_all()?;
-    std::fs::rename(folder.entry(&half), folder.entry(list))
+    std::fs::rename(folder.entry(&temporary), folder.entry(list))
 }
 
 fn take_lock(folder: &OpenFolder, lock: &str) -> io::Result<()> {
-    let began = Instant::now();
-    while began.elapsed() < LOCK_WAIT_MAX {
+    let started = Instant::now();
+    while started.elapsed() < LOCK_TIMEOUT {
         match create(folder, lock, b"") {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
             created => return created.map(drop),
         }
+
         if let Some(about) = folder.about(lock)?
-            && about.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration()) > LOCK_STALE
+            && about.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration()) > LOCK_STALE_AGE
         {
             remove(&folder.entry(lock))?;
         }
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(LOCK_POLL_INTERVAL);
     }
     Err(io::Error::new(io::ErrorKind::TimedOut, format!("the mail server has held `{lock}` for 5 minutes")))
 }

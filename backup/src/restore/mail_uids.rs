@@ -18,33 +18,38 @@ use thermidor_model::rewind::{first_uid, next_uid_validity};
 
 const UID_LIST: &str = "dovecot-uidlist";
 const INDEX: &str = "dovecot.index";
-/// What mail programs have been told about a folder. Dovecot fills its caches again.
+/// The files with what mail programs have been told about a folder. Dovecot fills its caches again.
 const LISTS: [&str; 4] = [UID_LIST, INDEX, "dovecot.index.log", "dovecot.index.log.2"];
-/// An account's last UIDVALIDITY follows this in the name of an empty file. The file of just this name is a hint.
+/// An account's last UIDVALIDITY follows this prefix in the name of an empty file. The file that has just the prefix as
+/// its name is a hint.
 const COUNTER: &str = "dovecot-uidvalidity";
 /// Dovecot's cache of the state of all folders of an account.
 const OVERVIEW: &str = "dovecot.list.index";
-/// So many keywords of a folder have a letter in the messages' names. Further ones are only in its index.
+
+/// How many keywords of a folder have a letter in the messages' names. Further ones are only in the folder's index.
 pub(super) const LETTERS: usize = 26;
-/// Keeps the lists of a folder with further keywords, until the mail container has put those back.
+/// The subfolder that keeps the lists of a folder with further keywords, until the mail container has put those
+/// keywords back.
 const FORMER_LISTS: &str = "dovecot-former";
-/// More than the small files have that are read here.
+
+/// How much of a small file is read, in bytes. The files that are read here are shorter.
 const READ_MAX: u64 = 64 << 10;
 
 /// The mailboxes that mail programs have seen last, as the root of their volume.
 #[derive(Clone, Copy)]
 pub enum PresentMail<'a> {
-    /// The older ones will take their place. The mail server is stopped.
+    /// The older mailboxes will take their place. The mail server is stopped.
     Replaced(&'a OpenFolder),
     /// Some folders of an account will be replaced, and the rest of it stays. The mail server is stopped.
     PartlyReplaced(&'a OpenFolder),
-    /// The older ones will be merged into them. The mail server may run.
+    /// The older mailboxes will be merged into them. The mail server may run.
     MergedInto(&'a OpenFolder),
     Lost,
 }
 
-/// Prepares older mailboxes for use, durably. `boxes` is the folder of the accounts, below `older` and below the present
-/// root. It can be repeated, also after an interruption, for as long as no mail server has used them.
+/// Prepares older mailboxes for use, durably. `boxes` is the folder of the accounts, below `older` and below the
+/// present root. The call can be repeated, also after an interruption, for as long as no mail server has used the
+/// mailboxes.
 pub fn prepare_mailboxes(
     older: &OpenFolder,
     boxes: &Path,
@@ -65,17 +70,19 @@ pub fn prepare_mailboxes(
             io::Error::new(e.kind(), format!("can't prepare the UIDs of {}: {e}", path.display()))
         })?;
     }
+
     Ok(rustix::fs::syncfs(older.as_file())?)
 }
 
-/// Lets all folders of a volume start anew, once for each `mark` of a time that it went back. Returns whether that was
-/// still to do. The mail server must be stopped.
+/// Lets all folders of a volume start anew, once for each `mark` of a time that the volume went back. Returns whether
+/// that was still to do. The mail server must be stopped.
 pub fn renew_mailboxes(root: &Path, boxes: &Path, mark: u64, now_s: u64) -> io::Result<bool> {
     let root = OpenFolder::open(root)?;
     let mark = format!("{mark}\n");
     if read_small(&root, REWOUND)? == mark.as_bytes() {
         return Ok(false);
     }
+
     prepare_mailboxes(&root, boxes, PresentMail::Lost, now_s)?;
     remove(&root.entry(REWOUND))?;
     create(&root, REWOUND, mark.as_bytes())?.sync_all()?;
@@ -91,8 +98,12 @@ fn prepare_account(
 ) -> io::Result<()> {
     let is_merged = matches!(present, PresentMail::MergedInto(_));
     let account_stays = is_merged || matches!(present, PresentMail::PartlyReplaced(_));
-    let counted = counter(mailbox)?.max(in_use.map_or(Ok(0), counter)?);
-    let first = next_uid_validity(counted, changed_s(mailbox)?, now_s, rand::random());
+    let mut last_validity = read_counter(mailbox)?;
+    if let Some(in_use) = in_use {
+        last_validity = last_validity.max(read_counter(in_use)?);
+    }
+    let first = next_uid_validity(last_validity, changed_s(mailbox)?, now_s, rand::random());
+
     let mut renewed = 0;
     let subfolders = mailbox.names()?.into_iter().filter(|name| name.as_bytes().starts_with(b"."));
     for name in std::iter::once(OsString::new()).chain(subfolders) {
@@ -100,49 +111,59 @@ fn prepare_account(
         keep_further_keywords(&folder)?;
         remove_lists(&folder)?;
         let Some(messages) = folder.folder("cur")? else { continue };
-        let present = in_use.map(|in_use| in_use.folder(&name)).transpose()?.flatten();
+
+        let present = match in_use {
+            Some(in_use) => in_use.folder(&name)?,
+            None => None,
+        };
         let goes_on = match present {
             Some(present) if is_merged => present.about("cur")?.is_some(),
             Some(present) => continue_lists(&present, &folder, &messages)?,
             None => false,
         };
+
         if !goes_on {
             // Each folder has its own value, since one may be renamed to the name of another.
             start_anew(&folder, first + renewed)?;
             renewed += 1;
         }
     }
-    remove_all(mailbox, &named(mailbox, OVERVIEW)?)?;
-    let last = if renewed > 0 { first + renewed - 1 } else { counted };
-    match in_use.filter(|_| account_stays) {
-        Some(in_use) => {
+
+    remove_all(mailbox, &names_with_prefix(mailbox, OVERVIEW)?)?;
+
+    // The counter is kept in the mailbox that will be in use.
+    let last = if renewed > 0 { first + renewed - 1 } else { last_validity };
+    match in_use {
+        Some(in_use) if account_stays => {
             if renewed > 0 {
                 set_counter(in_use, last)?;
             }
-            remove_all(mailbox, &named(mailbox, COUNTER)?)
+            remove_all(mailbox, &names_with_prefix(mailbox, COUNTER)?)
         }
-        None if last > 0 => set_counter(mailbox, last),
-        None => Ok(()),
+        _ if last > 0 => set_counter(mailbox, last),
+        _ => Ok(()),
     }
 }
 
-/// Copies the present lists of a folder, and returns whether there are any. Damage to them may be why a person restores,
-/// so a failure only lets the folder start anew.
+/// Copies the present lists of a folder, and returns whether there are any. Damage to them may be why a person
+/// restores, so a failure only lets the folder start anew.
 fn continue_lists(present: &OpenFolder, folder: &OpenFolder, messages: &OpenFolder) -> io::Result<bool> {
     if !has_lists(present)? {
         return Ok(false);
     }
     if let Err(e) = copy_lists(present, folder) {
         tracing::warn!("a mail folder gets a new UIDVALIDITY, because its present UIDs can't be copied: {e}");
-        return remove_lists(folder).map(|()| false);
+        remove_lists(folder)?;
+        return Ok(false);
     }
+
     // Dovecot reads a folder again only if its time differs from the one in the index.
     messages.as_file().set_modified(SystemTime::now())?;
     Ok(true)
 }
 
 fn has_lists(folder: &OpenFolder) -> io::Result<bool> {
-    Ok(folder.about(UID_LIST)?.is_some() && !named(folder, INDEX)?.is_empty())
+    Ok(folder.about(UID_LIST)?.is_some() && !names_with_prefix(folder, INDEX)?.is_empty())
 }
 
 fn copy_lists(from: &OpenFolder, to: &OpenFolder) -> io::Result<()> {
@@ -155,11 +176,12 @@ fn copy_lists(from: &OpenFolder, to: &OpenFolder) -> io::Result<()> {
 }
 
 fn remove_lists(folder: &OpenFolder) -> io::Result<()> {
-    remove_all(folder, &named(folder, UID_LIST)?)?;
-    remove_all(folder, &named(folder, INDEX)?)
+    remove_all(folder, &names_with_prefix(folder, UID_LIST)?)?;
+    remove_all(folder, &names_with_prefix(folder, INDEX)?)
 }
 
-/// Numbers the messages in the order of their arrival. Otherwise a delivery would give its own message the first number.
+/// Writes a new list of UIDs, which numbers the messages in the order of their arrival. Otherwise a delivery would give
+/// its own message the first number.
 fn start_anew(folder: &OpenFolder, validity: u32) -> io::Result<()> {
     let mut messages = BTreeSet::new();
     for part in [folder.folder("cur")?, folder.folder("new")?].iter().flatten() {
@@ -169,6 +191,7 @@ fn start_anew(folder: &OpenFolder, validity: u32) -> io::Result<()> {
             unique_parts.filter(|name| !name.is_empty() && !name.starts_with('.') && !name.contains('\n'));
         messages.extend(listable.map(|name| (arrival(name), name.to_owned())));
     }
+
     let first = first_uid(validity) as usize;
     let mut list = format!("3 V{validity} N{} G{:032x}\n", first + messages.len(), rand::random::<u128>());
     list.extend((first..).zip(messages).map(|(uid, (_, name))| format!("{uid} :{name}\n")));
@@ -184,48 +207,51 @@ fn arrival(name: &str) -> [Option<u64>; 2] {
 /// Keeps a folder's own lists if it may have keywords that are nowhere else.
 fn keep_further_keywords(folder: &OpenFolder) -> io::Result<()> {
     let keywords = read_small(folder, KEYWORDS)?.iter().filter(|byte| **byte == b'\n').count();
-    // If they are kept already, this is a repetition, and the lists here are not the folder's own.
+    // If lists are kept already, this is a repetition, and the lists here are not the folder's own.
     if keywords < LETTERS || !has_lists(folder)? || folder.about(FORMER_LISTS)?.is_some() {
         return Ok(());
     }
-    let half = format!("{FORMER_LISTS}.new");
-    remove(&folder.entry(&half))?;
-    DirBuilder::new().mode(0o700).create(folder.entry(&half))?;
-    let former = folder.existing_folder(&half)?;
+
+    let temporary = format!("{FORMER_LISTS}.new");
+    remove(&folder.entry(&temporary))?;
+    DirBuilder::new().mode(0o700).create(folder.entry(&temporary))?;
+    let former = folder.existing_folder(&temporary)?;
     give_to_owner(folder, former.as_file())?;
     copy_lists(folder, &former)?;
+
     rustix::fs::syncfs(former.as_file())?;
-    std::fs::rename(folder.entry(&half), folder.entry(FORMER_LISTS))?;
+    std::fs::rename(folder.entry(&temporary), folder.entry(FORMER_LISTS))?;
     folder.as_file().sync_all()
 }
 
-/// The last UIDVALIDITY that an account has given to a folder; 0 if it does not say.
-fn counter(mailbox: &OpenFolder) -> io::Result<u32> {
+/// The last UIDVALIDITY that an account has given to a folder; 0 if none is recorded.
+fn read_counter(mailbox: &OpenFolder) -> io::Result<u32> {
     let value = |name: &OsString| u32::from_str_radix(name.to_str()?.rsplit_once('.')?.1, 16).ok();
-    Ok(named(mailbox, COUNTER)?.iter().filter_map(value).max().unwrap_or(0))
+    Ok(names_with_prefix(mailbox, COUNTER)?.iter().filter_map(value).max().unwrap_or(0))
 }
 
-/// Dovecot may run meanwhile: it looks for the highest value when the one that it expects is gone.
+/// Records an account's last UIDVALIDITY. Dovecot may run meanwhile: it looks for the highest value when the one that
+/// it expects is gone.
 fn set_counter(mailbox: &OpenFolder, value: u32) -> io::Result<()> {
     let name = format!("{COUNTER}.{value:08x}");
     let (same, others): (Vec<_>, Vec<_>) =
-        named(mailbox, COUNTER)?.into_iter().partition(|known| known == name.as_str());
+        names_with_prefix(mailbox, COUNTER)?.into_iter().partition(|known| known == name.as_str());
     if same.is_empty() {
         create(mailbox, &name, b"")?;
     }
     remove_all(mailbox, &others)
 }
 
-/// When an account's inbox last changed, seconds since the Unix epoch.
+/// When an account's inbox last changed, in seconds since the Unix epoch.
 fn changed_s(mailbox: &OpenFolder) -> io::Result<u64> {
     let inbox = [mailbox.about("new")?, mailbox.about("cur")?];
     Ok(inbox.iter().flatten().filter_map(|about| u64::try_from(about.mtime()).ok()).max().unwrap_or(0))
 }
 
-/// The entries whose names begin with this.
-fn named(folder: &OpenFolder, start: &str) -> io::Result<Vec<OsString>> {
+/// The names in a folder that begin with `prefix`.
+fn names_with_prefix(folder: &OpenFolder, prefix: &str) -> io::Result<Vec<OsString>> {
     let mut names = folder.names()?;
-    names.retain(|name| name.as_bytes().starts_with(start.as_bytes()));
+    names.retain(|name| name.as_bytes().starts_with(prefix.as_bytes()));
     Ok(names)
 }
 

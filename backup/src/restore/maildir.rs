@@ -29,7 +29,7 @@ pub(super) fn has_messages(name: &OsStr) -> bool {
     name == "cur" || name == "new"
 }
 
-/// Index files that the mail server makes from the messages. The present ones are right.
+/// Whether this is an index file, which the mail server makes from the messages. The present index files are right.
 pub(super) fn is_index(name: &OsStr) -> bool {
     let name = name.as_bytes();
     name.starts_with(b"dovecot") || name.starts_with(b"maildir")
@@ -38,7 +38,8 @@ pub(super) fn is_index(name: &OsStr) -> bool {
 /// The part of a file's name that identifies the message.
 pub(super) fn message_id(name: &OsStr) -> &[u8] {
     let name = name.as_bytes();
-    &name[..name.iter().position(|b| matches!(b, b':' | b',')).unwrap_or(name.len())]
+    let end = name.iter().position(|byte| matches!(byte, b':' | b',')).unwrap_or(name.len());
+    &name[..end]
 }
 
 /// The messages of one Maildir.
@@ -65,8 +66,8 @@ pub(super) fn undeleted_messages(mailbox: &OpenFolder) -> io::Result<MessageIds>
     Ok(all)
 }
 
-/// Whether an entry of a Maildir belongs to what a person means by another one: `cur` stands for the whole inbox, and
-/// a folder includes its subfolders.
+/// Whether the entry `name` of a Maildir belongs to what a person means by `wanted`: `cur` stands for the whole inbox,
+/// and a folder includes its subfolders.
 pub(super) fn belongs_to(name: &OsStr, wanted: &OsStr) -> bool {
     match wanted.as_bytes() {
         b"cur" => PARTS.iter().any(|part| name == *part) || name == KEYWORDS,

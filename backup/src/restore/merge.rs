@@ -24,11 +24,12 @@ const NAME_MAX: usize = 255;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MergeResult {
     pub added: u64,
-    /// Those of the added files that are messages.
+    /// How many of the added files are messages.
     pub messages: u64,
-    /// Files that existed already.
+    /// How many files existed already.
+    #[deprecated = "there=>existing"]
     pub there: u64,
-    /// Files that existed with other content. The restored ones were stored beside them.
+    /// How many files existed with other content. The restored ones were stored beside them.
     pub beside: u64,
     /// Databases that were not touched, by their paths from the merged folder.
     pub left_alone: BTreeSet<NamedDatabase>,
@@ -45,36 +46,38 @@ impl std::ops::AddAssign for MergeResult {
 }
 
 /// A name in a folder.
-type Named<'a> = (&'a OpenFolder, &'a OsStr);
+type NameInFolder<'a> = (&'a OpenFolder, &'a OsStr);
 
 /// Merges `from` into `into`, on the same file system. A restored file that differs is stored beside the present one,
 /// with `label` in its name. The service may run meanwhile; an interrupted merge can be repeated.
 pub fn merge(from: &OpenFolder, into: &OpenFolder, label: &str) -> io::Result<MergeResult> {
     // A name must not become durable before its content: a repeated merge would take the empty file for the message.
     rustix::fs::syncfs(from.as_file())?;
-    let mut done = MergeResult::default();
-    let mut at = PathBuf::new();
+
+    let mut result = MergeResult::default();
+    let mut current_path = PathBuf::new();
     // A restore that is cancelled must not delete its files while they move.
     let _merging = MERGING.read();
-    match merge_folder(from, into, label, &mut at, &mut done) {
-        Ok(()) => Ok(done),
-        Err(e) => Err(io::Error::new(e.kind(), format!("can't merge /{}: {e}", at.display()))),
+    match merge_folder(from, into, label, &mut current_path, &mut result) {
+        Ok(()) => Ok(result),
+        Err(e) => Err(io::Error::new(e.kind(), format!("can't merge /{}: {e}", current_path.display()))),
     }
 }
 
-/// After an error, `at` is the path of what has failed.
+/// Merges one folder and all below it. After an error, `current_path` is the path of what has failed.
 fn merge_folder(
     from: &OpenFolder,
     into: &OpenFolder,
     label: &str,
-    at: &mut PathBuf,
-    done: &mut MergeResult,
+    current_path: &mut PathBuf,
+    result: &mut MergeResult,
 ) -> io::Result<()> {
-    let mail = maildir::is_maildir(into)?;
-    if mail {
-        // Before the folders move: a repeated merge would no longer see which were missing.
+    let is_maildir = maildir::is_maildir(into)?;
+    if is_maildir {
+        // This comes before the folders move: a repeated merge would no longer see which were missing.
         subscribe_missing(from, into)?;
     }
+
     let mut names = from.names()?;
     names.retain(|name| !is_not_service_data(name));
 
@@ -83,10 +86,10 @@ fn merge_folder(
     for database in databases_of(from, into, &names)? {
         names.retain(|name| !database.has(name));
         if may_come_back(&database) && add_database(&database, from, into)? {
-            done.added += database.sides[1].members.len() as u64;
+            result.added += database.sides[1].members.len() as u64;
             changed = true;
         } else {
-            done.left_alone.insert(NamedDatabase::of(&database, at));
+            result.left_alone.insert(NamedDatabase::of(&database, current_path));
         }
     }
 
@@ -94,28 +97,31 @@ fn merge_folder(
         let new = (from, name.as_os_str());
         let old = (into, name.as_os_str());
         let folder = from.folder(name)?;
-        if mail
-            && ((folder.is_some() && maildir::has_messages(name)) || maildir::is_index(name) || name == "tmp")
-        {
+        let holds_messages = folder.is_some() && maildir::has_messages(name);
+        if is_maildir && (holds_messages || maildir::is_index(name) || name == "tmp") {
             continue;
         }
-        at.push(name);
+
+        current_path.push(name);
         if into.about(name)?.is_none() {
-            done.added += count(new)?;
-            done.messages += folder.as_ref().map_or(Ok(0), count_messages)?;
+            result.added += count_files(new)?;
+            if let Some(folder) = &folder {
+                result.messages += count_messages(folder)?;
+            }
             rename(new, old)?;
             changed = true;
         } else if let Some((folder, present)) = folder.zip(into.folder(name)?) {
-            merge_folder(&folder, &present, label, at, done)?;
-        } else if (mail && name == SUBSCRIPTIONS) || is_same(new, old)? {
-            done.there += 1;
+            merge_folder(&folder, &present, label, current_path, result)?;
+        } else if (is_maildir && name == SUBSCRIPTIONS) || is_same(new, old)? {
+            result.there += 1;
         } else {
-            changed |= put_beside(new, into, label, done)?;
+            changed |= put_beside(new, into, label, result)?;
         }
-        at.pop();
+        current_path.pop();
     }
-    if mail {
-        merge_messages(from, into, done)?;
+
+    if is_maildir {
+        merge_messages(from, into, result)?;
     }
     if changed {
         into.as_file().sync_all()?;
@@ -142,10 +148,12 @@ fn add_database(database: &Database, from: &OpenFolder, into: &OpenFolder) -> io
         if database.is_anchor(name) && !moved.is_empty() {
             into.as_file().sync_all()?;
         }
+
         let inode = from.hold(name)?.about.ino();
         match renameat_with(from.as_file(), name, into.as_file(), name, RenameFlags::NOREPLACE) {
             Ok(()) => moved.push((name, inode)),
             Err(Errno::EXIST) => {
+                // Take back the logs that were moved, unless the service has replaced them.
                 for (name, inode) in moved {
                     if into.about(name)?.is_some_and(|about| about.ino() == inode) {
                         rename((into, name), (from, name))?;
@@ -159,44 +167,55 @@ fn add_database(database: &Database, from: &OpenFolder, into: &OpenFolder) -> io
     Ok(true)
 }
 
-fn rename((from, name): Named<'_>, (into, new_name): Named<'_>) -> io::Result<()> {
+fn rename((from, name): NameInFolder<'_>, (into, new_name): NameInFolder<'_>) -> io::Result<()> {
     std::fs::rename(from.entry(name), into.entry(new_name))
 }
 
 /// Number of files at or below a name.
-fn count((above, name): Named<'_>) -> io::Result<u64> {
+fn count_files((above, name): NameInFolder<'_>) -> io::Result<u64> {
     let Some(folder) = above.folder(name)? else { return Ok(1) };
-    folder.names()?.iter().map(|name| count((&folder, name))).sum()
+    folder.names()?.iter().map(|name| count_files((&folder, name))).sum()
 }
 
 fn count_messages(folder: &OpenFolder) -> io::Result<u64> {
     let mut count = if maildir::is_maildir(folder)? { maildir::messages(folder)?.len() as u64 } else { 0 };
     for name in folder.names()?.iter().filter(|name| !maildir::has_messages(name)) {
-        count += folder.folder(name)?.as_ref().map_or(Ok(0), count_messages)?;
+        if let Some(subfolder) = folder.folder(name)? {
+            count += count_messages(&subfolder)?;
+        }
     }
     Ok(count)
 }
 
 /// A name with an ending. If that is too long, the name loses its last characters.
 pub(super) fn with_ending(name: &OsStr, ending: &str) -> OsString {
-    let most = name.len().min(NAME_MAX - ending.len());
-    let kept =
-        name.to_str().and_then(|text| (0..=most).rfind(|end| text.is_char_boundary(*end))).unwrap_or(most);
+    let length_max = name.len().min(NAME_MAX - ending.len());
+    let kept = name
+        .to_str()
+        .and_then(|text| (0..=length_max).rfind(|end| text.is_char_boundary(*end)))
+        .unwrap_or(length_max);
     OsStr::from_bytes(&[&name.as_bytes()[..kept], ending.as_bytes()].concat()).to_owned()
 }
 
-fn put_beside(new: Named<'_>, into: &OpenFolder, label: &str, done: &mut MergeResult) -> io::Result<bool> {
+/// Stores a restored entry under a free name with `label` in it. Returns whether `into` has changed.
+fn put_beside(
+    new: NameInFolder<'_>,
+    into: &OpenFolder,
+    label: &str,
+    result: &mut MergeResult,
+) -> io::Result<bool> {
     for number in 0_u32.. {
-        let more = if number == 0 { String::new() } else { format!("-{number}") };
-        let name = with_ending(new.1, &format!(".restored-{label}{more}"));
+        let suffix = if number == 0 { String::new() } else { format!("-{number}") };
+        let name = with_ending(new.1, &format!(".restored-{label}{suffix}"));
         if into.about(&name)?.is_none() {
-            done.beside += count(new)?;
+            result.beside += count_files(new)?;
             rename(new, (into, &name))?;
             return Ok(true);
         }
-        // From an interrupted run or an earlier restore.
+
+        // An interrupted run or an earlier restore may have stored the same file.
         if is_same(new, (into, &name))? {
-            done.beside += 1;
+            result.beside += 1;
             return Ok(false);
         }
     }
@@ -204,7 +223,7 @@ fn put_beside(new: Named<'_>, into: &OpenFolder, label: &str, done: &mut MergeRe
 }
 
 /// Whether two names are equal files or equal links.
-fn is_same((one, name): Named<'_>, (other, other_name): Named<'_>) -> io::Result<bool> {
+fn is_same((one, name): NameInFolder<'_>, (other, other_name): NameInFolder<'_>) -> io::Result<bool> {
     let Some((a, b)) = one.about(name)?.zip(other.about(other_name)?) else { return Ok(false) };
     if a.is_symlink() && b.is_symlink() {
         return Ok(std::fs::read_link(one.entry(name))? == std::fs::read_link(other.entry(other_name))?);
@@ -212,6 +231,7 @@ fn is_same((one, name): Named<'_>, (other, other_name): Named<'_>) -> io::Result
     if !a.is_file() || !b.is_file() || a.len() != b.len() {
         return Ok(false);
     }
+
     let mut a = one.file(name, false)?.take(a.len());
     let mut b = other.file(other_name, false)?.take(b.len());
     let mut left = vec![0; 64 << 10];
@@ -227,19 +247,20 @@ fn is_same((one, name): Named<'_>, (other, other_name): Named<'_>) -> io::Result
     }
 }
 
-fn merge_messages(from: &OpenFolder, into: &OpenFolder, done: &mut MergeResult) -> io::Result<()> {
+fn merge_messages(from: &OpenFolder, into: &OpenFolder, result: &mut MergeResult) -> io::Result<()> {
     let mut known = maildir::messages(into)?;
     for folder in ["cur", "new"] {
         let Some(source) = from.folder(folder)? else { continue };
         let target = into.existing_folder(folder)?;
-        let (missing, there): (Vec<OsString>, Vec<OsString>) =
+        let (missing, existing): (Vec<OsString>, Vec<OsString>) =
             source.names()?.into_iter().partition(|name| known.insert(maildir::message_id(name).to_vec()));
-        done.there += there.len() as u64;
+        result.there += existing.len() as u64;
+
         let letters = KeywordLetters::assign(from, into, &missing)?;
         for name in missing {
             rename((&source, &name), (&target, &letters.renamed(&name)))?;
-            done.added += 1;
-            done.messages += 1;
+            result.added += 1;
+            result.messages += 1;
         }
         target.as_file().sync_all()?;
     }

@@ -11,9 +11,9 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 
-/// Bytes for the names of a file's extended attributes: the most that Linux returns.
+/// The size of the buffer for the names of a file's extended attributes: the most that Linux returns.
 const NAMES_MAX: usize = 64 << 10;
-/// Threads that give files their metadata, which takes seven system calls for each.
+/// How many threads give files their metadata, which takes seven system calls for each file.
 const THREADS: usize = 4;
 
 pub(super) fn file_type(kind: EntryKind) -> FileType {
@@ -28,7 +28,8 @@ pub(super) fn file_type(kind: EntryKind) -> FileType {
     }
 }
 
-/// Applies what a snapshot has recorded to the entries at these paths below `root`. A folder must come after its content.
+/// Applies what a snapshot has recorded to the entries at these paths below `root`. A folder must come after its
+/// content.
 pub(super) fn apply_all(
     session: &ReadSession,
     root: &OpenFolder,
@@ -44,10 +45,12 @@ pub(super) fn apply_all(
         entries.iter().partition(|(_, entry)| entry.kind == EntryKind::Dir);
 
     std::thread::scope(|scope| {
-        let threads = Vec::from_iter(files.chunks(files.len().div_ceil(THREADS).max(1)).map(|chunk| {
+        let files_per_thread = files.len().div_ceil(THREADS).max(1);
+        let mut threads = Vec::new();
+        for chunk in files.chunks(files_per_thread) {
             let session = session.another();
-            scope.spawn(move || apply_each(&session, chunk))
-        }));
+            threads.push(scope.spawn(move || apply_each(&session, chunk)));
+        }
         threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
     })?;
 
@@ -60,18 +63,26 @@ fn apply(root: &OpenFolder, path: &Path, entry: &Entry) -> io::Result<()> {
     if FileType::from_raw_mode(held.about.mode()) != file_type(entry.kind) {
         return Err(replaced());
     }
-    let extended = entry.extended_attributes.iter().map(|it| (it.name.as_bytes(), it.value.as_slice()));
+
+    let extended = entry
+        .extended_attributes
+        .iter()
+        .map(|attribute| (attribute.name.as_bytes(), attribute.value.as_slice()));
     let metadata = FileMetadata {
         owner: (entry.uid, entry.gid),
         permissions: entry.permissions(),
         extended: extended.collect(),
-        times: Timestamps { last_access: time(&entry.atime), last_modification: time(&entry.mtime) },
+        times: Timestamps {
+            last_access: parse_time(&entry.atime),
+            last_modification: parse_time(&entry.mtime),
+        },
     };
     metadata.give_to(&held)
 }
 
+/// The owner, permissions, extended attributes and times to give a file.
 pub struct FileMetadata<'a> {
-    /// User and group.
+    /// The ids of the user and the group.
     pub owner: (u32, u32),
     pub permissions: u32,
     /// Names and values of extended attributes.
@@ -88,6 +99,7 @@ impl FileMetadata<'_> {
                 if e.kind() == io::ErrorKind::PermissionDenied && !rustix::process::geteuid().is_root() => {}
             changed => changed?,
         }
+
         set_attributes(&path, &self.extended)?;
         if !held.about.is_symlink() {
             std::fs::set_permissions(&path, Permissions::from_mode(self.permissions))?;
@@ -96,19 +108,22 @@ impl FileMetadata<'_> {
     }
 }
 
-/// A file system without extended attributes gets the files all the same.
+/// Sets a file's extended attributes. A file system without them is no error: it gets the files all the same.
 fn set_attributes(path: &Path, extended: &[(&[u8], &[u8])]) -> io::Result<()> {
     let mut names = Vec::with_capacity(NAMES_MAX);
     match rustix::fs::listxattr(path, rustix::buffer::spare_capacity(&mut names)) {
         Err(Errno::NOTSUP) => return Ok(()),
         listed => listed?,
     };
-    // Inherited from a folder, or left by an attempt with another snapshot. Labels of security modules stay.
+
+    // Remove what was inherited from a folder, or left by an attempt with another snapshot. Labels of security modules
+    // stay.
     for name in names.split(|byte| *byte == 0) {
         if name.starts_with(b"user.") || name.starts_with(b"system.posix_acl_") {
             rustix::fs::removexattr(path, name)?;
         }
     }
+
     for &(name, value) in extended {
         match rustix::fs::setxattr(path, name, value, XattrFlags::empty()) {
             Ok(()) | Err(Errno::NOTSUP) => {}
@@ -118,8 +133,8 @@ fn set_attributes(path: &Path, extended: &[(&[u8], &[u8])]) -> io::Result<()> {
     Ok(())
 }
 
-/// A time that no calendar has is not set.
-fn time(text: &str) -> Timespec {
+/// Parses a time of a snapshot. An invalid time gives the value that leaves a file's time unchanged.
+fn parse_time(text: &str) -> Timespec {
     const NS: i128 = 1_000_000_000;
     match text.parse::<jiff::Timestamp>().map(|time| time.as_nanosecond()) {
         Ok(ns) => Timespec { tv_sec: ns.div_euclid(NS) as _, tv_nsec: ns.rem_euclid(NS) as _ },

@@ -1,4 +1,4 @@
-//! Downloads the missing pieces of files, pack by pack, and writes them to their places.
+//! Downloads the missing chunks of files, pack by pack, and writes them to their places.
 
 use super::contents::ZEROS;
 use super::damage::Damage;
@@ -15,11 +15,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Unwanted bytes between two blobs that cost less than another request.
+/// The most unwanted bytes between two blobs that still cost less than another request.
 const GAP_MAX: u64 = 16 << 10;
 /// The smallest hole in a file, in bytes.
 const PAGE: usize = 4096;
-/// Pieces of this many bytes go to the disk while others download, so that the final flush finds little to do.
+/// Chunks of at least this many bytes go to the disk while others download, so that the final flush finds little to do.
 const WRITE_BACK_MIN: usize = 512 << 10;
 
 /// How far a restore is. Holes do not count.
@@ -37,41 +37,49 @@ impl FetchProgress {
         self.kept.load(Ordering::Relaxed) + self.fetched()
     }
 
-    /// How many of them this attempt has downloaded.
+    /// How many of the bytes that are in place this attempt has downloaded.
     pub fn fetched(&self) -> u64 {
         self.fetched.load(Ordering::Relaxed)
     }
 }
 
 /// A place in a file where a blob belongs.
-pub(super) struct Piece {
+pub(super) struct Chunk {
     pub file: Arc<Path>,
     pub offset: u64,
     /// Whether the file has only zeros there, which need not be written again.
     pub is_blank: bool,
 }
 
-/// The pieces that are missing, by blob. Each blob has the number of its first use.
+/// The chunks that are missing, by blob.
 #[derive(Default)]
-pub(super) struct MissingPieces {
-    by_blob: BTreeMap<Location, (usize, Vec<Piece>)>,
+pub(super) struct MissingChunks {
+    by_blob: BTreeMap<Location, BlobUses>,
     count: usize,
+}
+
+/// The chunks that one blob fills.
+struct BlobUses {
+    /// How many chunks were added before the first of these.
+    first_use: usize,
+    chunks: Vec<Chunk>,
 }
 
 /// What the threads of a download share.
 struct Downloads<'a> {
-    missing: &'a MissingPieces,
+    missing: &'a MissingChunks,
     target: &'a OpenFolder,
     progress: &'a FetchProgress,
-    /// The next one is the last.
+    /// The runs that no thread has taken yet. Threads take them from the end.
     runs: Mutex<Vec<Vec<Location>>>,
     damage: &'a Mutex<Damage>,
     failure: Mutex<Option<ResticError>>,
 }
 
-impl MissingPieces {
-    pub fn add(&mut self, blob: Location, piece: Piece) {
-        self.by_blob.entry(blob).or_insert((self.count, Vec::new())).1.push(piece);
+impl MissingChunks {
+    pub fn add(&mut self, blob: Location, chunk: Chunk) {
+        let uses = self.by_blob.entry(blob).or_insert(BlobUses { first_use: self.count, chunks: Vec::new() });
+        uses.chunks.push(chunk);
         self.count += 1;
     }
 
@@ -79,7 +87,7 @@ impl MissingPieces {
         self.count
     }
 
-    /// Downloads and writes all of them. A damaged one is added to `damage`, and does not stop the others.
+    /// Downloads and writes all chunks. A damaged chunk is added to `damage`, and does not stop the others.
     pub fn download(
         self,
         session: &ReadSession,
@@ -89,6 +97,7 @@ impl MissingPieces {
     ) -> Result<(), ResticError> {
         let runs = Mutex::new(self.runs());
         let shared = Downloads { missing: &self, target, progress, runs, damage, failure: Mutex::default() };
+
         std::thread::scope(|scope| {
             for _ in 0..session.downloads_at_once() {
                 let shared = &shared;
@@ -96,7 +105,11 @@ impl MissingPieces {
                 scope.spawn(move || shared.work(session));
             }
         });
-        shared.failure.into_inner().map_or(Ok(()), Err)
+
+        match shared.failure.into_inner() {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 
     /// Groups of blobs that one request fetches; those that are needed first come last.
@@ -107,7 +120,9 @@ impl MissingPieces {
         };
         let blobs: Vec<Location> = self.by_blob.keys().copied().collect();
         let mut runs: Vec<Vec<Location>> = blobs.chunk_by(follows).map(<[_]>::to_vec).collect();
-        runs.sort_by_cached_key(|run| std::cmp::Reverse(run.iter().map(|blob| self.by_blob[blob].0).min()));
+        runs.sort_by_cached_key(|run| {
+            std::cmp::Reverse(run.iter().map(|blob| self.by_blob[blob].first_use).min())
+        });
         runs
     }
 }
@@ -118,7 +133,8 @@ impl Downloads<'_> {
         while let Some(run) = next_run() {
             if let Err(error) = self.fetch(&mut session, &run) {
                 self.failure.lock().get_or_insert(error);
-                return self.runs.lock().clear();
+                self.runs.lock().clear();
+                return;
             }
         }
     }
@@ -133,11 +149,14 @@ impl Downloads<'_> {
             let (Err(ResticError::Damaged(_)), Some(blob)) = (&fetched, run.get(written)) else {
                 return fetched;
             };
+
             // Another pack may have the same blob.
             match session.blob(blob.id) {
-                Err(ResticError::Damaged(why)) => {
+                Err(ResticError::Damaged(reason)) => {
                     let mut damage = self.damage.lock();
-                    self.missing.by_blob[blob].1.iter().for_each(|piece| damage.add_file(&piece.file, &why));
+                    for chunk in &self.missing.by_blob[blob].chunks {
+                        damage.add_file(&chunk.file, &reason);
+                    }
                 }
                 content => self.write(blob, &content?)?,
             }
@@ -149,22 +168,25 @@ impl Downloads<'_> {
         if self.failure.lock().is_some() {
             return Err(ResticError::Cancelled);
         }
-        for piece in &self.missing.by_blob[blob].1 {
-            write_piece(self.target, piece, content).map_err(|e| ResticError::of_file(&piece.file, e))?;
+        for chunk in &self.missing.by_blob[blob].chunks {
+            write_chunk(self.target, chunk, content).map_err(|e| ResticError::of_file(&chunk.file, e))?;
             self.progress.fetched.fetch_add(blob.size(), Ordering::Relaxed);
         }
         Ok(())
     }
 }
 
-/// Whole pages of zeros at either end are not written, so that a hole that the piece reaches into stays one.
-fn write_piece(target: &OpenFolder, piece: &Piece, content: &[u8]) -> io::Result<()> {
-    let is_hole = |page: &&[u8]| piece.is_blank && **page == ZEROS[..PAGE];
+/// Writes a chunk. Whole pages of zeros at either end are left out, so that a hole that the chunk reaches into stays a
+/// hole.
+fn write_chunk(target: &OpenFolder, chunk: &Chunk, content: &[u8]) -> io::Result<()> {
+    let is_hole = |page: &&[u8]| chunk.is_blank && **page == ZEROS[..PAGE];
     let start = content.chunks(PAGE).take_while(is_hole).count() * PAGE;
     let end = content.len() - content[start..].rchunks(PAGE).take_while(is_hole).count() * PAGE;
-    let file = target.file(&piece.file, true)?;
-    let offset = piece.offset + start as u64;
+
+    let file = target.file(&chunk.file, true)?;
+    let offset = chunk.offset + start as u64;
     file.write_all_at(&content[start..end], offset)?;
+
     // For dirty pages this advice starts the write-back, without waiting for it.
     if end - start >= WRITE_BACK_MIN
         && let Err(error) = fadvise(&file, offset, NonZeroU64::new((end - start) as u64), Advice::DontNeed)

@@ -17,7 +17,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ReplacedPart {
     pub path: PathBuf,
-    /// The entries of its folder that go with it, such as a database's log. Each exists in at least one set of files.
+    /// The entries of the same folder that go with `path`, such as a database's log. Each exists in at least one set of
+    /// files.
     names: BTreeSet<OsString>,
 }
 
@@ -27,7 +28,7 @@ impl ReplacedPart {
         let root = OpenFolder::open(root)?;
         let next = OpenFolder::open(next)?;
 
-        // If the folder that should have it is missing, that folder comes back.
+        // If the folder that should contain the path is missing, that whole folder comes back.
         let mut path = path;
         while let Some(above) = path.parent()
             && root.folder(above)?.is_none()
@@ -41,6 +42,7 @@ impl ReplacedPart {
         let mut sides = [CopySide::read(&mut present_tree, folder)?, CopySide::read(&mut next_tree, folder)?];
         let database = database_with(&mut sides, name)?;
         let is_mail = maildir::is_maildir(&root.existing_folder(folder)?)?;
+
         let goes_along = |other: &&OsString| {
             *other == name
                 || database.as_ref().is_some_and(|database| database.has(other))
@@ -56,11 +58,13 @@ impl ReplacedPart {
     pub fn move_out(&self, root: &Path, aside: &Path, step: Step<'_>) -> io::Result<()> {
         let root = OpenFolder::open(root)?;
         let folder = split(&self.path)?.0;
+
         step()?;
         let mut to = root.existing_folder("")?;
         for name in aside {
             to = make_folder(&to, name)?;
         }
+
         // An undo may have to bring these folders back too.
         let mut from = root;
         for name in folder {
@@ -82,6 +86,7 @@ impl ReplacedPart {
         let folder = split(&self.path)?.0;
         let Some(from) = OpenFolder::open(source)?.folder(folder)? else { return Ok(()) };
         let to = OpenFolder::open(root)?.existing_folder(folder)?;
+
         for name in self.names_in(&from)? {
             step()?;
             put_in_place(&from.entry(&name), &to.entry(""), &name)?;
@@ -90,13 +95,13 @@ impl ReplacedPart {
         to.as_file().sync_all()
     }
 
-    /// Whether any of its files are below `aside`.
+    /// Whether any of the part's files are below `aside`.
     pub fn is_in(&self, aside: &Path) -> io::Result<bool> {
         let Some(folder) = OpenFolder::open(aside)?.folder(split(&self.path)?.0)? else { return Ok(false) };
         Ok(!folder.names()?.is_empty())
     }
 
-    /// Those of its names that a folder has. A service can write the journal, so no name is taken from there.
+    /// The part's names that a folder has. A service can write the journal, so no name is taken from there.
     fn names_in(&self, folder: &OpenFolder) -> io::Result<Vec<OsString>> {
         let mut names = folder.names()?;
         names.retain(|name| self.names.contains(name));

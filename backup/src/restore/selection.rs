@@ -43,9 +43,9 @@ pub(super) trait Visitor {
     fn enter(&mut self, path: &Path) -> Result<(), ResticError>;
 
     /// The list of a folder's entries is damaged in a snapshot. The walk goes on with what the others have.
-    fn damaged_folder(&mut self, path: &Path, why: String);
+    fn damaged_folder(&mut self, path: &Path, reason: String);
 
-    /// A database is left out, because a merge must not touch it. Its path is one from the volume's root.
+    /// A database is left out, because a merge must not touch it. Its path is relative to the volume's root.
     fn left_alone(&mut self, database: NamedDatabase);
 
     fn leave(&mut self, _path: &Path, _folder: Entry) -> Result<(), ResticError> {
@@ -59,34 +59,39 @@ pub(super) trait Visitor {
 /// An entry of a folder in one or more snapshots.
 #[derive(Clone)]
 pub(super) struct Child {
-    /// As it is in the newest snapshot that has it.
+    /// The entry as it is in the newest snapshot that has it.
     pub entry: Entry,
-    /// Of a folder: its different versions, the newest first.
+    /// If the entry is a folder, its different versions, the newest first.
     pub trees: Vec<BlobName>,
 }
 
-/// The entries of a folder, sorted. Where they are `messages`, names that differ only in their flags are the same. A
-/// version of the folder that is damaged is left out, and the reason put into `damage`.
+/// The entries of a folder, sorted. With `are_messages`, names that differ only in their flags are the same. A
+/// version of the folder that is damaged is left out, and the reason is put into `damage`.
 pub(super) fn children(
     session: &mut ReadSession,
     trees: &[BlobName],
-    messages: bool,
+    are_messages: bool,
     damage: &mut Option<String>,
 ) -> Result<Vec<Child>, ResticError> {
     let mut all: BTreeMap<Vec<u8>, Child> = BTreeMap::new();
     for tree in trees {
         let entries = match session.tree(*tree) {
-            Err(ResticError::Damaged(why)) => {
-                damage.get_or_insert(why);
+            Err(ResticError::Damaged(reason)) => {
+                damage.get_or_insert(reason);
                 continue;
             }
             entries => entries?,
         };
+
         for entry in entries {
-            let key = if messages { maildir::message_id(&entry.name) } else { entry.name.as_bytes() };
+            let key = if are_messages { maildir::message_id(&entry.name) } else { entry.name.as_bytes() };
             let subtree = entry.subtree;
             let child = all.entry(key.to_vec()).or_insert(Child { entry, trees: Vec::new() });
-            child.trees.extend(subtree.filter(|subtree| !child.trees.contains(subtree)));
+            if let Some(subtree) = subtree
+                && !child.trees.contains(&subtree)
+            {
+                child.trees.push(subtree);
+            }
         }
     }
     Ok(all.into_values().collect())
@@ -128,6 +133,7 @@ pub(super) fn walk(
         has_messages: false,
         is_in_database: false,
     };
+
     let mut walk = Walk { session, merged: selection.present.as_ref(), visitor };
     let entries = walk.children(root.path, &selection.trees, false)?;
     walk.folder(root, entries)
@@ -142,17 +148,17 @@ struct Walk<'a, V> {
 /// A folder on the walk.
 struct Level<'a> {
     path: &'a Path,
-    /// Its versions, the newest first.
+    /// The folder's versions, the newest first.
     trees: &'a [BlobName],
     /// The rest of the selected path.
     wanted: &'a [&'a OsStr],
-    /// The folder into which it will be merged, if that exists.
+    /// The present folder into which this one will be merged, if that exists.
     present: Option<OpenFolder>,
-    /// Inside a mailbox of which only deleted messages are wanted: those that are not deleted.
+    /// The messages that are not deleted, inside a mailbox of which only deleted messages are wanted.
     kept: Option<&'a MessageIds>,
-    /// Whether its entries are messages.
+    /// Whether the folder's entries are messages.
     has_messages: bool,
-    /// Whether it is part of a database that comes back as a whole.
+    /// Whether the folder is part of a database that comes back as a whole.
     is_in_database: bool,
 }
 
@@ -161,12 +167,12 @@ impl<V: Visitor> Walk<'_, V> {
         &mut self,
         path: &Path,
         trees: &[BlobName],
-        messages: bool,
+        are_messages: bool,
     ) -> Result<Vec<Child>, ResticError> {
         let mut damage = None;
-        let entries = children(self.session, trees, messages, &mut damage)?;
-        if let Some(why) = damage {
-            self.visitor.damaged_folder(path, why);
+        let entries = children(self.session, trees, are_messages, &mut damage)?;
+        if let Some(reason) = damage {
+            self.visitor.damaged_folder(path, reason);
         }
         Ok(entries)
     }
@@ -182,9 +188,10 @@ impl<V: Visitor> Walk<'_, V> {
         let mut folder = RestoredFolder { session: self.session, path, trees };
         let next = wanted.first().copied();
         let mut coming_back = Vec::new();
+
         match (self.merged, next) {
             _ if level.is_in_database => {}
-            // These are no database, and may be a million files.
+            // Messages are no database, and may be a million files.
             _ if level.has_messages => {}
             (Some(merged), _) => {
                 let in_volume = path.strip_prefix(&merged.in_snapshot).unwrap_or(path);
@@ -202,21 +209,25 @@ impl<V: Visitor> Walk<'_, V> {
             }
             (None, None) => {}
         }
+
         narrow(entries, wanted);
         Ok((wanted, coming_back))
     }
 
+    /// Passes the selected `entries` of a folder, and all below them, to the visitor.
     fn folder(&mut self, mut level: Level<'_>, mut entries: Vec<Child>) -> Result<(), ResticError> {
         let path = level.path;
         let failed = |e| ResticError::of_file(path, e);
         if let Some(merged) = self.merged.filter(|merged| merged.in_snapshot == path) {
             level.present = Some(OpenFolder::open(&merged.root).map_err(failed)?);
         }
+
         let only_deleted = self.merged.is_some_and(|merged| merged.only_deleted);
         let is_mail = self.merged.is_some() && is_maildir(&entries);
         let (wanted, databases) = self.select(&level, &mut entries)?;
         let Level { present, kept, is_in_database, .. } = level;
-        // Messages that need not be restored into this Maildir.
+
+        // Leave out what a merge would drop. `known` has the messages that need not be restored into this Maildir.
         let mut known = MessageIds::new();
         let mut undeleted = None;
         if let Some(present) = &present {
@@ -232,6 +243,7 @@ impl<V: Visitor> Walk<'_, V> {
             }
         }
         let kept = kept.or(undeleted.as_ref());
+
         self.visitor.content(path, &entries)?;
         for Child { entry, trees } in entries {
             self.session.ensure_wanted()?;
@@ -240,9 +252,10 @@ impl<V: Visitor> Walk<'_, V> {
                 self.visitor.visit(&path, entry)?;
                 continue;
             }
+
             let wanted = wanted.get(1..).unwrap_or_default();
             let has_messages = is_mail && maildir::has_messages(&entry.name);
-            // Deliveries that were under way.
+            // `tmp` has only deliveries that were under way.
             let trees = if is_mail && entry.name == "tmp" { &[] } else { trees.as_slice() };
             let mut inside = self.children(&path, trees, has_messages)?;
             if has_messages {
@@ -251,10 +264,13 @@ impl<V: Visitor> Walk<'_, V> {
                     !kept.is_some_and(|kept| kept.contains(id)) && known.insert(id.to_vec())
                 });
             }
-            let present = present.as_ref().map(|present| present.folder(&entry.name));
-            let present = present.transpose().map_err(failed)?.flatten();
+
+            let present = match &present {
+                Some(present) => present.folder(&entry.name).map_err(failed)?,
+                None => None,
+            };
             self.visitor.enter(&path)?;
-            let is_in_database = is_in_database || databases.iter().any(|it| it.has(&entry.name));
+            let is_in_database = is_in_database || databases.iter().any(|database| database.has(&entry.name));
             let level = Level { path: &path, trees, wanted, present, kept, has_messages, is_in_database };
             self.folder(level, inside)?;
             self.visitor.leave(&path, entry)?;

@@ -10,7 +10,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use thermidor_host::durable_file::{names_in, sync_dir};
 
-/// Ends an exchange for good. Of the files that it has set aside, those stay that are not also in use.
+/// Ends an exchange for good. Of the files that it has set aside, only those stay that are not also in use.
 pub fn keep_only_changes(root: &Path) -> io::Result<()> {
     discard_restored(root)?;
     let open = OpenFolder::open(root)?;
@@ -19,13 +19,15 @@ pub fn keep_only_changes(root: &Path) -> io::Result<()> {
     {
         fs::remove_dir(open.entry(BEFORE))?;
     }
+
     remove(&root.join(JOURNAL_NEW))?;
     remove(&root.join(JOURNAL))?;
     sync_dir(root)?;
     move_up_earlier(root)
 }
 
-/// Lets the earlier set take the place of one that has no files. No journal may describe that one any more.
+/// Lets the earlier set of files take the place of a newer set that has no files. No journal may describe the newer set
+/// any more.
 pub(super) fn move_up_earlier(root: &Path) -> io::Result<()> {
     let aside = root.join(BEFORE);
     let between = root.join(EARLIER);
@@ -64,8 +66,8 @@ fn remove_shared(aside: &OpenFolder, in_use: Option<&OpenFolder>) -> io::Result<
     Ok(aside.names()?.is_empty())
 }
 
-/// Lets the exchange that follows set aside again what an earlier one has left, which it would delete. Does nothing once
-/// that exchange has begun.
+/// Lets the exchange that follows set aside again what an earlier exchange has left, which it would otherwise delete.
+/// Does nothing once the exchange that follows has begun.
 pub fn carry_set_aside(root: &Path, restore: u64, restored: &Path) -> io::Result<()> {
     if !can_begin(root, restore, restored)? || !is_folder(&root.join(BEFORE))? {
         return Ok(());
@@ -99,16 +101,20 @@ mod tests {
         let aside = dir.path().join(BEFORE);
         fs::create_dir(root.join("box")).unwrap();
         fs::write(root.join("box/old"), "old").unwrap();
+
         go_back(root, 1);
         assert!(!aside.exists(), "nothing was written");
+
         for (number, text) in [(2, "first"), (3, "second")] {
             fs::write(root.join("box/new"), text).unwrap();
             go_back(root, number);
         }
+
         // Nothing was written before this one, so it adds no set.
         go_back(root, 4);
         assert_eq!(count_sets_aside(root).unwrap(), 2);
-        // As at the end of the restore of one path.
+
+        // The restore of one path ends with this call.
         delete_kept_files(root).unwrap();
         let read = |folder: &Path| fs::read_to_string(folder.join("box/new")).unwrap();
         assert_eq!([read(&aside.join(EARLIER)), read(&aside)], ["first", "second"]);

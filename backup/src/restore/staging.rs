@@ -29,10 +29,10 @@ pub fn staging(root: &Path) -> io::Result<PathBuf> {
     ensure_staging(root)
 }
 
-/// Waits until an attempt that was given up has stopped writing.
+/// Removes the staging folder. Waits until an attempt that was given up has stopped writing.
 fn remove_staging(root: &Path) -> io::Result<()> {
     let dir = root.join(STAGING);
-    let _alone = FolderClaim::wait_for(&dir);
+    let _claim = FolderClaim::wait_for(&dir);
     ensure_no_interrupted_exchange(root)?;
     remove(&dir)
 }
@@ -65,7 +65,8 @@ pub fn delete_kept_files(root: &Path) -> io::Result<()> {
     if is_there(&root.join(JOURNAL))? {
         delete_set_aside(root)?;
     }
-    // The journal goes last, since it describes the other two.
+
+    // The journal goes last, since it describes the staged files and those that are set aside.
     sync_dir(root)?;
     remove(&root.join(JOURNAL_NEW))?;
     remove(&root.join(JOURNAL))?;
@@ -73,5 +74,5 @@ pub fn delete_kept_files(root: &Path) -> io::Result<()> {
     move_up_earlier(root)
 }
 
-/// Held for reading by each merge, whose thread goes on after its restore was cancelled.
+/// Each merge holds this lock for reading, because its thread goes on after its restore was cancelled.
 pub(super) static MERGING: parking_lot::RwLock<()> = parking_lot::RwLock::new(());

@@ -27,7 +27,7 @@ pub struct ExchangeResult {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Phase {
-    /// The kept files become the ones to use (undo).
+    /// The kept files become the ones to use, for an undo.
     Turn,
     /// The present files are moved aside.
     Out,
@@ -45,7 +45,7 @@ struct Journal {
     restore: Option<u64>,
     turn: u32,
     phase: Phase,
-    /// `None`: all files are exchanged.
+    /// The part that is exchanged; `None` if all files are.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     part: Option<ReplacedPart>,
 }
@@ -59,24 +59,24 @@ impl Journal {
         }
     }
 
-    /// The same as a whole path, if that folder exists.
+    /// The whole path of the folder with the files that are set aside, if that folder exists.
     fn aside_in(&self, root: &Path) -> io::Result<Option<PathBuf>> {
         let aside = root.join(self.aside());
         Ok((is_folder(&root.join(BEFORE))? && is_folder(&aside)?).then_some(aside))
     }
 
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         self.phase == Phase::Done
     }
 
-    /// Whether the journal is about this restore. One without a number is, unless it is finished and restored files are
-    /// waiting: these came later.
-    fn is_of(&self, restore: u64, root: &Path, restored: &Path) -> io::Result<bool> {
+    /// Whether the journal is about this restore. A journal without a number counts as its own, unless it is finished
+    /// and restored files are waiting: these came later.
+    fn belongs_to(&self, restore: u64, root: &Path, restored: &Path) -> io::Result<bool> {
         match self.restore {
             Some(number) => Ok(number == restore),
-            None if !self.is_over() => Ok(true),
+            None if !self.is_finished() => Ok(true),
             None => Ok(match source(root, restored) {
-                Ok(waiting) => data_in(&waiting)?.is_empty(),
+                Ok(waiting) => data_names(&waiting)?.is_empty(),
                 Err(_) => true,
             }),
         }
@@ -85,8 +85,8 @@ impl Journal {
 
 /// Whether no exchange of this restore has begun, and no other is interrupted.
 pub(super) fn can_begin(root: &Path, restore: u64, restored: &Path) -> io::Result<bool> {
-    match read(root)? {
-        Some(journal) => Ok(journal.is_over() && !journal.is_of(restore, root, restored)?),
+    match read_journal(root)? {
+        Some(journal) => Ok(journal.is_finished() && !journal.belongs_to(restore, root, restored)?),
         None => Ok(true),
     }
 }
@@ -94,8 +94,8 @@ pub(super) fn can_begin(root: &Path, restore: u64, restored: &Path) -> io::Resul
 /// Whether this restore has something to exchange: restored files, or an exchange that has started. A volume that is
 /// not in the snapshot has neither and stays unchanged.
 pub fn has_restored(root: &Path, restore: u64, restored: &Path) -> io::Result<bool> {
-    let is_begun = match read(root)? {
-        Some(journal) => journal.is_of(restore, root, restored)?,
+    let is_begun = match read_journal(root)? {
+        Some(journal) => journal.belongs_to(restore, root, restored)?,
         None => false,
     };
     Ok(is_begun || source(root, restored).is_ok())
@@ -108,8 +108,8 @@ pub fn exchange(root: &Path, restore: u64, turn: u32, restored: &Path) -> io::Re
     exchange_in_steps(root, restore, turn, restored, None, &mut || Ok(()))
 }
 
-/// The same for the file or folder at one `path` from the root, with all other files of its database. The rest of the
-/// volume stays.
+/// Like [`exchange`], for the file or folder at one `path` from the root, with all other files of its database. The
+/// rest of the volume stays.
 pub fn exchange_part(
     root: &Path,
     restore: u64,
@@ -122,29 +122,33 @@ pub fn exchange_part(
 
 /// The folder with the files that a finished exchange has set aside, at their paths from the root.
 pub(super) fn set_aside_folder(root: &Path) -> io::Result<Option<PathBuf>> {
-    read(root)?.filter(Journal::is_over).map_or(Ok(None), |journal| journal.aside_in(root))
+    match read_journal(root)? {
+        Some(journal) if journal.is_finished() => journal.aside_in(root),
+        _ => Ok(None),
+    }
 }
 
 /// Deletes the files that a finished exchange has set aside, but not those that were set aside before it.
 pub(super) fn delete_set_aside(root: &Path) -> io::Result<()> {
     let before = root.join(BEFORE);
-    if read(root)?.is_some_and(|journal| journal.part.is_some()) && is_folder(&before)? {
+    if read_journal(root)?.is_some_and(|journal| journal.part.is_some()) && is_folder(&before)? {
         remove(&before.join(REPLACED))?;
-        if !data_in(&before)?.is_empty() {
+        if !data_names(&before)?.is_empty() {
             return sync_dir(&before);
         }
     }
-    if !is_folder(&before)? || !data_in(&before)?.iter().any(|name| is_earlier_set(name)) {
+
+    if !is_folder(&before)? || !data_names(&before)?.iter().any(|name| is_earlier_set(name)) {
         return remove(&before);
     }
 
-    for name in data_in(&before)?.iter().filter(|name| !is_earlier_set(name)) {
+    for name in data_names(&before)?.iter().filter(|name| !is_earlier_set(name)) {
         remove(&before.join(name))?;
     }
     sync_dir(&before)
 }
 
-/// A second one has a number after its name.
+/// Whether this is the name of an earlier set of files. A second such set has a number after its name.
 fn is_earlier_set(name: &OsStr) -> bool {
     name.as_encoded_bytes().starts_with(EARLIER.as_bytes())
 }
@@ -152,9 +156,9 @@ fn is_earlier_set(name: &OsStr) -> bool {
 /// The folder with the files that a turn of [`exchange`] will put in use; `None` if that turn has begun or can't begin.
 /// Until then both they and the present files are complete.
 pub fn next_files(root: &Path, restore: u64, turn: u32, restored: &Path) -> io::Result<Option<PathBuf>> {
-    let last = match read(root)? {
-        Some(journal) if !journal.is_over() => return Ok(None),
-        Some(journal) if journal.is_of(restore, root, restored)? => Some(journal),
+    let last = match read_journal(root)? {
+        Some(journal) if !journal.is_finished() => return Ok(None),
+        Some(journal) if journal.belongs_to(restore, root, restored)? => Some(journal),
         _ => None,
     };
     match last {
@@ -167,15 +171,18 @@ pub fn next_files(root: &Path, restore: u64, turn: u32, restored: &Path) -> io::
 /// Completes an interrupted exchange of any restore, so that no service starts with half of the files moved. Returns
 /// whether there was one. Nothing else may use the volume meanwhile.
 pub fn finish(root: &Path, restored: &Path) -> io::Result<bool> {
-    match read(root)?.filter(|journal| !journal.is_over()) {
-        Some(journal) => continue_exchange(root, journal, restored, &mut || Ok(())).map(|_| true),
+    match read_journal(root)?.filter(|journal| !journal.is_finished()) {
+        Some(journal) => {
+            continue_exchange(root, journal, restored, &mut || Ok(()))?;
+            Ok(true)
+        }
         None => Ok(false),
     }
 }
 
 /// Fails while an exchange is interrupted: the folders beside the data then contain data too.
 pub(super) fn ensure_no_interrupted_exchange(root: &Path) -> io::Result<()> {
-    match read(root)?.filter(|journal| !journal.is_over()) {
+    match read_journal(root)?.filter(|journal| !journal.is_finished()) {
         Some(_) => Err(io::Error::other(format!(
             "an exchange of files in {} was interrupted: it will be completed when the service starts",
             root.display()
@@ -192,14 +199,16 @@ pub(super) fn exchange_in_steps(
     path: Option<&Path>,
     step: Step<'_>,
 ) -> io::Result<ExchangeResult> {
-    let known = read(root)?;
+    let known = read_journal(root)?;
     let is_own = match &known {
-        Some(journal) => journal.is_of(restore, root, restored)?,
+        Some(journal) => journal.belongs_to(restore, root, restored)?,
         None => false,
     };
+
+    // Continue this turn's journal, or begin a new one.
     let journal = match known {
         Some(journal) if is_own && journal.turn == turn => journal,
-        Some(journal) if !journal.is_over() || (is_own && journal.turn > turn) => {
+        Some(journal) if !journal.is_finished() || (is_own && journal.turn > turn) => {
             return Err(io::Error::other(format!(
                 "turn {} of the exchange of files in {} is not complete: turn {turn} can't start",
                 journal.turn,
@@ -217,10 +226,11 @@ pub(super) fn exchange_in_steps(
             let version = if part.is_some() { 2 } else { 1 };
             let journal = Journal { version, restore: Some(restore), turn, phase, part };
             step()?;
-            write(root, &journal)?;
+            write_journal(root, &journal)?;
             journal
         }
     };
+
     continue_exchange(root, journal, restored, step)
 }
 
@@ -229,16 +239,19 @@ fn prepare_first_turn(root: &Path, restored: &Path, path: Option<&Path>) -> io::
     // Nothing is moved aside if there are no restored files.
     let next = source(root, restored)?;
     let before = root.join(BEFORE);
+
     match path {
         Some(_) if is_folder(&before)? => remove(&before.join(REPLACED))?,
         _ => remove(&before)?,
     }
+
     // The restored files must be durable before the present ones are moved.
     rustix::fs::syncfs(File::open(root)?)?;
     path.map(|path| ReplacedPart::plan(root, &next, path)).transpose()
 }
 
-/// The service has run since the last turn, so a database may have another log by now.
+/// Plans the next turn of a replaced part anew. The service has run since the last turn, so a database may have another
+/// log by now.
 fn part_to_turn_back(root: &Path, last: &Journal) -> io::Result<Option<ReplacedPart>> {
     let Some(part) = &last.part else { return Ok(None) };
     let aside =
@@ -246,6 +259,7 @@ fn part_to_turn_back(root: &Path, last: &Journal) -> io::Result<Option<ReplacedP
     ReplacedPart::plan(root, &aside, &part.path).map(Some)
 }
 
+/// Runs the phases that the journal has left, and records each one when it is done.
 fn continue_exchange(
     root: &Path,
     mut journal: Journal,
@@ -277,11 +291,13 @@ fn continue_exchange(
             Phase::Done => Phase::Done,
         };
         step()?;
-        write(root, &journal)?;
+        write_journal(root, &journal)?;
     }
+
     step()?;
     remove(&root.join(STAGING))?;
     sync_dir(root)?;
+
     let aside = root.join(journal.aside());
     let earlier = match &journal.part {
         Some(part) => part.is_in(&aside)?,
@@ -328,31 +344,34 @@ fn move_out(root: &Path, step: Step<'_>) -> io::Result<()> {
         remove(&before)?;
         DirBuilder::new().mode(0o700).create(&before)?;
     }
-    for name in data_in(root)? {
+
+    for name in data_names(root)? {
         step()?;
         // An empty folder must not take the name. Anything else stays.
         drop(std::fs::remove_dir(before.join(&name)));
         std::fs::rename(root.join(&name), free_place(&before, &name)?)?;
     }
+
     copy_owner(root, &before)?;
     sync_dir(&before)?;
     sync_dir(root)
 }
 
 fn move_in(root: &Path, source: &Path, step: Step<'_>) -> io::Result<()> {
-    for name in data_in(source)? {
+    for name in data_names(source)? {
         step()?;
         let to = if is_earlier_set(&name) { root.join(BEFORE) } else { root.to_owned() };
         put_in_place(&source.join(&name), &to, &name)?;
     }
+
     copy_owner(source, root)?;
     sync_dir(&root.join(BEFORE))?;
     sync_dir(source)?;
     sync_dir(root)
 }
 
-/// A container that was created while the exchange was interrupted may have left empty folders for its mounts. They must not
-/// take the name: the service would start without its files.
+/// Moves an entry into `root`. A container that was created while the exchange was interrupted may have left empty
+/// folders for its mounts. They must not take the name: the service would start without its files.
 pub(super) fn put_in_place(entry: &Path, root: &Path, name: &OsStr) -> io::Result<()> {
     let place = root.join(name);
     if !has_files(&place)? {
@@ -368,7 +387,7 @@ pub fn has_restore_entries(root: &Path) -> io::Result<bool> {
 
 /// Whether a folder has any file apart from those of a restore.
 pub fn has_data(root: &Path) -> io::Result<bool> {
-    for name in data_in(root)? {
+    for name in data_names(root)? {
         if has_files(&root.join(name))? {
             return Ok(true);
         }
@@ -380,9 +399,11 @@ pub fn has_data(root: &Path) -> io::Result<bool> {
 fn has_files(path: &Path) -> io::Result<bool> {
     match path.symlink_metadata() {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
-        Ok(about) if about.is_dir() => {}
-        other => return other.map(|_| true),
+        Err(e) => return Err(e),
+        Ok(metadata) if metadata.is_dir() => {}
+        Ok(_) => return Ok(true),
     }
+
     for entry in std::fs::read_dir(path)? {
         if has_files(&entry?.path())? {
             return Ok(true);
@@ -392,7 +413,7 @@ fn has_files(path: &Path) -> io::Result<bool> {
 }
 
 /// Names of the data in a folder.
-fn data_in(dir: &Path) -> io::Result<Vec<OsString>> {
+fn data_names(dir: &Path) -> io::Result<Vec<OsString>> {
     let mut names: Vec<_> = std::fs::read_dir(dir)?.map(|e| Ok(e?.file_name())).collect::<io::Result<_>>()?;
     names.retain(|name| !is_not_service_data(name));
     Ok(names)
@@ -411,18 +432,19 @@ pub(super) fn free_place(dir: &Path, name: &OsStr) -> io::Result<PathBuf> {
     Ok(place)
 }
 
-/// The root of a volume gets the owner and permissions that belong to its files.
+/// Copies a folder's owner and permissions. The root of a volume thus gets those that belong to its files.
 pub(super) fn copy_owner(from: &Path, to: &Path) -> io::Result<()> {
-    let about = from.metadata()?;
-    chown(to, Some(about.uid()), Some(about.gid()))?;
-    std::fs::set_permissions(to, Permissions::from_mode(about.mode() & 0o7777))
+    let metadata = from.metadata()?;
+    chown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    std::fs::set_permissions(to, Permissions::from_mode(metadata.mode() & 0o7777))
 }
 
-fn read(root: &Path) -> io::Result<Option<Journal>> {
+fn read_journal(root: &Path) -> io::Result<Option<Journal>> {
     let path = root.join(JOURNAL);
     let Some(bytes) = read_if_there(&path)? else { return Ok(None) };
     let journal: Journal = serde_json::from_slice(&bytes)
         .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {e}", path.display())))?;
+
     match journal.version {
         1 | 2 => Ok(Some(journal)),
         newer => Err(io::Error::other(format!(
@@ -432,7 +454,7 @@ fn read(root: &Path) -> io::Result<Option<Journal>> {
     }
 }
 
-fn write(root: &Path, journal: &Journal) -> io::Result<()> {
+fn write_journal(root: &Path, journal: &Journal) -> io::Result<()> {
     // A service may have created a folder there.
     remove(&root.join(JOURNAL_NEW))?;
     write_atomic(&root.join(JOURNAL), &serde_json::to_vec(journal)?)

@@ -27,12 +27,13 @@ pub(super) fn below(root: &Path) -> BTreeMap<String, String> {
             if folder == root && is_not_service_data(&entry.file_name()) {
                 continue;
             }
-            let (path, about) = (entry.path(), entry.path().symlink_metadata().unwrap());
+            let path = entry.path();
+            let metadata = path.symlink_metadata().unwrap();
             let name = path.strip_prefix(root).unwrap().to_str().unwrap().to_owned();
-            if about.is_dir() {
+            if metadata.is_dir() {
                 all.insert(format!("{name}/"), String::new());
                 folders.push(path);
-            } else if about.is_symlink() {
+            } else if metadata.is_symlink() {
                 all.insert(name, format!("-> {}", std::fs::read_link(&path).unwrap().display()));
             } else {
                 all.insert(name, std::fs::read_to_string(&path).unwrap());
@@ -50,7 +51,7 @@ pub(super) fn put(root: &Path, files: &[(&str, &str)]) {
     }
 }
 
-fn ours(root: &Path) -> Vec<String> {
+fn restore_entries(root: &Path) -> Vec<String> {
     let mut names: Vec<String> =
         std::fs::read_dir(root).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
     names.retain(|name| name.starts_with(".thermidor"));
@@ -76,7 +77,7 @@ fn volume() -> TempDir {
     dir
 }
 
-fn alone(files: &[(&str, &str)]) -> BTreeMap<String, String> {
+fn tree_of(files: &[(&str, &str)]) -> BTreeMap<String, String> {
     let dir = tempfile::tempdir().unwrap();
     put(dir.path(), files);
     below(dir.path())
@@ -92,25 +93,30 @@ fn restored_files_replace_the_earlier_ones_and_can_be_swapped_back() {
     let root = dir.path();
     let mode = || root.metadata().unwrap().mode() & 0o777;
     let first = mode();
+
     assert!(has_restored(root, 1, from()).unwrap());
     assert_eq!(exchange(root, 1, 0, from()).unwrap(), ExchangeResult { earlier: true });
-    assert_eq!(below(root), alone(&NEW));
+    assert_eq!(below(root), tree_of(&NEW));
     assert_eq!(mode(), 0o711, "the root has its former owner and permissions");
-    assert_eq!(below(&root.join(BEFORE)), alone(&OLD));
+    assert_eq!(below(&root.join(BEFORE)), tree_of(&OLD));
     assert!(root.join("lost+found").is_dir());
-    assert_eq!(ours(root), [BEFORE, JOURNAL]);
-    // Requested twice, done once.
+    assert_eq!(restore_entries(root), [BEFORE, JOURNAL]);
+
+    // A turn that is requested twice is done once.
     exchange(root, 1, 0, from()).unwrap();
-    assert_eq!(below(root), alone(&NEW));
+    assert_eq!(below(root), tree_of(&NEW));
+
     // Something is written, and then the person wants the earlier files after all.
     put(root, &[("luc/cur/3", "three")]);
     assert_eq!(exchange(root, 1, 1, from()).unwrap(), ExchangeResult { earlier: true });
-    assert_eq!((below(root), mode()), (alone(&OLD), first));
+    assert_eq!((below(root), mode()), (tree_of(&OLD), first));
     assert_eq!(below(&root.join(BEFORE))["luc/cur/3"], "three", "files that were written since are kept too");
+
     exchange(root, 1, 2, from()).unwrap();
     assert_eq!(below(root)["luc/cur/3"], "three");
+
     delete_kept_files(root).unwrap();
-    assert!(ours(root).is_empty());
+    assert!(restore_entries(root).is_empty());
     assert_eq!(below(root)["luc/cur/2"], "two");
 }
 
@@ -123,19 +129,21 @@ fn an_interrupted_exchange_continues_from_any_step() {
             for turn in 0..turns - 1 {
                 exchange(root, 1, turn, from()).unwrap();
             }
-            let mut left = end;
-            let mut crash = || match left {
-                0 => Err(io::Error::other("the power is gone")),
-                _ => {
-                    left -= 1;
-                    Ok(())
+
+            let mut steps_left = end;
+            let mut crash = || {
+                if steps_left == 0 {
+                    return Err(io::Error::other("the power is gone"));
                 }
+                steps_left -= 1;
+                Ok(())
             };
             let ended = exchange_in_steps(root, 1, turns - 1, from(), None, &mut crash);
             if ended.is_ok() {
                 assert!(end > 5, "{end} steps in all");
                 break;
             }
+
             // No file is ever in two places or missing.
             let mut seen: Vec<_> = below(root).into_values().filter(|text| !text.is_empty()).collect();
             for aside in [STAGING, BEFORE] {
@@ -145,12 +153,13 @@ fn an_interrupted_exchange_continues_from_any_step() {
             }
             seen.sort();
             assert_eq!(seen, ["early", "g", "h", "late", "q", "two"], "turn {turns}, step {end}");
+
             let done = exchange(root, 1, turns - 1, from()).unwrap();
             assert_eq!(done, ExchangeResult { earlier: true });
             let (is, was) = if turns == 1 { (&NEW, &OLD) } else { (&OLD, &NEW) };
-            assert_eq!(below(root), alone(is), "turn {turns}, step {end}");
-            assert_eq!(below(&root.join(BEFORE)), alone(was), "turn {turns}, step {end}");
-            assert_eq!(ours(root), [BEFORE, JOURNAL]);
+            assert_eq!(below(root), tree_of(is), "turn {turns}, step {end}");
+            assert_eq!(below(&root.join(BEFORE)), tree_of(was), "turn {turns}, step {end}");
+            assert_eq!(restore_entries(root), [BEFORE, JOURNAL]);
         }
     }
 }
@@ -165,19 +174,21 @@ fn an_exchange_without_restored_files_changes_nothing() {
     assert!(exchange(root, 1, 0, from()).is_err(), "there are no restored files in an empty staging folder");
     assert!(exchange(root, 1, 1, from()).is_err(), "nothing was kept");
     assert!(!has_restored(root, 1, from()).unwrap());
-    assert_eq!(below(root), alone(&OLD));
+    assert_eq!(below(root), tree_of(&OLD));
     assert!(exchange(root, 1, 0, Path::new("../../etc")).is_err());
+
     // A service has created a link where the restored files should be.
     let elsewhere = tempfile::tempdir().unwrap();
     put(elsewhere.path(), &[("box/passwd", "root")]);
     symlink(elsewhere.path(), root.join(STAGING).join("volumes")).unwrap();
     assert!(exchange(root, 1, 0, from()).is_err());
+
     delete_kept_files(root).unwrap();
     symlink(elsewhere.path(), root.join(STAGING)).unwrap();
     staging(root).unwrap();
     assert!(root.join(STAGING).symlink_metadata().unwrap().is_dir());
     assert_eq!(below(elsewhere.path()).len(), 2, "nothing in it was changed");
-    assert_eq!(below(root), alone(&OLD));
+    assert_eq!(below(root), tree_of(&OLD));
 }
 
 #[test]
@@ -186,7 +197,7 @@ fn an_exchange_on_an_empty_volume_keeps_no_earlier_files() {
     std::fs::create_dir(dir.path().join("lost+found")).unwrap();
     put(&new_staging(dir.path()).unwrap().join(from()), &NEW);
     assert_eq!(exchange(dir.path(), 1, 0, from()).unwrap(), ExchangeResult { earlier: false });
-    assert_eq!(below(dir.path()), alone(&NEW));
+    assert_eq!(below(dir.path()), tree_of(&NEW));
 }
 
 #[test]
@@ -194,22 +205,24 @@ fn an_early_turn_and_a_journal_of_a_later_version_are_refused() {
     let dir = volume();
     let root = dir.path();
     exchange_in_steps(root, 1, 0, from(), None, &mut {
-        let mut left = 3;
+        let mut steps_left = 3;
         move || {
-            left -= 1;
-            if left == 0 { Err(io::Error::other("ended")) } else { Ok(()) }
+            steps_left -= 1;
+            if steps_left == 0 { Err(io::Error::other("ended")) } else { Ok(()) }
         }
     })
     .unwrap_err();
+
     assert!(exchange(root, 1, 1, from()).is_err(), "turn 0 is not complete");
     exchange(root, 1, 0, from()).unwrap();
     exchange(root, 1, 1, from()).unwrap();
     assert!(exchange(root, 1, 0, from()).is_err(), "that turn is over");
+
     std::fs::write(root.join(JOURNAL), "{\"version\":3,\"turn\":1,\"phase\":\"Done\"}").unwrap();
     assert!(exchange(root, 1, 1, from()).unwrap_err().to_string().contains("newer thermidor"));
 }
 
-/// Other restored files beside the data, as another restore brings them.
+/// Puts other restored files beside the data, as another restore would.
 fn bring_again(root: &Path) {
     put(&new_staging(root).unwrap().join(from()), &[("marie/cur/1", "again")]);
 }
@@ -221,19 +234,22 @@ fn the_next_restore_replaces_the_files_of_the_previous_one() {
     exchange(root, 1, 0, from()).unwrap();
     assert!(!has_restored(root, 2, from()).unwrap(), "it has no restored files yet");
     assert!(exchange(root, 2, 1, from()).is_err(), "it has no earlier files to put back");
+
     bring_again(root);
     assert!(has_restored(root, 2, from()).unwrap());
     for _ in ["done", "told again"] {
         assert_eq!(exchange(root, 2, 0, from()).unwrap(), ExchangeResult { earlier: true });
-        assert_eq!(below(root), alone(&[("marie/cur/1", "again")]));
-        assert_eq!(below(&root.join(BEFORE)), alone(&NEW));
+        assert_eq!(below(root), tree_of(&[("marie/cur/1", "again")]));
+        assert_eq!(below(&root.join(BEFORE)), tree_of(&NEW));
     }
+
     exchange(root, 2, 1, from()).unwrap();
-    assert_eq!(below(root), alone(&NEW));
+    assert_eq!(below(root), tree_of(&NEW));
+
     // A third restore is cancelled: the files that the second has kept don't belong to it.
     bring_again(root);
     discard_restored(root).unwrap();
-    assert_eq!(ours(root), [BEFORE, JOURNAL]);
+    assert_eq!(restore_entries(root), [BEFORE, JOURNAL]);
 }
 
 #[test]
@@ -241,26 +257,29 @@ fn a_journal_of_an_earlier_version_without_number_is_read() {
     let dir = volume();
     let root = dir.path();
     let write = |text: &str| std::fs::write(root.join(JOURNAL), text).unwrap();
-    // Interrupted in the middle: any caller continues.
+
+    // Any caller continues an exchange that was interrupted in the middle.
     put(&root.join(BEFORE), &[("queue/a", "q")]);
     std::fs::remove_dir_all(root.join("queue")).unwrap();
     write(r#"{"version":1,"turn":0,"phase":"Out"}"#);
     assert!(has_restored(root, 7, from()).unwrap());
     exchange(root, 7, 0, from()).unwrap();
-    assert_eq!((below(root), below(&root.join(BEFORE))), (alone(&NEW), alone(&OLD)));
-    // Complete: it is not repeated, and can be undone.
+    assert_eq!((below(root), below(&root.join(BEFORE))), (tree_of(&NEW), tree_of(&OLD)));
+
+    // A complete exchange is not repeated, and can be undone.
     write(r#"{"version":1,"turn":0,"phase":"Done"}"#);
     exchange(root, 7, 0, from()).unwrap();
-    assert_eq!(below(root), alone(&NEW));
+    assert_eq!(below(root), tree_of(&NEW));
     exchange(root, 7, 1, from()).unwrap();
-    assert_eq!(below(root), alone(&OLD));
-    // Complete or undone, and newer restored files are waiting: they belong to another restore.
+    assert_eq!(below(root), tree_of(&OLD));
+
+    // Restored files that wait beside a complete or undone exchange belong to another restore.
     for (restore, turn) in [(8, 0), (9, 1)] {
         write(&format!(r#"{{"version":1,"turn":{turn},"phase":"Done"}}"#));
         put(root, &[("marie/cur/1", "late")]);
         bring_again(root);
         exchange(root, restore, 0, from()).unwrap();
-        assert_eq!(below(root), alone(&[("marie/cur/1", "again")]));
+        assert_eq!(below(root), tree_of(&[("marie/cur/1", "again")]));
     }
 }
 
@@ -270,31 +289,35 @@ fn an_abandoned_exchange_is_finished_without_removing_files() {
         let dir = volume();
         let root = dir.path();
         assert!(!finish(root, from()).unwrap(), "there is no exchange");
-        let mut left = end;
+        let mut steps_left = end;
         exchange_in_steps(root, 1, 0, from(), None, &mut || {
-            left -= 1;
-            if left == 0 { Err(io::Error::other("ended")) } else { Ok(()) }
+            steps_left -= 1;
+            if steps_left == 0 { Err(io::Error::other("ended")) } else { Ok(()) }
         })
         .unwrap_err();
+
         let is_over = ensure_no_interrupted_exchange(root).is_ok();
         if !is_over {
             assert!(new_staging(root).is_err() && delete_kept_files(root).is_err(), "step {end}");
             assert!(exchange(root, 2, 0, from()).is_err(), "the exchange belongs to another restore");
         }
+
         assert_eq!(finish(root, from()).unwrap(), !is_over, "step {end}");
-        assert_eq!((below(root), below(&root.join(BEFORE))), (alone(&NEW), alone(&OLD)), "step {end}");
+        assert_eq!((below(root), below(&root.join(BEFORE))), (tree_of(&NEW), tree_of(&OLD)), "step {end}");
         assert!(!finish(root, from()).unwrap(), "the exchange is complete");
     }
+
     // A service has run meanwhile, and has created the files that it missed.
     let dir = volume();
     let root = dir.path();
     put(&root.join(BEFORE), &[("marie/cur/1", "late")]);
     std::fs::write(root.join(JOURNAL), r#"{"version":1,"turn":0,"phase":"Out"}"#).unwrap();
     put(root, &[("marie/cur/1", "since")]);
+
     assert!(finish(root, from()).unwrap());
     let before = below(&root.join(BEFORE));
     assert_eq!((before["marie/cur/1"].as_str(), before["marie.other-1/cur/1"].as_str()), ("late", "since"));
-    assert_eq!(below(root), alone(&NEW));
+    assert_eq!(below(root), tree_of(&NEW));
 }
 
 #[test]
@@ -303,7 +326,7 @@ fn folders_that_are_made_for_mounts_meanwhile_do_not_displace_restored_files() {
     let root = dir.path();
     exchange_in_steps(root, 1, 0, from(), None, &mut || std::fs::create_dir_all(root.join("marie/cur")))
         .unwrap();
-    assert_eq!((below(root), below(&root.join(BEFORE))), (alone(&NEW), alone(&OLD)));
+    assert_eq!((below(root), below(&root.join(BEFORE))), (tree_of(&NEW), tree_of(&OLD)));
 }
 
 #[test]
@@ -314,10 +337,11 @@ fn a_long_name_is_shortened_to_put_its_file_beside() {
     let into = dir.path().join("into");
     put(&into, &[(&name, "new")]);
     put(&from, &[(&name, "old"), ("語録", "deleted")]);
+
     let merged = merge(&from, &into, DAY).unwrap();
     assert_eq!((merged.added, merged.beside), (1, 1));
     let beside = format!("{}.restored-{DAY}", "語".repeat(78));
-    assert_eq!(below(&into), alone(&[(&name, "new"), (&beside, "old"), ("語録", "deleted")]));
+    assert_eq!(below(&into), tree_of(&[(&name, "new"), (&beside, "old"), ("語録", "deleted")]));
 }
 
 #[test]
@@ -330,8 +354,9 @@ fn a_merge_adds_missing_files_and_replaces_none() {
     symlink("a", from.join("notes/link")).unwrap();
     symlink("/etc/passwd", into.join("trap")).unwrap();
     put(&from, &[("trap/x", "x")]);
+
     let done = merge(&from, &into, DAY).unwrap();
-    let mut expected: BTreeMap<String, String> = alone(&[
+    let mut expected: BTreeMap<String, String> = tree_of(&[
         ("notes/a", "a"),
         ("notes/b", "changed"),
         ("notes/b.restored-2026-11-26", "b"),
@@ -346,7 +371,8 @@ fn a_merge_adds_missing_files_and_replaces_none() {
     expected.insert("trap".into(), "-> /etc/passwd".into());
     assert_eq!(below(&into), expected);
     assert_eq!(done, MergeResult { added: 3, messages: 0, there: 1, beside: 3, ..MergeResult::default() });
-    // Repeated, as after a crash that lost the result of the first run.
+
+    // The merge is repeated, as after a crash that lost the result of the first run.
     put(&from, &[("notes/a", "a"), ("notes/b", "b"), ("notes/deep/c", "c"), ("new", "n")]);
     let again = merge(&from, &into, DAY).unwrap();
     assert_eq!((again.added, again.there), (0, 3));
@@ -368,6 +394,7 @@ fn a_merge_duplicates_no_maildir_message() {
     put(&into, &live);
     std::fs::create_dir_all(into.join("marie/.Archive/new")).unwrap();
     std::fs::create_dir_all(into.join("marie/.Archive/tmp")).unwrap();
+
     put(
         &from,
         &[
@@ -387,6 +414,7 @@ fn a_merge_duplicates_no_maildir_message() {
     for part in ["new", "tmp"] {
         std::fs::create_dir(from.join("marie/.Gone").join(part)).unwrap();
     }
+
     let done = merge(&from, &into, DAY).unwrap();
     let mut expected = live.to_vec();
     expected.extend([
@@ -398,12 +426,13 @@ fn a_merge_duplicates_no_maildir_message() {
         ("marie/.Gone/cur/80.M1P1.salon:2,S", "its folder is gone too"),
         ("marie/.Gone/dovecot-uidlist", "of then"),
     ]);
-    let mut expected = alone(&expected);
+    let mut expected = tree_of(&expected);
     for empty in ["Archive/new", "Archive/tmp", "Gone/new", "Gone/tmp"] {
         expected.insert(format!("marie/.{empty}/"), String::new());
     }
     assert_eq!(below(&into), expected);
     assert_eq!(done, MergeResult { added: 5, messages: 4, there: 3, ..MergeResult::default() });
+
     let again = merge(&from, &into, DAY).unwrap();
     assert_eq!(again.added, 0);
     assert_eq!(below(&into), expected);
@@ -419,6 +448,7 @@ fn maildir_flags_with_the_same_meaning_are_kept() {
     }
     put(&into, &[("dovecot-keywords", "0 urgent\n")]);
     put(&from, &[("dovecot-keywords", "0 urgent\n"), ("cur/1.a.b:2,Sa", "m")]);
+
     merge(&from, &into, DAY).unwrap();
     assert!(into.join("cur/1.a.b:2,Sa").exists());
 }
@@ -434,6 +464,7 @@ fn free_space_is_checked_before_any_change() {
         check_space(&ContentSize::default(), free(1 << 20)).is_err(),
         "a file system needs some space for itself"
     );
+
     let here = DiskSpace::of(Path::new("/")).unwrap();
     assert!(here.free > 0);
     assert!(DiskSpace::of(Path::new("/nowhere")).is_err());
@@ -479,18 +510,21 @@ fn run(program: &str, arguments: &[&OsStr]) {
     assert!(done.status.success(), "{program} {arguments:?}: {}", String::from_utf8_lossy(&done.stderr));
 }
 
-/// Runs this on a small mounted disk, then shows the disk's files as after a power failure at that moment.
-fn after_power_failure(work: impl FnOnce(&Path), look: impl FnOnce(&Path)) {
+/// Runs `work` on a small mounted disk, then passes `check` the disk's files as after a power failure at that moment.
+fn after_power_failure(work: impl FnOnce(&Path), check: impl FnOnce(&Path)) {
     assert!(rustix::process::geteuid().is_root(), "mounting a file takes root");
     let dir = tempfile::tempdir().unwrap();
-    let [file, later] = ["disk", "later"].map(|name| dir.path().join(name));
+    let file = dir.path().join("disk");
+    let later = dir.path().join("later");
     File::create(&file).unwrap().set_len(64 << 20).unwrap();
     run("mkfs.ext4", &["-q".as_ref(), "-F".as_ref(), file.as_os_str()]);
+
     let disk = Disk::mount(&file, &dir.path().join("now"));
     work(&disk.0);
+
     std::fs::copy(&file, &later).unwrap();
     let after = Disk::mount(&later, &dir.path().join("after"));
-    look(&after.0);
+    check(&after.0);
 }
 
 /// Fifty letters, as restored.
@@ -513,12 +547,12 @@ fn merged_files_are_synced_to_the_disk() {
         assert_eq!(merge(&staged, root, DAY).unwrap().added, 50);
     };
     after_power_failure(merge_in, |after| {
-        let there = below(after);
+        let files = below(after);
         for (name, letter) in letters() {
             assert!(
-                there.get(&name) == Some(&letter),
+                files.get(&name) == Some(&letter),
                 "{name}: {:?} bytes",
-                there.get(&name).map(String::len)
+                files.get(&name).map(String::len)
             );
         }
     });
@@ -531,9 +565,9 @@ fn fetched_files_are_synced_to_the_disk() {
         sync_staging(root).unwrap();
     };
     after_power_failure(fetch, |after| {
-        let there = below(&after.join(STAGING));
+        let files = below(&after.join(STAGING));
         for (name, letter) in letters() {
-            assert!(there.get(&name) == Some(&letter), "{name} is missing or incomplete");
+            assert!(files.get(&name) == Some(&letter), "{name} is missing or incomplete");
         }
     });
 }

@@ -1,5 +1,5 @@
-//! Begins a copy of a volume's snapshot inside that volume. Files that have not changed since become hard links, so going
-//! back takes only the time and space of what has changed.
+//! Begins a copy of a volume's snapshot inside that volume. Files that have not changed since become hard links, so
+//! going back takes only the time and space of what has changed.
 
 use super::claim::FolderClaim;
 use super::staging::new_staging;
@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 /// The most that Linux returns for the names of a file's extended attributes, and for one value.
 const ATTRIBUTE_MAX: usize = 64 << 10;
 
-const PIECE_BYTES: u64 = 1 << 20;
+const CHUNK_BYTES: u64 = 1 << 20;
 
-/// Makes the folder `restored` in a new staging folder, with a link to each file that is as in the snapshot, and returns
-/// its path. The caller copies the rest. Nothing else may use the volume meanwhile.
+/// Makes the folder `restored` in a new staging folder, with a link to each file that is as in the snapshot, and
+/// returns its path. The caller copies the rest. Nothing else may use the volume meanwhile.
 pub fn link_unchanged(
     root: &Path,
     snapshot: &Path,
@@ -26,8 +26,9 @@ pub fn link_unchanged(
     is_wanted: impl Fn() -> bool,
 ) -> io::Result<PathBuf> {
     let staging = new_staging(root)?;
-    let _alone = FolderClaim::wait_for(&staging);
+    let _claim = FolderClaim::wait_for(&staging);
     let copy = staging.join(restored);
+
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
         fs::create_dir_all(copy.join(&folder))?;
@@ -35,10 +36,11 @@ pub fn link_unchanged(
             if !is_wanted() {
                 return Err(io::ErrorKind::Interrupted.into());
             }
+
             let entry = entry?;
             let path = folder.join(entry.file_name());
             let present = root.join(&path);
-            // Neither follows a link, and only folders are entered.
+            // Neither of these calls follows a link, and only folders are entered.
             let Some(now) = metadata_if_there(&present)? else { continue };
             let then = entry.metadata()?;
             if then.is_dir() && now.is_dir() && !is_not_service_data(path.as_os_str()) {
@@ -52,16 +54,18 @@ pub fn link_unchanged(
 }
 
 fn is_unchanged((earlier, then): (&Path, &Metadata), (present, now): (&Path, &Metadata)) -> io::Result<bool> {
-    let about =
+    let identity =
         |of: &Metadata| (of.ino(), of.mode(), of.uid(), of.gid(), of.len(), of.mtime(), of.mtime_nsec());
-    if !then.is_file() || about(then) != about(now) {
+    if !then.is_file() || identity(then) != identity(now) {
         return Ok(false);
     }
-    // No program can set this time. A file system that counts only seconds would miss a change.
+
+    // No program can set the ctime. A file system that counts only seconds would miss a change.
     if (then.ctime(), then.ctime_nsec()) == (now.ctime(), now.ctime_nsec()) && now.ctime_nsec() != 0 {
         return Ok(true);
     }
-    // A `chown` at the start, or the link of an earlier attempt, changes only that time.
+
+    // A `chown` at the start, or the link of an earlier attempt, changes only the ctime.
     Ok(attributes(earlier)? == attributes(present)? && has_same_bytes(earlier, present)?)
 }
 
@@ -71,6 +75,7 @@ fn attributes(path: &Path) -> io::Result<BTreeMap<Vec<u8>, Vec<u8>>> {
         Err(Errno::NOTSUP) => return Ok(BTreeMap::new()),
         listed => listed?,
     };
+
     let mut all = BTreeMap::new();
     for name in names.split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
         let mut value = Vec::with_capacity(ATTRIBUTE_MAX);
@@ -84,15 +89,16 @@ fn has_same_bytes(one: &Path, other: &Path) -> io::Result<bool> {
     let one = File::open(one)?;
     let other = File::open(other)?;
     let next = |file: &File| {
-        let mut piece = Vec::new();
-        file.take(PIECE_BYTES).read_to_end(&mut piece).map(|_| piece)
+        let mut chunk = Vec::new();
+        file.take(CHUNK_BYTES).read_to_end(&mut chunk).map(|_| chunk)
     };
+
     loop {
-        let piece = next(&one)?;
-        if piece != next(&other)? {
+        let chunk = next(&one)?;
+        if chunk != next(&other)? {
             return Ok(false);
         }
-        if piece.is_empty() {
+        if chunk.is_empty() {
             return Ok(true);
         }
     }
@@ -113,6 +119,7 @@ mod tests {
         for name in ["photos/a", "photos/b", "moved/a", "gone"] {
             fs::write(snapshot.join(name), "then").unwrap();
         }
+
         // A file has the same inode number in a snapshot.
         fs::hard_link(snapshot.join("photos/a"), root.join("photos/a")).unwrap();
         fs::write(root.join("photos/b"), "then").unwrap();
@@ -123,6 +130,7 @@ mod tests {
             |folder: &Path| fs::read_dir(folder).unwrap().map(|e| e.unwrap().file_name()).collect::<Vec<_>>();
         assert_eq!(names(&copy), ["photos"]);
         assert_eq!(names(&copy.join("photos")), ["a"]);
+
         let given_up = link_unchanged(&root, &snapshot, Path::new("box"), || false).unwrap_err();
         assert_eq!(given_up.kind(), io::ErrorKind::Interrupted);
     }
@@ -131,7 +139,7 @@ mod tests {
     fn files_are_compared_to_their_last_byte() {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str, last: u8| {
-            fs::write(dir.path().join(name), [vec![0; PIECE_BYTES as usize], vec![last]].concat()).unwrap();
+            fs::write(dir.path().join(name), [vec![0; CHUNK_BYTES as usize], vec![last]].concat()).unwrap();
             dir.path().join(name)
         };
         assert!(has_same_bytes(&file("a", 1), &file("b", 1)).unwrap());

@@ -1,21 +1,22 @@
-//! Decides which of the due tasks begin on a radiator. Each friend has places of its own, so a slow one delays no other,
-//! and within a friend's places tasks that take days leave room for the regular ones. Pure.
+//! Decides which of the due tasks begin on a radiator. Each friend has slots of its own, so a slow one delays no other,
+//! and within a friend's slots tasks that take days leave room for the regular ones. Pure.
 
 use super::{Decision, MINUTE, Subject, Task};
 use thermidor_model::name::HomeName;
 
-/// Regular tasks at one friend that work at the same time: each reads the disk that mail is on.
+/// How many regular tasks work at one friend at the same time. Each reads the disk that mail is on.
 const REGULAR_MAX: usize = 2;
-/// A regular task that has run for so long, in ms, waits for the friend's line rather than for the disk, and leaves
-/// its place to another.
-const LONG: u64 = 10 * MINUTE;
-/// Regular tasks at one friend including the long ones: each is a process of restic, with its memory.
-const WITH_LONG_MAX: usize = 4;
-/// First uploads to one friend at the same time. They share its line, so more would only end later.
+/// A regular task that has run for this long waits for the friend's line rather than for the disk, and leaves its slot
+/// to another.
+const LONG_TASK_MS: u64 = 10 * MINUTE;
+/// How many regular tasks run at one friend, including the long ones. Each is a process of restic, with its memory.
+const REGULAR_WITH_LONG_MAX: usize = 4;
+/// How many first uploads to one friend run at the same time. They share its line, so more would only end later.
 const FIRST_UPLOADS_MAX: usize = 2;
 
-/// What a task counts against.
+/// The kind of slot that a task takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[deprecated = "Place=>TaskSlot"]
 pub enum Place {
     /// The home itself never waits: a lost home is recovered from this backup, and it is small.
     Home,
@@ -29,33 +30,38 @@ pub struct ActiveTask {
     pub subject: Subject,
     pub friend: HomeName,
     pub task: Task,
+    #[deprecated = "place=>slot"]
     pub place: Place,
-    /// For how long, in ms.
+    /// For how long the task has run.
+    #[deprecated = "age=>age_ms"]
     pub age: u64,
 }
 
 /// A task that is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[deprecated = "Waiting=>WaitingTask"]
 pub struct Waiting {
     pub decision: Decision,
-    /// The friend has no backup of the subject yet.
+    /// Whether the friend has no backup of the subject yet.
     pub is_first: bool,
-    /// A person waits for it.
+    /// Whether a person waits for the task.
     pub is_requested: bool,
 }
 
 /// A task that begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[deprecated = "Admitted=>AdmittedTask"]
 pub struct Admitted {
     pub decision: Decision,
+    #[deprecated = "place=>slot"]
     pub place: Place,
 }
 
-/// The tasks that begin now, of those that wait in this order.
+/// Returns the tasks that begin now. The waiting tasks are considered in their order.
 pub fn admit(waiting: Vec<Waiting>, mut running: Vec<ActiveTask>) -> Vec<Admitted> {
     let mut admitted = Vec::new();
     for task in waiting {
-        let Some(place) = free_place(&task, &running) else { continue };
+        let Some(place) = free_slot(&task, &running) else { continue };
         let Decision { subject, friend, task: kind, .. } = task.decision.clone();
         running.push(ActiveTask { subject, friend, task: kind, place, age: 0 });
         admitted.push(Admitted { decision: task.decision, place });
@@ -63,30 +69,36 @@ pub fn admit(waiting: Vec<Waiting>, mut running: Vec<ActiveTask>) -> Vec<Admitte
     admitted
 }
 
-fn free_place(waiting: &Waiting, running: &[ActiveTask]) -> Option<Place> {
+/// The slot that a task can take now; `None` if it must wait.
+fn free_slot(waiting: &Waiting, running: &[ActiveTask]) -> Option<Place> {
     let Decision { subject, friend, task, .. } = &waiting.decision;
     let at_friend = || running.iter().filter(|other| other.friend == *friend);
     if at_friend().any(|other| other.subject == *subject) {
         return None;
     }
+
     // Each test restore needs the disk space and the memory of a whole service.
     if *task == Task::TestRestore && running.iter().any(|other| other.task == Task::TestRestore) {
         return None;
     }
+
     if *subject == Subject::HomeItself {
         return Some(Place::Home);
     }
-    let taking = |place| at_friend().filter(move |other| other.place == place);
+
+    let in_slots = |place| at_friend().filter(move |other| other.place == place);
     if waiting.is_first && task.needs_source() {
-        if taking(Place::FirstUpload).count() < FIRST_UPLOADS_MAX {
+        if in_slots(Place::FirstUpload).count() < FIRST_UPLOADS_MAX {
             return Some(Place::FirstUpload);
         }
         if !waiting.is_requested {
             return None;
         }
     }
-    let working = taking(Place::Regular).filter(|other| other.age < LONG).count();
-    (working < REGULAR_MAX && taking(Place::Regular).count() < WITH_LONG_MAX).then_some(Place::Regular)
+
+    let working = in_slots(Place::Regular).filter(|other| other.age < LONG_TASK_MS).count();
+    let has_room = working < REGULAR_MAX && in_slots(Place::Regular).count() < REGULAR_WITH_LONG_MAX;
+    has_room.then_some(Place::Regular)
 }
 
 #[cfg(test)]
@@ -95,7 +107,7 @@ mod tests {
     use super::*;
     use thermidor_model::ServiceName;
 
-    /// `mail@alpes`
+    /// Parses a text like `mail@alpes`.
     fn pair(text: &str) -> (Subject, HomeName) {
         let (subject, friend) = text.split_once('@').unwrap();
         let service = || Subject::Service(ServiceName::new(subject).unwrap());
@@ -146,8 +158,8 @@ mod tests {
     fn long_backups_leave_their_places_to_others_within_a_bound() {
         let waiting = || backups(&["mail@alpes", "notes@alpes", "wiki@alpes"]);
         let two = ["films@alpes", "photos@alpes"];
-        assert_eq!(begun(waiting(), runs(&two, Place::Regular, LONG - 1)), [""; 0]);
-        assert_eq!(begun(waiting(), runs(&two, Place::Regular, LONG)), ["mail@alpes", "notes@alpes"]);
+        assert_eq!(begun(waiting(), runs(&two, Place::Regular, LONG_TASK_MS - 1)), [""; 0]);
+        assert_eq!(begun(waiting(), runs(&two, Place::Regular, LONG_TASK_MS)), ["mail@alpes", "notes@alpes"]);
         let three = runs(&["films@alpes", "photos@alpes", "music@alpes"], Place::Regular, DAY);
         assert_eq!(begun(waiting(), three), ["mail@alpes"]);
     }

@@ -7,31 +7,31 @@ use super::{
 use crate::vault::TransferLimits;
 use std::collections::BTreeMap;
 use thermidor_model::name::HomeName;
-
 use thermidor_model::spread::SpreadRecord;
 
-/// How long a friend of a spread backup is named after it has lost or changed something, in ms.
-const FAULT_SHOWN: u64 = 30 * DAY;
+/// How long a friend of a spread backup is named after it has lost or changed something.
+const FAULT_SHOWN_MS: u64 = 30 * DAY;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupSummary {
-    /// Age of the last proved backup, in ms.
+    /// The age of the last proved backup, in milliseconds.
     pub age: Option<u64>,
-    /// Whether that is older than it should be.
+    /// Whether the last proved backup is older than it should be.
     pub late: bool,
     /// Whether the last test restore failed, or is too long ago.
     pub untried: bool,
-    /// Whether a spread backup bears no more loss.
+    /// Whether a spread backup can't bear the loss of another friend.
     pub fragile: bool,
-    /// What a spread backup bears, and what is wrong with its friends.
+    /// How much loss a spread backup can bear, and what is wrong with its friends.
     pub spread: Option<String>,
     /// Friends whose last task failed.
     pub failing: Vec<HomeName>,
     /// Whether a person has to solve a failure.
+    #[deprecated = "person=>needs_person"]
     pub person: bool,
     /// The gravest failure, in one sentence.
     pub failure: Option<String>,
-    /// The sentence about a backup that is too old. A first one that is under way is not.
+    /// The sentence about a backup that is too old. A first backup that is under way is not too old.
     pub too_old: Option<String>,
     /// The sentence about a test restore that has failed, or is too long ago.
     pub untested: Option<String>,
@@ -40,109 +40,192 @@ pub struct BackupSummary {
 }
 
 impl BackupSummary {
-    /// Whether anything is wrong. A first backup or a first test that is still to come is not.
+    /// Whether anything is wrong. A first backup or a first test that is still to come is no problem.
     pub fn has_problem(&self) -> bool {
         let is_behind = self.too_old.is_some() || (self.late && self.failure.is_some());
         is_behind || self.person || self.fragile || self.untested.is_some()
     }
 }
 
-pub fn summarize(wish: &BackupSchedule, records: &BTreeMap<JobKey, BackupRecord>, now: u64) -> BackupSummary {
-    let of = |friend: &HomeName| records.get(&(wish.subject.clone(), friend.clone()));
-    let proven = |friend: &HomeName| Some(now - plausible_time(of(friend)?.proven?, now)?);
-    let is_ahead = |friend: &HomeName| of(friend).is_some_and(|record| record.proven.is_some());
-    let best = wish.friends.iter().filter_map(|f| Some((proven(f)?, f))).min();
-    let age = best.map(|(age, _)| age);
-    let late = age.is_none_or(|age| age > age_max(wish));
-    let mut text = match best {
-        _ if wish.friends.is_empty() => format!("{}: no backups are configured", wish.subject),
-        None if wish.friends.iter().any(is_ahead) => format!(
-            "{}: the age of the last verified backup is unknown, since a clock was ahead then; a new backup is due",
-            wish.subject
-        ),
-        None => format!("{}: no backup has been verified yet", wish.subject),
-        Some((age, friend)) => {
-            let warning = if late { ", which is too old" } else { "" };
-            format!(
-                "{}: the last verified backup is {} old, at {friend}{warning}",
-                wish.subject,
-                duration_text(age)
-            )
-        }
+/// Summarises the backups of a schedule's subject at all of its friends.
+pub fn summarize(
+    schedule: &BackupSchedule,
+    records: &BTreeMap<JobKey, BackupRecord>,
+    now: u64,
+) -> BackupSummary {
+    let backups = SubjectBackups { schedule, records, now };
+    let newest =
+        schedule.friends.iter().filter_map(|friend| Some((backups.proven_age(friend)?, friend))).min();
+    let age = newest.map(|(age, _)| age);
+    let late = age.is_none_or(|age| age > age_max(schedule)) && !schedule.friends.is_empty();
+    let text = backups.age_text(newest, late);
+    let too_old = (late && backups.has_any_proof()).then(|| text.clone());
+    let mut summary = BackupSummary {
+        age,
+        late,
+        untried: false,
+        fragile: false,
+        spread: None,
+        failing: Vec::new(),
+        person: false,
+        failure: None,
+        too_old,
+        untested: None,
+        text,
     };
-    let of_age = text.clone();
-    let mut of_failure = None;
-    let mut of_test = None;
-    if let Some(asked) = best.and_then(|(_, friend)| of(friend)?.asked.as_ref()).filter(|a| a.ranges > 0) {
-        text += &format!("; {}", asked.describe());
+
+    let spot_checks = newest.and_then(|(_, friend)| backups.record(friend)?.asked.as_ref());
+    if let Some(spot_checks) = spot_checks
+        && spot_checks.ranges > 0
+    {
+        summary.text += &format!("; {}", spot_checks.describe());
     }
-    let mut failing = Vec::new();
-    let mut person = false;
-    for friend in &wish.friends {
-        let run = format!("`thermidor backup run {} --to {friend}`", wish.subject);
-        let Some(failure) = of(friend).and_then(|record| record.failure.as_ref()) else {
-            let behind = match proven(friend) {
-                None if of(friend).is_none_or(|record| record.made.is_none()) => {
-                    format!("{friend} has no backup yet")
-                }
-                Some(there) if there > age_max(wish) && Some(there) != age => {
-                    format!("the one at {friend} is {} old", duration_text(there))
-                }
-                _ => continue,
-            };
-            text +=
-                &format!("; {behind}: `thermidor backup ls` shows an upload's progress, {run} starts one");
-            continue;
-        };
-        failing.push(friend.clone());
-        let span = duration_text(now.saturating_sub(failure.since));
-        if !person {
-            of_failure = Some(format!("{friend} has failed for {span}: {}", last_cause(failure, now)));
+    for friend in &schedule.friends {
+        backups.add_friend(&mut summary, friend);
+    }
+    backups.add_spread(&mut summary);
+    for friend in &schedule.friends {
+        backups.add_test_restore(&mut summary, friend);
+    }
+    summary
+}
+
+/// The records of one subject's backups, as they are at the time `now`.
+struct SubjectBackups<'a> {
+    schedule: &'a BackupSchedule,
+    records: &'a BTreeMap<JobKey, BackupRecord>,
+    now: u64,
+}
+
+impl SubjectBackups<'_> {
+    fn record(&self, friend: &HomeName) -> Option<&BackupRecord> {
+        self.records.get(&(self.schedule.subject.clone(), friend.clone()))
+    }
+
+    /// The age of a friend's last proved backup; `None` if there is none, or if a clock was ahead at that time.
+    fn proven_age(&self, friend: &HomeName) -> Option<u64> {
+        Some(self.now - plausible_time(self.record(friend)?.proven?, self.now)?)
+    }
+
+    /// Whether a backup was proved at any friend, at whatever time.
+    fn has_any_proof(&self) -> bool {
+        self.schedule
+            .friends
+            .iter()
+            .any(|friend| self.record(friend).is_some_and(|record| record.proven.is_some()))
+    }
+
+    /// Puts the subject's name before a message.
+    fn about_subject(&self, message: &str) -> String {
+        format!("{}: {message}", self.schedule.subject)
+    }
+
+    /// The sentence about the newest proved backup, which is given by its age and its friend.
+    fn age_text(&self, newest: Option<(u64, &HomeName)>, late: bool) -> String {
+        match newest {
+            _ if self.schedule.friends.is_empty() => {
+                format!("{}: no backups are configured", self.schedule.subject)
+            }
+            None if self.has_any_proof() => format!(
+                "{}: the age of the last verified backup is unknown, since a clock was ahead then; a new backup is due",
+                self.schedule.subject
+            ),
+            None => format!("{}: no backup has been verified yet", self.schedule.subject),
+            Some((age, friend)) => {
+                let warning = if late { ", which is too old" } else { "" };
+                format!(
+                    "{}: the last verified backup is {} old, at {friend}{warning}",
+                    self.schedule.subject,
+                    duration_text(age)
+                )
+            }
         }
-        person |= failure.passes == FailureEnds::ByAPerson;
-        text += &format!(
+    }
+
+    /// Adds a friend whose last task has failed, or that is behind, with the command that helps.
+    fn add_friend(&self, summary: &mut BackupSummary, friend: &HomeName) {
+        let run = format!("`thermidor backup run {} --to {friend}`", self.schedule.subject);
+        let Some(failure) = self.record(friend).and_then(|record| record.failure.as_ref()) else {
+            if let Some(behind) = self.behind_text(friend, summary.age) {
+                summary.text += &format!(
+                    "; {behind}: `thermidor backup ls` shows an upload's progress, {run} starts one"
+                );
+            }
+            return;
+        };
+
+        // The first failure that needs a person is the gravest.
+        let span = duration_text(self.now.saturating_sub(failure.since));
+        if !summary.person {
+            let message = format!("{friend} has failed for {span}: {}", last_cause(failure, self.now));
+            summary.failure = Some(self.about_subject(&message));
+        }
+        summary.person |= failure.passes == FailureEnds::ByAPerson;
+        summary.failing.push(friend.clone());
+
+        summary.text += &format!(
             "; {friend} has failed for {span} ({}): {}",
             times_text(failure.count),
-            last_cause(failure, now)
+            last_cause(failure, self.now)
         );
         if !failure.names_command {
-            text += &format!("; {run} tries again at once");
+            summary.text += &format!("; {run} tries again at once");
         }
     }
-    let record = wish.friends.iter().find_map(|friend| of(friend)?.spread.as_deref());
-    let fragile = record.and_then(|spread| spread.bears).is_some_and(|bears| bears < 1);
-    let mut troubles =
-        record.into_iter().flat_map(|it| it.present_holders()).flat_map(|(_, holder)| &holder.trouble);
-    person |= troubles.any(|trouble| trouble.passes == FailureEnds::ByAPerson);
-    let spread = record.map(|record| spread_text(record, now));
-    text.extend(spread.iter().map(|words| format!("; spread: {words}")));
-    let late = late && !wish.friends.is_empty();
-    let mut untried = false;
-    for friend in &wish.friends {
-        let Some((is_bad, words)) =
-            of(friend).and_then(|record| test_restore_text(wish, friend, record, now))
+
+    /// The text about a friend that has no backup, or one that is too old and not the newest.
+    fn behind_text(&self, friend: &HomeName, newest_age: Option<u64>) -> Option<String> {
+        match self.proven_age(friend) {
+            None if self.record(friend).is_none_or(|record| record.made.is_none()) => {
+                Some(format!("{friend} has no backup yet"))
+            }
+            Some(age) if age > age_max(self.schedule) && Some(age) != newest_age => {
+                Some(format!("the one at {friend} is {} old", duration_text(age)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Adds the state of the spread backup, if there is one.
+    fn add_spread(&self, summary: &mut BackupSummary) {
+        let Some(spread) =
+            self.schedule.friends.iter().find_map(|friend| self.record(friend)?.spread.as_deref())
         else {
-            continue;
+            return;
         };
-        untried |= is_bad;
-        text += &format!("; {words}");
-        if is_bad
-            && of(friend)
-                .is_some_and(|record| record.drill.as_ref().is_some_and(|test| test.failure.is_some()))
-        {
-            text +=
-                &format!("; `thermidor backup check {} --from {friend} --drill` tries again", wish.subject);
+
+        summary.fragile = spread.bears.is_some_and(|bears| bears < 1);
+        let mut failures = spread.present_holders().flat_map(|(_, holder)| &holder.trouble);
+        summary.person |= failures.any(|failure| failure.passes == FailureEnds::ByAPerson);
+
+        let message = spread_text(spread, self.now);
+        summary.text += &format!("; spread: {message}");
+        summary.spread = Some(message);
+    }
+
+    /// Adds what there is to say about test restores from a friend.
+    fn add_test_restore(&self, summary: &mut BackupSummary, friend: &HomeName) {
+        let Some(record) = self.record(friend) else { return };
+        let Some((is_warning, message)) = test_restore_text(self.schedule, friend, record, self.now) else {
+            return;
+        };
+        summary.text += &format!("; {message}");
+        if !is_warning {
+            return;
         }
-        // The first test follows the first backup.
-        if is_bad && of(friend).is_some_and(|record| record.drill.is_some() || record.drilled.is_some()) {
-            of_test = Some(words);
+
+        summary.untried = true;
+        if record.drill.as_ref().is_some_and(|test| test.failure.is_some()) {
+            summary.text += &format!(
+                "; `thermidor backup check {} --from {friend} --drill` tries again",
+                self.schedule.subject
+            );
+        }
+        // The first test follows the first backup, so it is no problem that there was none yet.
+        if record.drill.is_some() || record.drilled.is_some() {
+            summary.untested = Some(self.about_subject(&message));
         }
     }
-    let about = |words: String| format!("{}: {words}", wish.subject);
-    let too_old = (late && wish.friends.iter().any(is_ahead)).then_some(of_age);
-    let failure = of_failure.map(about);
-    let untested = of_test.map(about);
-    BackupSummary { failure, too_old, untested, age, late, untried, fragile, spread, failing, person, text }
 }
 
 /// Why the last attempt has failed, and when that was unless it was just now: the cause may have ended since.
@@ -156,9 +239,11 @@ pub fn last_cause(failure: &BackupFailure, now: u64) -> String {
 fn spread_text(spread: &SpreadRecord, now: u64) -> String {
     let mut text = spread.describe();
     for (friend, holder) in spread.present_holders() {
-        text.extend(spread.shortcoming(holder).map(|what| format!("; {friend} {what}")));
+        if let Some(what) = spread.shortcoming(holder) {
+            text += &format!("; {friend} {what}");
+        }
         if let Some((at, what)) =
-            holder.fault.as_ref().filter(|(at, _)| now.saturating_sub(*at) < FAULT_SHOWN)
+            holder.fault.as_ref().filter(|(at, _)| now.saturating_sub(*at) < FAULT_SHOWN_MS)
         {
             text += &format!(
                 "; {} ago it was found that {friend} {what}",
@@ -175,13 +260,14 @@ fn times_text(count: u32) -> String {
 
 /// The text about test restores from a friend, and whether it is a warning.
 fn test_restore_text(
-    wish: &BackupSchedule,
+    schedule: &BackupSchedule,
     friend: &HomeName,
     record: &BackupRecord,
     now: u64,
 ) -> Option<(bool, String)> {
     let age = |at: u64| duration_text(now.saturating_sub(at));
     let failure = record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
+
     if let Some(failure) = failure
         && record.drill.as_ref().is_some_and(|test| test.is_inconclusive())
     {
@@ -192,36 +278,39 @@ fn test_restore_text(
         ));
     }
     if let Some(failure) = failure {
-        let words = format!(
+        let message = format!(
             "the last restore tried from {friend} failed {} ago ({}): {}",
             age(failure.at),
             times_text(failure.count),
             failure.describe()
         );
-        return Some((true, words));
+        return Some((true, message));
     }
+
     match record.drilled {
         // Without a proved backup there is nothing to restore.
-        None if wish.test_restore_every == 0 || record.proven.is_none() => None,
+        None if schedule.test_restore_every == 0 || record.proven.is_none() => None,
         None => Some((true, format!("no restore from {friend} has been tried yet"))),
-        Some(at) if plausible_time(at, now).is_none() => (wish.test_restore_every > 0).then(|| {
+        Some(at) if plausible_time(at, now).is_none() => (schedule.test_restore_every > 0).then(|| {
             (
                 true,
                 format!("it is unknown when a restore from {friend} was last tried, since a clock was ahead"),
             )
         }),
         Some(at) => {
-            let allowed = wish.test_restore_every.saturating_mul(2).saturating_add(HOUR);
-            let is_old = wish.test_restore_every > 0 && now.saturating_sub(at) > allowed;
+            let allowed = schedule.test_restore_every.saturating_mul(2).saturating_add(HOUR);
+            let is_old = schedule.test_restore_every > 0 && now.saturating_sub(at) > allowed;
             let warning = if is_old { ", which is too long ago" } else { "" };
             Some((is_old, format!("a restore from {friend} was last tried {} ago{warning}", age(at))))
         }
     }
 }
 
-/// The allowed age of a proved backup, in ms: one backup may fail, and none can start outside the allowed hours.
-pub fn age_max(wish: &BackupSchedule) -> u64 {
-    let hours = TransferLimits { windows: wish.windows.clone(), ..TransferLimits::default() };
-    let shut = (0..(DAY / MINUTE) as u16).filter_map(|minute| hours.open(minute).err()).max().unwrap_or(0);
-    wish.every.saturating_mul(2).saturating_add(u64::from(shut) * MINUTE).saturating_add(HOUR)
+/// The allowed age of a proved backup, in milliseconds: one backup may fail, and none can start outside the allowed
+/// hours.
+pub fn age_max(schedule: &BackupSchedule) -> u64 {
+    let hours = TransferLimits { windows: schedule.windows.clone(), ..TransferLimits::default() };
+    let closed_minutes =
+        (0..(DAY / MINUTE) as u16).filter_map(|minute| hours.open(minute).err()).max().unwrap_or(0);
+    schedule.every.saturating_mul(2).saturating_add(u64::from(closed_minutes) * MINUTE).saturating_add(HOUR)
 }

@@ -17,12 +17,12 @@ fn home(name: &str) -> HomeName {
     HomeName::new(name).unwrap()
 }
 
-fn wish(every: u64, friends: &[&str]) -> BackupSchedule {
+fn schedule(interval: u64, friends: &[&str]) -> BackupSchedule {
     let friends = friends.iter().map(|name| home(name)).collect();
     BackupSchedule {
         subject: service("mail"),
         friends,
-        every,
+        every: interval,
         windows: Vec::new(),
         test_restore_every: 0,
         retry: RETRY_DEFAULT_MS,
@@ -59,13 +59,13 @@ fn failed(record: BackupRecord, at: u64, times: u32, passes: FailureEnds) -> Bac
     BackupRecord { failure, ..record }
 }
 
-/// The decisions in short: friend, task, and in how many ms.
-fn short(
-    wish: &BackupSchedule,
+/// The decisions in short: the friend, the task, and in how many milliseconds it starts.
+fn brief_decisions(
+    schedule: &BackupSchedule,
     records: &BTreeMap<JobKey, BackupRecord>,
     now: u64,
 ) -> Vec<(String, Task, u64)> {
-    decide(std::slice::from_ref(wish), records, &BTreeSet::new(), 0, now, &TimeZone::UTC)
+    decide(std::slice::from_ref(schedule), records, &BTreeSet::new(), 0, now, &TimeZone::UTC)
         .into_iter()
         .map(|d| (d.friend.to_string(), d.task, d.at.saturating_sub(now)))
         .collect()
@@ -77,143 +77,162 @@ fn one(friend: &str, task: Task, wait: u64) -> (String, Task, u64) {
 
 #[test]
 fn the_first_backup_is_due_at_once_and_each_is_proved() {
-    let hourly = wish(HOUR, &["alice"]);
-    assert_eq!(short(&hourly, &records_of(&[]), NOW), [one("alice", Task::Backup, 0)]);
+    let hourly = schedule(HOUR, &["alice"]);
+    assert_eq!(brief_decisions(&hourly, &records_of(&[]), NOW), [one("alice", Task::Backup, 0)]);
     let fresh = BackupRecord { made: Some(NOW), ..BackupRecord::default() };
-    assert_eq!(short(&hourly, &records_of(&[("alice", fresh)]), NOW), [one("alice", Task::Prove, 0)]);
+    assert_eq!(
+        brief_decisions(&hourly, &records_of(&[("alice", fresh)]), NOW),
+        [one("alice", Task::Prove, 0)]
+    );
+
     let records = records_of(&[("alice", made(NOW))]);
-    let next = short(&hourly, &records, NOW + 1).remove(0);
+    let next = brief_decisions(&hourly, &records, NOW + 1).remove(0);
     assert!(next.1 == Task::Backup && (54 * MINUTE - 1..HOUR).contains(&next.2), "{next:?}");
-    assert_eq!(short(&hourly, &records, NOW + HOUR), [one("alice", Task::Backup, 0)]);
+    assert_eq!(brief_decisions(&hourly, &records, NOW + HOUR), [one("alice", Task::Backup, 0)]);
+
     let decision = decide(&[hourly], &records, &BTreeSet::new(), 0, NOW + 3 * HOUR, &TimeZone::UTC).remove(0);
     assert_eq!(decision.why, "mail was last backed up to alice 3 h ago");
 }
 
 #[test]
 fn a_skipped_backup_counts_unless_its_clock_was_ahead() {
-    let hourly = wish(HOUR, &["alice"]);
+    let hourly = schedule(HOUR, &["alice"]);
     let confirmed = |at| records_of(&[("alice", BackupRecord { proven: Some(at), ..made(NOW) })]);
     let now = NOW + 5 * HOUR;
-    assert!(short(&hourly, &confirmed(now), now)[0].2 >= 54 * MINUTE);
-    assert_eq!(short(&hourly, &confirmed(now + DAY), now), [one("alice", Task::Backup, 0)]);
+    assert!(brief_decisions(&hourly, &confirmed(now), now)[0].2 >= 54 * MINUTE);
+    assert_eq!(brief_decisions(&hourly, &confirmed(now + DAY), now), [one("alice", Task::Backup, 0)]);
 }
 
 #[test]
 fn test_restores_are_due_periodically() {
-    let mut daily = wish(DAY, &["alice"]);
+    let mut daily = schedule(DAY, &["alice"]);
     daily.test_restore_every = 7 * DAY;
     let records = records_of(&[("alice", made(NOW))]);
-    assert_eq!(short(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
+    assert_eq!(brief_decisions(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
     let drilled = BackupRecord { drilled: Some(NOW), ..made(NOW + 7 * DAY - HOUR) };
     let records = records_of(&[("alice", drilled)]);
-    assert_eq!(short(&daily, &records, NOW + 7 * DAY - 1)[0].1, Task::Backup);
-    assert_eq!(short(&daily, &records, NOW + 7 * DAY), [one("alice", Task::TestRestore, 0)]);
+    assert_eq!(brief_decisions(&daily, &records, NOW + 7 * DAY - 1)[0].1, Task::Backup);
+    assert_eq!(brief_decisions(&daily, &records, NOW + 7 * DAY), [one("alice", Task::TestRestore, 0)]);
 }
 
 #[test]
 fn a_vault_is_audited_between_backups() {
-    let daily = wish(DAY, &["alice"]);
+    let daily = schedule(DAY, &["alice"]);
     let head = Some(HeadMark { number: 1, hash: "h".into() });
     let signed = BackupRecord { head, ..made(NOW) };
     let asked = |at| BackupRecord {
         asked: Some(ChallengeResults { at, ..ChallengeResults::default() }),
         ..signed.clone()
     };
-    let next = |record: BackupRecord, now| short(&daily, &records_of(&[("alice", record)]), now).remove(0);
+    let next =
+        |record: BackupRecord, now| brief_decisions(&daily, &records_of(&[("alice", record)]), now).remove(0);
+
     assert_eq!(next(signed.clone(), NOW + 1), one("alice", Task::Ask, 0));
     assert_eq!(next(asked(NOW + 1), NOW + 6 * HOUR).1, Task::Backup);
     assert_eq!(next(asked(NOW + 1), NOW + 6 * HOUR + 1), one("alice", Task::Ask, 0));
+
     // Due backups come first, and a failure's wait is respected.
     assert_eq!(next(asked(NOW + 1), NOW + DAY).1, Task::Backup);
     let mut failed = failed(asked(NOW), NOW + 6 * HOUR, 1, FailureEnds::ByAPerson);
-    assert_eq!(next(failed.clone(), NOW + 6 * HOUR), one("alice", Task::Backup, PERSON));
+    assert_eq!(next(failed.clone(), NOW + 6 * HOUR), one("alice", Task::Backup, PERSON_RETRY_DELAY));
     failed.failure.as_mut().unwrap().ended_by = Evidence::SpotCheck;
-    assert_eq!(next(failed, NOW + 6 * HOUR), one("alice", Task::Ask, PERSON));
+    assert_eq!(next(failed, NOW + 6 * HOUR), one("alice", Task::Ask, PERSON_RETRY_DELAY));
+
     // A clock was set back: the real time of the record is unknown.
     assert_eq!(next(asked(NOW + 400 * DAY), NOW + 1), one("alice", Task::Ask, 0));
 }
 
 #[test]
 fn a_failed_test_restore_is_retried_with_growing_pauses_and_delays_no_backup() {
-    let mut hourly = wish(HOUR, &["alice"]);
+    let mut hourly = schedule(HOUR, &["alice"]);
     hourly.test_restore_every = 7 * DAY;
     let mut record = BackupRecord { drilled: Some(NOW - 8 * DAY), ..made(NOW) };
-    let mut waits = Vec::new();
+    let mut delays = Vec::new();
     for _ in 0..8 {
         record = record.after_test_restore(
             TestRestore::default(),
             Some((FailureEnds::ByAPerson, "no".into())),
             NOW,
         );
-        assert_eq!(short(&hourly, &records_of(&[("alice", record.clone())]), NOW)[0].1, Task::Backup);
-        waits.push((test_restore_due(&hourly, &record, NOW) - NOW) / MINUTE);
+        assert_eq!(
+            brief_decisions(&hourly, &records_of(&[("alice", record.clone())]), NOW)[0].1,
+            Task::Backup
+        );
+        delays.push((test_restore_due(&hourly, &record, NOW) - NOW) / MINUTE);
     }
-    assert_eq!(waits, [30, 60, 120, 240, 480, 960, 1440, 1440]);
+    assert_eq!(delays, [30, 60, 120, 240, 480, 960, 1440, 1440]);
+
     let later = BackupRecord { made: Some(NOW + DAY), proven: Some(NOW + DAY), ..record.clone() };
-    assert_eq!(short(&hourly, &records_of(&[("alice", later)]), NOW + DAY)[0].1, Task::TestRestore);
-    let well = record.after_test_restore(TestRestore::default(), None, NOW);
-    assert_eq!(test_restore_due(&hourly, &well, NOW), NOW + 7 * DAY);
+    assert_eq!(brief_decisions(&hourly, &records_of(&[("alice", later)]), NOW + DAY)[0].1, Task::TestRestore);
+    let passed = record.after_test_restore(TestRestore::default(), None, NOW);
+    assert_eq!(test_restore_due(&hourly, &passed, NOW), NOW + 7 * DAY);
+
     // A failure in the future: the clock was set back.
     assert_eq!(test_restore_due(&hourly, &record, NOW - DAY), NOW - DAY);
 }
 
 #[test]
 fn failed_and_overdue_test_restores_are_warnings_and_successful_ones_are_shown() {
-    let mut daily = wish(DAY, &["alice"]);
-    let stands = |wish: &BackupSchedule, record: &BackupRecord, now| {
-        let stands = summarize(wish, &records_of(&[("alice", record.clone())]), now);
-        (stands.untried, stands.text.split("; ").skip(1).collect::<Vec<_>>().join("; "))
+    let mut daily = schedule(DAY, &["alice"]);
+    let test_status = |schedule: &BackupSchedule, record: &BackupRecord, now| {
+        let summary = summarize(schedule, &records_of(&[("alice", record.clone())]), now);
+        (summary.untried, summary.text.split("; ").skip(1).collect::<Vec<_>>().join("; "))
     };
-    assert_eq!(stands(&daily, &made(NOW), NOW), (false, String::new()), "no test restore is configured");
+    assert_eq!(test_status(&daily, &made(NOW), NOW), (false, String::new()), "no test restore is configured");
+
     daily.test_restore_every = 7 * DAY;
-    let (untried, text) = stands(&daily, &BackupRecord::default(), NOW);
+    let (untried, text) = test_status(&daily, &BackupRecord::default(), NOW);
     assert!(!untried && !text.contains("restore"), "there is no backup to restore: {text}");
     let never = (true, "no restore from alice has been tried yet".to_owned());
-    assert_eq!(stands(&daily, &made(NOW), NOW), never);
-    let well = made(NOW).after_test_restore(TestRestore::default(), None, NOW);
+    assert_eq!(test_status(&daily, &made(NOW), NOW), never);
+
+    let passed = made(NOW).after_test_restore(TestRestore::default(), None, NOW);
     let last_try = |ago: &str| format!("a restore from alice was last tried {ago} ago");
-    assert_eq!(stands(&daily, &well, NOW + 14 * DAY), (false, last_try("14 days")));
+    assert_eq!(test_status(&daily, &passed, NOW + 14 * DAY), (false, last_try("14 days")));
     let old = (true, last_try("15 days") + ", which is too long ago");
-    assert_eq!(stands(&daily, &well, NOW + 15 * DAY), old);
-    let why = "the restored mail ended by itself".to_owned();
-    let failed = well.after_test_restore(
+    assert_eq!(test_status(&daily, &passed, NOW + 15 * DAY), old);
+
+    let reason = "the restored mail ended by itself".to_owned();
+    let failed = passed.after_test_restore(
         TestRestore::default(),
-        Some((FailureEnds::ByAPerson, why.clone())),
+        Some((FailureEnds::ByAPerson, reason.clone())),
         NOW + HOUR,
     );
-    let (untried, text) = stands(&daily, &failed, NOW + 2 * HOUR);
+    let (untried, text) = test_status(&daily, &failed, NOW + 2 * HOUR);
     assert!(untried && text.starts_with("the last restore tried from alice failed 1 h ago (once)"), "{text}");
-    assert!(text.contains(&why) && text.contains("backup check mail --from alice --drill"), "{text}");
+    assert!(text.contains(&reason) && text.contains("backup check mail --from alice --drill"), "{text}");
+
     // The state of the proofs is unchanged.
     assert!(!summarize(&daily, &records_of(&[("alice", failed)]), NOW + HOUR).late);
 }
 
 #[test]
 fn a_failing_friend_does_not_delay_backups_to_others() {
-    let hourly = wish(HOUR, &["alice", "carol"]);
+    let hourly = schedule(HOUR, &["alice", "carol"]);
     let late = NOW - 3 * HOUR;
     let records = records_of(&[
         ("alice", failed(made(late), NOW - 1, 6, FailureEnds::ByItself)),
         ("carol", made(late)),
     ]);
-    let waits = RETRY_DEFAULT_MS * 32 - 1;
+    let delay = RETRY_DEFAULT_MS * 32 - 1;
     assert_eq!(
-        short(&hourly, &records, NOW),
-        [one("carol", Task::Backup, 0), one("alice", Task::Backup, waits)]
+        brief_decisions(&hourly, &records, NOW),
+        [one("carol", Task::Backup, 0), one("alice", Task::Backup, delay)]
     );
-    let running = BTreeSet::from([pair("carol")]);
-    let left = decide(std::slice::from_ref(&hourly), &records, &running, 0, NOW, &TimeZone::UTC);
-    assert_eq!(left.iter().map(|d| d.friend.as_str()).collect::<Vec<_>>(), ["alice"]);
 
-    let stands = summarize(
+    let running = BTreeSet::from([pair("carol")]);
+    let remaining = decide(std::slice::from_ref(&hourly), &records, &running, 0, NOW, &TimeZone::UTC);
+    assert_eq!(remaining.iter().map(|d| d.friend.as_str()).collect::<Vec<_>>(), ["alice"]);
+
+    let summary = summarize(
         &hourly,
         &records_of(&[("alice", records[&pair("alice")].clone()), ("carol", made(NOW - HOUR))]),
         NOW,
     );
-    assert!(!stands.late && !stands.person);
-    assert_eq!(stands.failing, [home("alice")]);
+    assert!(!summary.late && !summary.person);
+    assert_eq!(summary.failing, [home("alice")]);
     assert_eq!(
-        stands.text,
+        summary.text,
         "mail: the last verified backup is 1 h old, at carol; alice has failed for less than a minute (6 times): \
          the friend's vault can't be reached; `thermidor backup run mail --to alice` tries again at once"
     );
@@ -221,22 +240,29 @@ fn a_failing_friend_does_not_delay_backups_to_others() {
 
 #[test]
 fn pauses_after_failures_double_up_to_a_limit() {
-    let hourly = wish(HOUR, &["alice"]);
+    let hourly = schedule(HOUR, &["alice"]);
     let after = |times, passes| {
-        short(&hourly, &records_of(&[("alice", failed(BackupRecord::default(), NOW, times, passes))]), NOW)
-            .remove(0)
-            .2
+        brief_decisions(
+            &hourly,
+            &records_of(&[("alice", failed(BackupRecord::default(), NOW, times, passes))]),
+            NOW,
+        )
+        .remove(0)
+        .2
     };
-    let waits: Vec<u64> = (1..=9).map(|times| after(times, FailureEnds::ByItself) / MINUTE).collect();
-    assert_eq!(waits, [2, 4, 8, 16, 32, 64, 120, 120, 120]);
+
+    let delays: Vec<u64> = (1..=9).map(|times| after(times, FailureEnds::ByItself) / MINUTE).collect();
+    assert_eq!(delays, [2, 4, 8, 16, 32, 64, 120, 120, 120]);
     assert_eq!(after(100, FailureEnds::ByItself), RETRY_MAX_MS);
-    assert_eq!(after(1, FailureEnds::ByAPerson), PERSON);
+    assert_eq!(after(1, FailureEnds::ByAPerson), PERSON_RETRY_DELAY);
+
     let hasty = BackupSchedule { retry: 5_000, ..hourly.clone() };
     let wait = |times| {
         let failed = failed(BackupRecord::default(), NOW, times, FailureEnds::ByItself);
-        short(&hasty, &records_of(&[("alice", failed)]), NOW).remove(0).2
+        brief_decisions(&hasty, &records_of(&[("alice", failed)]), NOW).remove(0).2
     };
     assert_eq!((wait(1), wait(3), wait(100)), (5_000, 20_000, RETRY_MAX_MS));
+
     assert_eq!(ResticError::NoRoom.passes(), FailureEnds::ByAPerson);
     assert_eq!(ResticError::Unreachable(String::new()).passes(), FailureEnds::ByItself);
     let records = records_of(&[("alice", failed(made(NOW), NOW, 1, FailureEnds::ByAPerson))]);
@@ -245,21 +271,23 @@ fn pauses_after_failures_double_up_to_a_limit() {
 
 #[test]
 fn backups_start_only_within_the_allowed_hours() {
-    let mut nightly = wish(DAY, &["alice"]);
+    let mut nightly = schedule(DAY, &["alice"]);
     nightly.windows = vec![Window { from: 22 * 60, to: 6 * 60 }];
     let records = records_of(&[]);
-    assert_eq!(short(&nightly, &records, NOW + 3 * HOUR), [one("alice", Task::Backup, 0)]);
-    assert_eq!(short(&nightly, &records, NOW + 6 * HOUR), [one("alice", Task::Backup, 16 * HOUR)]);
+    assert_eq!(brief_decisions(&nightly, &records, NOW + 3 * HOUR), [one("alice", Task::Backup, 0)]);
+    assert_eq!(brief_decisions(&nightly, &records, NOW + 6 * HOUR), [one("alice", Task::Backup, 16 * HOUR)]);
     let late = NOW + 12 * HOUR + 1234;
-    assert_eq!(short(&nightly, &records, late), [one("alice", Task::Backup, 10 * HOUR - 1234)]);
-    // In the time zone of the house.
+    assert_eq!(brief_decisions(&nightly, &records, late), [one("alice", Task::Backup, 10 * HOUR - 1234)]);
+
+    // The hours are those of the house's time zone.
     let paris = TimeZone::fixed(jiff::tz::offset(1));
     let there = decide(&[nightly.clone()], &records, &BTreeSet::new(), 0, NOW + 5 * HOUR, &paris).remove(0);
     assert_eq!(there.at, NOW + 21 * HOUR);
+
     // A proof needs no window, and a day without a window is not late.
     let fresh = BackupRecord { made: Some(NOW), proven: Some(NOW - DAY), ..BackupRecord::default() };
     assert_eq!(
-        short(&nightly, &records_of(&[("alice", fresh)]), NOW + 12 * HOUR),
+        brief_decisions(&nightly, &records_of(&[("alice", fresh)]), NOW + 12 * HOUR),
         [one("alice", Task::Prove, 0)]
     );
     let records = records_of(&[("alice", made(NOW))]);
@@ -269,7 +297,7 @@ fn backups_start_only_within_the_allowed_hours() {
 
 #[test]
 fn after_a_suspend_one_backup_follows_after_some_minutes() {
-    let hourly = wish(HOUR, &["alice"]);
+    let hourly = schedule(HOUR, &["alice"]);
     let records = records_of(&[("alice", made(NOW))]);
     let woken = NOW + 10 * DAY;
     let decided = |now| {
@@ -280,47 +308,51 @@ fn after_a_suspend_one_backup_follows_after_some_minutes() {
     };
     assert_eq!(decided(woken), woken + RETRY_DEFAULT_MS);
     assert!(decided(woken + RETRY_DEFAULT_MS) <= woken + RETRY_DEFAULT_MS);
+
     let records = records_of(&[("alice", made(woken + RETRY_DEFAULT_MS))]);
-    assert!(short(&hourly, &records, woken + RETRY_DEFAULT_MS + 1)[0].2 > 50 * MINUTE);
+    assert!(brief_decisions(&hourly, &records, woken + RETRY_DEFAULT_MS + 1)[0].2 > 50 * MINUTE);
 }
 
 #[test]
 fn a_clock_that_was_set_back_stops_nothing() {
-    let hourly = wish(HOUR, &["alice"]);
+    let hourly = schedule(HOUR, &["alice"]);
     let records =
         records_of(&[("alice", failed(made(NOW + 400 * DAY), NOW + 400 * DAY, 3, FailureEnds::ByAPerson))]);
     for hours in [0, 2, 48] {
-        assert_eq!(short(&hourly, &records, NOW + hours * HOUR), [one("alice", Task::Backup, 0)]);
+        assert_eq!(brief_decisions(&hourly, &records, NOW + hours * HOUR), [one("alice", Task::Backup, 0)]);
     }
-    let stands = summarize(&hourly, &records, NOW);
-    assert_eq!((stands.age, stands.late), (None, true));
-    assert!(stands.text.contains("a clock was ahead"), "{}", stands.text);
+
+    let summary = summarize(&hourly, &records, NOW);
+    assert_eq!((summary.age, summary.late), (None, true));
+    assert!(summary.text.contains("a clock was ahead"), "{}", summary.text);
+
     // Another friend's backup with a known time is not late.
-    let both = wish(HOUR, &["alice", "carol"]);
+    let both = schedule(HOUR, &["alice", "carol"]);
     let records = records_of(&[("alice", made(NOW + 400 * DAY)), ("carol", made(NOW - HOUR))]);
     assert_eq!(summarize(&both, &records, NOW).age, Some(HOUR));
+
     // The clocks of two radiators are never exactly equal.
     let records = records_of(&[("alice", made(NOW + MINUTE))]);
-    assert!(short(&hourly, &records, NOW)[0].2 > 50 * MINUTE);
+    assert!(brief_decisions(&hourly, &records, NOW)[0].2 > 50 * MINUTE);
     assert_eq!(summarize(&hourly, &records, NOW).age, Some(0));
 }
 
 #[test]
 fn a_test_restore_made_while_the_clock_was_ahead_is_repeated() {
-    let mut daily = wish(DAY, &["alice"]);
+    let mut daily = schedule(DAY, &["alice"]);
     daily.test_restore_every = 7 * DAY;
     let record = BackupRecord { drilled: Some(NOW + 400 * DAY), ..made(NOW) };
     let records = records_of(&[("alice", record)]);
-    assert_eq!(short(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
-    let stands = summarize(&daily, &records, NOW + 1);
-    assert!(stands.untried && stands.text.contains("a clock was ahead"), "{}", stands.text);
+    assert_eq!(brief_decisions(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
+    let summary = summarize(&daily, &records, NOW + 1);
+    assert!(summary.untried && summary.text.contains("a clock was ahead"), "{}", summary.text);
 }
 
 #[test]
 fn the_most_overdue_goes_first() {
-    let mut weekly = wish(7 * DAY, &["alice"]);
+    let mut weekly = schedule(7 * DAY, &["alice"]);
     weekly.subject = service("notes");
-    let hourly = wish(HOUR, &["alice"]);
+    let hourly = schedule(HOUR, &["alice"]);
     let mut records = records_of(&[("alice", made(NOW - 5 * HOUR))]);
     records.insert((service("notes"), home("alice")), made(NOW - 8 * DAY));
     let order = decide(&[weekly, hourly], &records, &BTreeSet::new(), 0, NOW, &TimeZone::UTC);
@@ -333,9 +365,9 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
     use crate::restic::ResticError;
     let about = |alice: BackupRecord| {
         let records = records_of(&[("alice", alice), ("carol", made(NOW))]);
-        let stands = summarize(&wish(HOUR, &["alice", "carol"]), &records, NOW);
-        assert!(!stands.late, "{}", stands.text);
-        stands.text.split_once("; ").map(|(_, rest)| rest.to_owned()).unwrap_or_default()
+        let summary = summarize(&schedule(HOUR, &["alice", "carol"]), &records, NOW);
+        assert!(!summary.late, "{}", summary.text);
+        summary.text.split_once("; ").map(|(_, rest)| rest.to_owned()).unwrap_or_default()
     };
     let run = "`thermidor backup run mail --to alice`";
     let ways = format!("`thermidor backup ls` shows an upload's progress, {run} starts one");
@@ -366,32 +398,35 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
 
 #[test]
 fn missing_and_unproved_backups_are_shown() {
-    let stands = summarize(&wish(HOUR, &["alice"]), &records_of(&[]), NOW);
-    assert_eq!((stands.age, stands.late, stands.has_problem()), (None, true, false));
-    assert!(stands.text.starts_with("mail: no backup has been verified yet; "), "{}", stands.text);
-    let stands = summarize(&wish(HOUR, &[]), &records_of(&[]), NOW);
-    assert_eq!((stands.late, stands.text.as_str()), (false, "mail: no backups are configured"));
+    let summary = summarize(&schedule(HOUR, &["alice"]), &records_of(&[]), NOW);
+    assert_eq!((summary.age, summary.late, summary.has_problem()), (None, true, false));
+    assert!(summary.text.starts_with("mail: no backup has been verified yet; "), "{}", summary.text);
+
+    let summary = summarize(&schedule(HOUR, &[]), &records_of(&[]), NOW);
+    assert_eq!((summary.late, summary.text.as_str()), (false, "mail: no backups are configured"));
+
     // A backup that was made but not proved does not count.
     let fresh = BackupRecord { made: Some(NOW), ..made(NOW - 30 * DAY) };
-    let stands = summarize(&wish(HOUR, &["alice"]), &records_of(&[("alice", fresh)]), NOW);
+    let summary = summarize(&schedule(HOUR, &["alice"]), &records_of(&[("alice", fresh)]), NOW);
     assert!(
-        stands.late && stands.text.contains("30 days old, at alice, which is too old"),
+        summary.late && summary.text.contains("30 days old, at alice, which is too old"),
         "{}",
-        stands.text
+        summary.text
     );
 }
 
-/// A month in which a friend is away every third day. While the friend is there no proved backup is older than allowed,
-/// there are never more backups than necessary, and they don't drift later.
+/// Simulates a month in which a friend is away every third day. While the friend is there no proved backup is older
+/// than allowed, there are never more backups than necessary, and they don't drift later.
 #[test]
 fn backups_stay_regular_over_a_month() {
-    let hourly = wish(HOUR, &["alice", "carol"]);
+    let hourly = schedule(HOUR, &["alice", "carol"]);
     let mut records = BTreeMap::new();
     let mut backups = BTreeMap::new();
     for minute in 0..30 * 24 * 60 {
         let now = NOW + minute * MINUTE;
         let is_away =
             |friend: &HomeName| friend.as_str() == "alice" && (minute / (24 * 60)).is_multiple_of(3);
+
         let all = decide(std::slice::from_ref(&hourly), &records, &BTreeSet::new(), NOW, now, &TimeZone::UTC);
         for decision in all.into_iter().filter(|d| d.at <= now) {
             let is_away = is_away(&decision.friend);
@@ -415,11 +450,13 @@ fn backups_stay_regular_over_a_month() {
                 Task::Fill => panic!("nothing is spread"),
             }
         }
+
         if minute > 10 {
-            let stands = summarize(&hourly, &records, now);
-            assert!(stands.age.unwrap() <= HOUR + MINUTE && !stands.late, "{minute}: {stands:?}");
+            let summary = summarize(&hourly, &records, now);
+            assert!(summary.age.unwrap() <= HOUR + MINUTE && !summary.late, "{minute}: {summary:?}");
         }
     }
+
     let hours = 30 * 24;
     assert!((hours..hours * 11 / 10 + 2).contains(&backups["carol"]), "{backups:?}");
     assert!((hours * 2 / 3 - 30..hours * 11 / 15 + 2).contains(&backups["alice"]), "{backups:?}");
@@ -427,32 +464,38 @@ fn backups_stay_regular_over_a_month() {
 
 #[test]
 fn no_restore_is_tested_before_the_first_backup_of_a_recovered_home() {
-    let daily = BackupSchedule { test_restore_every: 7 * DAY, ..wish(DAY, &["alice"]) };
-    let next = |record| short(&daily, &records_of(&[("alice", record)]), NOW + 1)[0].1;
+    let daily = BackupSchedule { test_restore_every: 7 * DAY, ..schedule(DAY, &["alice"]) };
+    let next = |record| brief_decisions(&daily, &records_of(&[("alice", record)]), NOW + 1)[0].1;
     assert_eq!(next(made(NOW)), Task::TestRestore);
     assert_eq!(next(BackupRecord { snapshot: None, ..made(NOW) }), Task::Backup);
 }
 
 #[test]
 fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
-    let wish = wish(DAY, &["spread"]);
+    let schedule = schedule(DAY, &["spread"]);
     let mut whole = SpreadRecord::for_friends(None, &["a", "b", "c", "d", "e"].map(home));
     whole.holders.values_mut().for_each(|holder| holder.head = Some(1));
-    (whole.head, whole.bears, whole.looked) = (Some(1), Some(2), NOW);
+    whole.head = Some(1);
+    whole.bears = Some(2);
+    whole.looked = NOW;
+
     let next = |change: &dyn Fn(&mut SpreadRecord), after: u64| {
         let mut spread = whole.clone();
         change(&mut spread);
         let records = records_of(&[("spread", BackupRecord { spread: Some(Box::new(spread)), ..made(NOW) })]);
-        (short(&wish, &records, NOW + after)[0].1, summarize(&wish, &records, NOW + after))
+        (brief_decisions(&schedule, &records, NOW + after)[0].1, summarize(&schedule, &records, NOW + after))
     };
+
     assert_eq!(next(&|_| {}, HOUR).0, Task::Backup);
     let behind = |spread: &mut SpreadRecord| spread.holders.get_mut("c").unwrap().lacks = 7;
     assert_eq!([MINUTE, 2 * MINUTE].map(|after| next(&behind, after).0), [Task::Backup, Task::Fill]);
     assert_eq!(next(&behind, DAY).0, Task::Backup, "a due backup comes first");
     assert_eq!(next(&|spread| spread.is_filling = true, 0).0, Task::Fill);
+
     let away = |spread: &mut SpreadRecord| {
-        let trouble = BackupFailure::next(None, NOW - HOUR, FailureEnds::ByItself, "is away".into());
-        (spread.holders.get_mut("c").unwrap().trouble, spread.bears) = (Some(trouble), Some(0));
+        let failure = BackupFailure::next(None, NOW - HOUR, FailureEnds::ByItself, "is away".into());
+        spread.holders.get_mut("c").unwrap().trouble = Some(failure);
+        spread.bears = Some(0);
     };
     assert_eq!([HOUR - 1, HOUR].map(|after| next(&away, after).0), [Task::Backup, Task::Fill]);
     let summary = next(&away, 0).1;
@@ -462,13 +505,13 @@ fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
 
 #[test]
 fn a_failed_backup_is_tried_again_while_friends_are_being_filled() {
-    let wish = wish(DAY, &["spread"]);
+    let schedule = schedule(DAY, &["spread"]);
     let spread = SpreadRecord::for_friends(None, &["a", "b", "c", "d", "e"].map(home));
     let spread = Some(Box::new(SpreadRecord { is_filling: true, looked: NOW, ..spread }));
     let record = BackupRecord { spread, ..made(NOW - DAY) };
     let records = records_of(&[("spread", record.after_failure(NOW, FailureEnds::ByItself, "away".into()))]);
     assert_eq!(
-        [0, wish.retry].map(|after| short(&wish, &records, NOW + after)[0].1),
+        [0, schedule.retry].map(|after| brief_decisions(&schedule, &records, NOW + after)[0].1),
         [Task::Fill, Task::Backup]
     );
 }
@@ -480,7 +523,7 @@ fn a_place_is_tried_sooner_if_it_is_a_disk_or_has_worked_for_another_service() {
         record.failure.as_mut().unwrap().place_fault = Some(fault);
         let mut records = records_of(&[("far", record)]);
         records.extend(others.iter().cloned());
-        short(&wish(HOUR, &["far"]), &records, NOW + 1)[0].2 + 1
+        brief_decisions(&schedule(HOUR, &["far"]), &records, NOW + 1)[0].2 + 1
     };
     let notes_at = |place, at| [((service("notes"), home(place)), made(at))];
 

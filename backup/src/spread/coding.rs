@@ -1,9 +1,10 @@
 //! Reed-Solomon over GF(256), byte for byte as zfec computes it. The bytes at one offset of all shares are values of
 //! one polynomial, so any `k` shares give any other by Lagrange's formula. Pure.
 
-/// x^8 + x^4 + x^3 + x^2 + 1. The recovery kit's field has another polynomial, and takes no tables since it has secrets.
+/// The field's polynomial, x^8 + x^4 + x^3 + x^2 + 1. The recovery kit's field has another polynomial, and uses no
+/// tables since it handles secrets.
 const POLYNOMIAL: u16 = 0x11d;
-/// Bytes that are computed at once, so that the result stays in the processor's cache.
+/// How many bytes are computed at once, so that the result stays in the processor's cache.
 const STRIDE: usize = 16 << 10;
 
 /// The powers of 2, which are all elements but 0, and their exponents.
@@ -13,7 +14,8 @@ const TABLES: ([u8; 255], [u8; 256]) = {
     let mut value = 1_u16;
     let mut exponent = 0;
     while exponent < 255 {
-        (powers[exponent], exponents[value as usize]) = (value as u8, exponent as u8);
+        powers[exponent] = value as u8;
+        exponents[value as usize] = exponent as u8;
         value = if value < 0x80 { value << 1 } else { (value << 1) ^ POLYNOMIAL };
         exponent += 1;
     }
@@ -39,6 +41,8 @@ pub fn interpolate(known: &[(u8, impl AsRef<[u8]>)], wanted: u8) -> Vec<u8> {
     if let Some((_, same)) = known.iter().find(|(number, _)| *number == wanted) {
         return same.as_ref().to_vec();
     }
+
+    // Each known share has a Lagrange weight, and gets a table of that weight's products with all bytes.
     let products = |own: u8| {
         let others = known.iter().map(|(number, _)| point(*number)).filter(|other| *other != point(own));
         let weight: usize =
@@ -47,6 +51,7 @@ pub fn interpolate(known: &[(u8, impl AsRef<[u8]>)], wanted: u8) -> Vec<u8> {
     };
     let terms: Vec<([u8; 256], &[u8])> =
         known.iter().map(|(number, share)| (products(*number), share.as_ref())).collect();
+
     let mut result = super::buffer::zeros(terms.first().map_or(0, |(_, share)| share.len()));
     for (index, part) in result.chunks_mut(STRIDE).enumerate() {
         for (products, share) in &terms {
@@ -56,7 +61,8 @@ pub fn interpolate(known: &[(u8, impl AsRef<[u8]>)], wanted: u8) -> Vec<u8> {
     result
 }
 
-/// A plain loop, because iterators would make it ten times slower in the tests' unoptimised build.
+/// Adds the product of each factor to `sum`. This is a plain loop, because iterators would make it ten times slower in
+/// the tests' unoptimised build.
 fn add_products(sum: &mut [u8], factors: &[u8], products: &[u8; 256]) {
     let length = sum.len();
     let mut at = 0;

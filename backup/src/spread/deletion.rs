@@ -1,5 +1,5 @@
-//! Passes a job's deletion list on, if all friends answer: the snapshots at all of them, then the indexes at all, then the
-//! packs. So at no moment does any friend have a file that refers to one which another has deleted.
+//! Passes a job's deletion list on, if all friends answer: the snapshots at all of them, then the indexes at all, then
+//! the packs. So at no moment does any friend have a file that refers to one which another has deleted.
 
 use super::holder::Holder;
 use super::line::CallError;
@@ -11,7 +11,7 @@ use futures::future::join_all;
 use hyper::StatusCode;
 use std::collections::BTreeSet;
 
-const ORDER: [BlobKind; 4] = [BlobKind::Keys, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data];
+const DELETION_ORDER: [BlobKind; 4] = [BlobKind::Keys, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data];
 
 impl Holder {
     async fn capacity(&self) -> Result<Capacity, CallError> {
@@ -20,29 +20,41 @@ impl Holder {
 }
 
 impl Spread {
-    /// The space of the whole in bytes of packs, which is set by the friends that have least.
+    /// The space of the spread backup in bytes of packs, which is set by the friends that have least.
     pub(super) async fn capacity(&self) -> Result<Capacity, SpreadError> {
         let survey = self.survey().await?;
         let answering: Vec<&Holder> = self.members().filter(|holder| holder.is_writable()).collect();
-        let mut all: Vec<Capacity> = Vec::new();
-        for (holder, capacity) in
-            answering.iter().zip(join_all(answering.iter().map(|holder| holder.capacity())).await)
-        {
-            all.extend(capacity.inspect_err(|error| holder.note(error)));
+        let responses = join_all(answering.iter().map(|holder| holder.capacity())).await;
+        let mut capacities: Vec<Capacity> = Vec::new();
+        for (holder, response) in answering.iter().zip(responses) {
+            match response {
+                Ok(capacity) => capacities.push(capacity),
+                Err(error) => holder.note(&error),
+            }
         }
-        let is_everyone = self.all_answer() && all.len() == answering.len();
-        let least = all.iter().map(|there| there.deletable).min().filter(|_| is_everyone);
+
         // A list takes a share of each pack from a friend, but headers and all other files in full.
-        let uncut =
+        let is_everyone = self.all_answer() && capacities.len() == answering.len();
+        let uncut_size =
             |(blob, size): (&Blob, &u64)| if blob.0 == BlobKind::Data { HEADER as u64 + 1 } else { *size };
-        let uncut: u64 = survey.whole.sizes.iter().map(uncut).sum();
-        let times = self.needed() as u64;
-        let deletable = least.map_or(0, |least| least.max(least.saturating_sub(uncut).saturating_mul(times)));
-        all.sort_by_key(|there| std::cmp::Reverse(there.room()));
-        let there = all.get(self.quorum() - 1).ok_or_else(|| self.too_few("a backup", self.quorum()))?;
-        let [quota, used, free] =
-            [there.quota, there.used, there.free].map(|bytes| bytes.saturating_mul(times));
-        Ok(Capacity { quota, used, free, deletable, ..*there })
+        let uncut: u64 = survey.whole.sizes.iter().map(uncut_size).sum();
+        let factor = self.needed() as u64;
+        let deletable = match capacities.iter().map(|capacity| capacity.deletable).min() {
+            Some(least) if is_everyone => least.max(least.saturating_sub(uncut).saturating_mul(factor)),
+            _ => 0,
+        };
+
+        // A backup needs room at a quorum of friends, so the last of the roomiest quorum sets the limit.
+        capacities.sort_by_key(|capacity| std::cmp::Reverse(capacity.room()));
+        let limiting =
+            capacities.get(self.quorum() - 1).ok_or_else(|| self.too_few("a backup", self.quorum()))?;
+        Ok(Capacity {
+            quota: limiting.quota.saturating_mul(factor),
+            used: limiting.used.saturating_mul(factor),
+            free: limiting.free.saturating_mul(factor),
+            deletable,
+            ..*limiting
+        })
     }
 
     pub(super) async fn delete(
@@ -60,28 +72,25 @@ impl Spread {
                 StatementError::Changed.to_string(),
             ));
         }
+
         let named: BTreeSet<Blob> = named.into_iter().collect();
-        for kind in ORDER {
-            let lists: Vec<_> =
-                self.members().map(|holder| (holder, self.going(&survey, holder, &named, kind))).collect();
-            let sent =
-                join_all(lists.iter().map(|(holder, going)| {
-                    self.announce(holder, &survey.listed[&holder.name], going, &named)
-                }))
-                .await;
-            for ((holder, _), sent) in lists.into_iter().zip(sent) {
-                let refused = |error: CallError| {
-                    let status = match error {
-                        CallError::Refused(StatusCode::PRECONDITION_FAILED, _) => {
-                            StatusCode::PRECONDITION_FAILED
-                        }
-                        _ => StatusCode::BAD_GATEWAY,
-                    };
-                    SpreadError::Refused(status, format!("{} {error}", holder.name))
-                };
-                let gone = sent.map_err(refused)?;
+        for kind in DELETION_ORDER {
+            let lists: Vec<_> = self
+                .members()
+                .map(|holder| (holder, self.blobs_to_delete(&survey, holder, &named, kind)))
+                .collect();
+            let announcements = lists
+                .iter()
+                .map(|(holder, blobs)| self.announce(holder, &survey.listed[&holder.name], blobs, &named));
+            let responses = join_all(announcements).await;
+
+            // The next list is bound to what each friend has left.
+            for ((holder, _), response) in lists.into_iter().zip(responses) {
+                let deleted = response.map_err(|error| refusal(holder, &error))?;
                 if let Some(listing) = survey.listed.get_mut(&holder.name) {
-                    gone.iter().for_each(|blob| _ = listing.sizes.remove(blob));
+                    for blob in &deleted {
+                        listing.sizes.remove(blob);
+                    }
                 }
             }
         }
@@ -90,7 +99,13 @@ impl Spread {
 
     /// A friend's files of one kind that are named, and then those that an interrupted task has left at too few friends
     /// to exist. Such leftovers go only with a prune, whose list is bound to a repository without locks.
-    fn going(&self, survey: &Survey, holder: &Holder, named: &BTreeSet<Blob>, kind: BlobKind) -> Vec<Blob> {
+    fn blobs_to_delete(
+        &self,
+        survey: &Survey,
+        holder: &Holder,
+        named: &BTreeSet<Blob>,
+        kind: BlobKind,
+    ) -> Vec<Blob> {
         let head = self.head();
         let is_prune = head.is_some() && named.iter().any(|blob| blob.0 != BlobKind::Keys);
         let is_left_over = |blob: &Blob| {
@@ -103,28 +118,40 @@ impl Spread {
             .collect()
     }
 
-    /// Returns what was announced: leftover packs wait for a later list if the vault accepts no more.
+    /// Sends a friend a deletion list, and returns what was in it. Leftover packs wait for a later list if the vault
+    /// accepts no more.
     async fn announce(
         &self,
         holder: &Holder,
         listing: &Listing,
-        going: &[Blob],
+        blobs: &[Blob],
         named: &BTreeSet<Blob>,
     ) -> Result<Vec<Blob>, CallError> {
-        let mut going = going.to_vec();
-        if going.iter().any(|blob| blob.0 == BlobKind::Data && !named.contains(blob)) {
-            let accepted = listing.first_part(&going, holder.capacity().await?.deletable);
+        let mut blobs = blobs.to_vec();
+        if blobs.iter().any(|blob| blob.0 == BlobKind::Data && !named.contains(blob)) {
+            let accepted = listing.first_part(&blobs, holder.capacity().await?.deletable);
             let accepted: BTreeSet<Blob> = accepted.into_iter().collect();
-            going.retain(|blob| named.contains(blob) || accepted.contains(blob));
+            blobs.retain(|blob| named.contains(blob) || accepted.contains(blob));
         }
-        if going.is_empty() {
-            return Ok(going);
+
+        if blobs.is_empty() {
+            return Ok(blobs);
         }
+
         // A friend that is not filled yet may have none but expired snapshots.
         let abandons =
-            going[0].0 == BlobKind::Snapshots && going.len() == listing.names(BlobKind::Snapshots).count();
+            blobs[0].0 == BlobKind::Snapshots && blobs.len() == listing.names(BlobKind::Snapshots).count();
         let scope = DeletionScope { listing: listing.fingerprint(), abandons };
-        holder.state(self.generation, StatementBody::Delete(going.clone()), Some(scope)).await?;
-        Ok(going)
+        holder.send_statement(self.generation, StatementBody::Delete(blobs.clone()), Some(scope)).await?;
+        Ok(blobs)
     }
+}
+
+/// The error for a job when a friend has not accepted a deletion list.
+fn refusal(holder: &Holder, error: &CallError) -> SpreadError {
+    let status = match error {
+        CallError::Refused(StatusCode::PRECONDITION_FAILED, _) => StatusCode::PRECONDITION_FAILED,
+        _ => StatusCode::BAD_GATEWAY,
+    };
+    SpreadError::Refused(status, format!("{} {error}", holder.name))
 }

@@ -1,5 +1,5 @@
-//! Filling, the only repair: each friend gets the files that it lacks or has damaged, computed from those of the others.
-//! Nothing is recorded about it, since the friends' lists show what is left to do.
+//! Filling, the only repair: each friend gets the files that it lacks or has damaged, computed from those of the
+//! others. Nothing is recorded about it, since the friends' lists show what is left to do.
 
 use super::heads::CONFIG_MAX;
 use super::holder::Holder;
@@ -7,8 +7,8 @@ use super::line::{Call, CallError};
 use super::survey::{Survey, blobs_of};
 use super::write::Content;
 use super::{Blob, Spread, SpreadError};
-use crate::vault::BlobKind;
 use crate::vault::spread_format::PACKS_AT_ONCE;
+use crate::vault::{BlobKind, Head};
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
@@ -25,47 +25,56 @@ pub(super) const ORDER: [BlobKind; 4] =
     [BlobKind::Keys, BlobKind::Data, BlobKind::Index, BlobKind::Snapshots];
 
 impl Spread {
-    /// Fills the friends that answer, and finds those that can take a backup. Only keys are begun after `slice`;
-    /// returns whether that has left something to do.
+    /// Fills the friends that answer, and finds those that can take a backup. Only keys are begun after `slice`.
+    /// Returns whether that limit has left something to do.
     pub(super) async fn fill(&self, slice: Duration) -> Result<bool, SpreadError> {
         let writable: Vec<&Holder> = self.members().filter(|holder| holder.is_writable()).collect();
         let prepared = join_all(writable.iter().map(|holder| self.prepare(holder))).await;
-        let mut ready: Vec<&Holder> =
-            writable.into_iter().zip(prepared).filter_map(|(holder, is)| is.then_some(holder)).collect();
+        let mut ready: Vec<&Holder> = writable
+            .into_iter()
+            .zip(prepared)
+            .filter_map(|(holder, is_prepared)| is_prepared.then_some(holder))
+            .collect();
+
         let mut survey = self.survey().await?;
         if self.read_doubted(&survey, Instant::now() + slice).await {
             survey = self.survey().await?;
         }
         self.blame_losses(&survey);
+
         let mut is_cut_short = false;
         if ready.iter().any(|holder| survey.lacking(holder).next().is_some()) {
-            join_all(ready.iter().map(|holder| holder.look_for_more_damage(&survey))).await;
+            join_all(ready.iter().map(|holder| holder.check_for_more_damage(&survey))).await;
             is_cut_short = self.send_lacking(&ready, &survey, Instant::now() + slice).await;
             survey = self.survey().await?;
             ready.retain(|holder| holder.keeps_what_it_got(&survey));
             is_cut_short &= ready.iter().any(|holder| survey.lacking(holder).next().is_some());
         }
+
         let head = self.head();
-        let settle = |holder| {
-            let head = head.as_deref();
-            let survey = &survey;
-            async move {
-                let mut signed =
-                    head.into_iter().flat_map(blobs_of).filter(|blob| survey.whole.sizes.contains_key(blob));
-                let is_in_step =
-                    signed.all(|blob| survey.has(holder, blob)) && survey.listed.contains_key(&holder.name);
-                holder.findings().is_in_step = is_in_step;
-                let is_behind = holder.findings().head != self.head_number();
-                if let Some(head) = head.filter(|head| is_behind && survey.has_all(holder, head))
-                    && let Err(error) = holder.give_head(self.generation, head).await
-                {
-                    holder.note(&error);
-                }
-            }
-        };
-        self.members().for_each(|holder| holder.findings().is_in_step = false);
-        join_all(ready.into_iter().map(settle)).await;
+        for holder in self.members() {
+            holder.findings().is_in_step = false;
+        }
+        join_all(ready.into_iter().map(|holder| self.settle(holder, &survey, head.as_deref()))).await;
         Ok(is_cut_short)
+    }
+
+    /// Records whether a friend is in step, and gives it the newest head if it lacks that but has all of its files.
+    async fn settle(&self, holder: &Holder, survey: &Survey, head: Option<&Head>) {
+        let mut signed =
+            head.into_iter().flat_map(blobs_of).filter(|blob| survey.whole.sizes.contains_key(blob));
+        let is_in_step =
+            signed.all(|blob| survey.has(holder, blob)) && survey.listed.contains_key(&holder.name);
+        holder.findings().is_in_step = is_in_step;
+
+        let is_behind = holder.findings().head != self.head_number();
+        if let Some(head) = head
+            && is_behind
+            && survey.has_all(holder, head)
+            && let Err(error) = holder.give_head(self.generation, head).await
+        {
+            holder.note(&error);
+        }
     }
 
     /// Creates a friend's repository with the config, unless it has them. Returns whether it can take files.
@@ -74,11 +83,13 @@ impl Spread {
         let post = |below: &str, content: Bytes| {
             holder.ask(Call::post(holder.path(None, below), (content, Bytes::new())))
         };
-        let for_a_person = |why: &str| holder.findings().trouble = Some((FailureEnds::ByAPerson, why.into()));
+        let require_person =
+            |reason: &str| holder.findings().trouble = Some((FailureEnds::ByAPerson, reason.into()));
+
         let created = match holder.ask(Call::get(holder.path(None, "config"), CONFIG_MAX)).await {
-            Ok(there) if Some(&there) == config.as_ref() => return true,
+            Ok(stored_config) if Some(&stored_config) == config.as_ref() => return true,
             Ok(_) | Err(CallError::TooLong) => {
-                for_a_person(&format!(
+                require_person(&format!(
                     "has a config in its folder {} that is not this backup's: ask its admin to delete that file",
                     self.folder
                 ));
@@ -87,6 +98,7 @@ impl Spread {
             Err(error) if error.is_not_found() => post("?create=true", Bytes::new()).await,
             Err(error) => Err(error),
         };
+
         let stored = match (created, config) {
             (Ok(_), Some(config)) => post("config", config).await,
             (created, _) => created,
@@ -94,21 +106,22 @@ impl Spread {
         stored.inspect_err(|error| holder.note(error)).is_ok()
     }
 
-    /// Reads the signed files that count as lost only because of earlier errors, which may have passed. Returns whether one
-    /// is intact after all.
-    async fn read_doubted(&self, survey: &Survey, end: Instant) -> bool {
+    /// Reads the signed files that count as lost only because of earlier errors, which may have passed. Returns whether
+    /// any of them is intact after all.
+    async fn read_doubted(&self, survey: &Survey, deadline: Instant) -> bool {
         let head = self.head();
-        let mut is_found = false;
+        let mut has_intact = false;
         let is_doubted = |blob: &Blob| {
             let listing = survey.listed.values().filter(|listing| listing.sizes.contains_key(blob));
-            let least = if blob.0 == BlobKind::Data { self.needed() } else { 1 };
-            !survey.whole.sizes.contains_key(blob) && listing.count() >= least
+            let needed = if blob.0 == BlobKind::Data { self.needed() } else { 1 };
+            !survey.whole.sizes.contains_key(blob) && listing.count() >= needed
         };
         let doubted: Vec<Blob> = head.as_deref().into_iter().flat_map(blobs_of).filter(is_doubted).collect();
+
         for blob in doubted {
-            is_found |= Instant::now() < end && self.read_content(blob).await.is_ok();
+            has_intact |= Instant::now() < deadline && self.read_content(blob).await.is_ok();
         }
-        is_found
+        has_intact
     }
 
     async fn read_content(&self, blob: Blob) -> Result<Content, SpreadError> {
@@ -118,9 +131,14 @@ impl Spread {
         }
     }
 
-    /// A friend gets a head only when it has all of its files.
+    /// Blames each friend that has the newest head but lacks one of its files. A friend gets a head only when it has
+    /// all of them.
     fn blame_losses(&self, survey: &Survey) {
-        let Some(head) = self.head().filter(|_| self.known.lock().first_key.is_none()) else { return };
+        let Some(head) = self.head() else { return };
+        if self.known.lock().first_key.is_some() {
+            return;
+        }
+
         for holder in self.members().filter(|holder| survey.listed.contains_key(&holder.name)) {
             let listed = &survey.listed[&holder.name].sizes;
             let is_newest = holder.findings().head == self.head_number();
@@ -130,18 +148,20 @@ impl Spread {
         }
     }
 
-    /// Returns whether the time was too short.
-    async fn send_lacking(&self, to: &[&Holder], survey: &Survey, end: Instant) -> bool {
+    /// Sends the friends the files that they lack, kind by kind. Returns whether the time was too short.
+    async fn send_lacking(&self, to: &[&Holder], survey: &Survey, deadline: Instant) -> bool {
         // A friend that has missed a file gets none that may refer to it.
         let stopped = Mutex::new(BTreeSet::new());
         let is_missing = |blob: Blob| !survey.whole.sizes.contains_key(&blob);
         let waits_for_packs =
             !self.all_answer() && self.head().is_some_and(|head| blobs_of(&head).any(is_missing));
+
         for kind in ORDER {
             // Some packs can't be computed before a friend returns.
             if kind == BlobKind::Index && waits_for_packs {
                 break;
             }
+
             let of_kind = to.iter().flat_map(|holder| survey.lacking(holder)).filter(|blob| blob.0 == kind);
             let blobs: BTreeSet<Blob> = of_kind.collect();
             let left_behind = Mutex::new(BTreeSet::new());
@@ -149,7 +169,7 @@ impl Spread {
                 let stopped = &stopped;
                 let left_behind = &left_behind;
                 async move {
-                    if kind == BlobKind::Keys || Instant::now() < end {
+                    if kind == BlobKind::Keys || Instant::now() < deadline {
                         self.send_one(to, survey, blob, stopped, left_behind).await;
                         return false;
                     }
@@ -166,7 +186,8 @@ impl Spread {
         false
     }
 
-    /// `stopped` get no more files; `left_behind` get the others of this kind, but none of the next.
+    /// Sends one file to the friends that lack it. Those in `stopped` get no more files. Those in `left_behind` get the
+    /// other files of this kind, but none of the next.
     async fn send_one(
         &self,
         to: &[&Holder],
@@ -180,6 +201,7 @@ impl Spread {
         if lacking.is_empty() {
             return;
         }
+
         let content = match self.read_content(blob).await {
             Ok(content) => content,
             Err(error) => {
@@ -190,6 +212,7 @@ impl Spread {
                 return;
             }
         };
+
         let sent = join_all(lacking.iter().map(|holder| content.send(holder, blob))).await;
         for (holder, sent) in lacking.iter().zip(sent) {
             match sent {
@@ -204,7 +227,7 @@ impl Spread {
 }
 
 impl Holder {
-    /// Whether it lists the files that it has acknowledged. Otherwise filling it would never end.
+    /// Whether the friend lists the files that it has acknowledged. Otherwise filling it would never end.
     fn keeps_what_it_got(&self, survey: &Survey) -> bool {
         let filled = std::mem::take(&mut self.findings().filled);
         let Some(listed) = survey.listed.get(&self.name) else { return true };
@@ -213,19 +236,21 @@ impl Holder {
         if !filled.iter().any(is_dropped) {
             return true;
         }
+
         let what = "acknowledges files and does not keep them";
         self.blame(what.into());
-        let why = format!("{what}. Put another friend in its place in `spread:`");
-        self.findings().trouble = Some((FailureEnds::ByAPerson, why));
+        let reason = format!("{what}. Put another friend in its place in `spread:`");
+        self.findings().trouble = Some((FailureEnds::ByAPerson, reason));
         false
     }
 
     /// A disk that has damaged one file may have damaged more, so the vault is asked to check them all.
-    async fn look_for_more_damage(&self, survey: &Survey) {
+    async fn check_for_more_damage(&self, survey: &Survey) {
         let is_checked = self.findings().is_checked;
         if is_checked || self.findings().damaged.is_empty() {
             return;
         }
+
         let checked = self.visit(|mut client| async move {
             for &(kind, name) in survey.whole.sizes.keys() {
                 if kind != BlobKind::Locks

@@ -1,5 +1,5 @@
-//! The signed heads of a spread backup. Each friend that has all of a head's files gets it, signed for its own vault, and
-//! the newest one that any friend shows is the head of the whole.
+//! The signed heads of a spread backup. Each friend that has all of a head's files gets it, signed for its own vault,
+//! and the newest one that any friend shows is the head of the whole.
 
 use super::holder::{Holder, HolderAccess};
 use super::line::{Call, CallError};
@@ -14,7 +14,7 @@ use hyper::StatusCode;
 use std::sync::Arc;
 use thermidor_model::name::HomeName;
 
-/// A config is a few hundred bytes.
+/// The longest config that is read, in bytes. A config has a few hundred.
 pub(super) const CONFIG_MAX: u64 = 4096;
 
 fn number_of(head: &Head) -> Option<u64> {
@@ -22,7 +22,7 @@ fn number_of(head: &Head) -> Option<u64> {
 }
 
 impl Holder {
-    /// Its head, if that is signed with `kit`.
+    /// Reads the friend's head. Returns `None` unless it is signed with `kit`.
     async fn read_head(&self, kit: &Kit) -> Result<Option<Head>, CallError> {
         self.visit(|mut client| async move {
             let key = kit.signer().map_err(VaultClientError::Forged)?.public();
@@ -35,13 +35,13 @@ impl Holder {
     }
 
     pub async fn give_head(&self, generation: u64, head: &Head) -> Result<(), CallError> {
-        self.state(generation, StatementBody::Head(head.clone()), None).await?;
+        self.send_statement(generation, StatementBody::Head(head.clone()), None).await?;
         self.findings().head = number_of(head);
         Ok(())
     }
 }
 
-/// Signs a friend's head, if it is one of the kit `before`, with the kit that the friend has confirmed since.
+/// If a friend's head is signed with the kit `before`, signs it again with the kit that the friend has confirmed since.
 pub async fn sign_again(
     friend: &HomeName,
     access: HolderAccess,
@@ -74,16 +74,20 @@ impl Spread {
                 Ok(head) => head.filter(|head| number_of(head) > self.record.void_head),
                 Err(error) => return holder.note(&error),
             };
+
             let number = head.as_ref().and_then(number_of);
             holder.findings().head = number;
             if number < holder.record.head {
                 holder.blame("shows an older state than it was given".into());
             }
-            if let Some(head) = head.filter(|_| number > self.head_number()) {
+            if let Some(head) = head
+                && number > self.head_number()
+            {
                 self.adopt(head);
             }
         };
         join_all(self.holders.iter().map(read)).await;
+
         if self.head().is_none() {
             // A repository of another kit, or one whose backups were all deleted, must not be created again.
             let configs =
@@ -127,6 +131,7 @@ impl Spread {
             let stale = StatementError::Stale { given: number, last };
             return Err(SpreadError::Refused(StatusCode::CONFLICT, stale.to_string()));
         }
+
         let survey = self.survey().await?;
         let mut pack_lengths = Vec::new();
         for pack in head.names(BlobKind::Data) {
@@ -134,6 +139,7 @@ impl Spread {
         }
         let config = self.known.lock().config.clone().ok_or_else(SpreadError::not_found)?.to_vec();
         head.spread = Some(SpreadHead { number, pack_lengths, config, first_key: None });
+
         let complete =
             self.members().filter(|holder| holder.takes_new_files() && survey.has_all(holder, &head));
         self.give_head(complete.collect(), head).await
@@ -141,13 +147,16 @@ impl Spread {
 
     /// Creates the repository by signing its first head, which has config and key. The files follow by filling. So a
     /// creation that is interrupted leaves no key or config that would disturb the next.
+    #[deprecated = "found=>create_repository"]
     pub(super) async fn found(&self, config: Vec<u8>) -> Result<(), SpreadError> {
         let key =
             self.known.lock().first_key.clone().ok_or_else(|| SpreadError::bad("the key must come first"))?;
+
         let number = thermidor_host::clock::unix_ms().max(self.record.void_head.map_or(0, |void| void + 1));
         let mut head = Head::of(number, [(BlobKind::Keys, BlobName::of(&key))]);
         head.spread =
             Some(SpreadHead { number, pack_lengths: Vec::new(), config, first_key: Some(key.to_vec()) });
+
         self.give_head(self.members().filter(|holder| holder.takes_new_files()).collect(), head).await?;
         self.fill(super::FILL_SLICE).await.map(drop)
     }
@@ -155,7 +164,7 @@ impl Spread {
     async fn give_head(&self, to: Vec<&Holder>, head: Head) -> Result<(), SpreadError> {
         let given =
             self.at_enough(to, self.quorum(), |holder| holder.give_head(self.generation, &head)).await;
-        // Also after a failure: a friend that has got it will show it.
+        // The head is adopted also after a failure, because a friend that has got it will show it.
         if self.members().any(|holder| holder.findings().head == number_of(&head)) {
             self.adopt(head);
         }

@@ -1,6 +1,6 @@
 //! One friend of a spread backup during one task: the way to its vault, and what the task has found out about it.
 
-use super::line::{Call, CallError, SILENCE_MAX, VaultLine};
+use super::line::{Call, CallError, SILENCE_TIMEOUT, VaultLine};
 use super::share::HEADER;
 use crate::recovery_kit::Kit;
 use crate::vault::{
@@ -24,15 +24,15 @@ use tokio::net::TcpStream;
 /// The most bytes that a name takes in a list.
 const LISTED_FILE_MAX: u64 = 128;
 /// How often a statement is signed again because another one was faster.
-const REFUSED_MAX: u32 = 3;
+const SIGN_RETRIES_MAX: u32 = 3;
 
 pub type Blob = (BlobKind, BlobName);
 
 /// The way to a friend's vault.
 pub struct HolderAccess {
-    /// The local address that leads there.
+    /// The local address that leads to the vault.
     pub at: SocketAddr,
-    /// This home's name there.
+    /// This home's name at the friend's.
     pub home: HomeName,
     /// The kit that the friend knows.
     pub kit: Kit,
@@ -43,40 +43,42 @@ pub struct HolderAccess {
 
 pub(super) struct Holder {
     pub name: HomeName,
-    /// As it was when the task began.
+    /// The friend's record as it was when the task began.
     pub record: HolderRecord,
     pub access: HolderAccess,
     pub folder: Folder,
-    /// Requests that it is answering.
+    /// How many requests to the friend are under way.
     pub busy: AtomicUsize,
     line: VaultLine,
     findings: Mutex<Findings>,
 }
 
+/// What a task has found out about a friend.
 #[derive(Default)]
 pub(super) struct Findings {
-    /// Its last request failed for lack of a connection.
+    /// Whether the last request to the friend failed for lack of a connection.
     pub is_silent: bool,
-    /// It has all that the newest head names, so new files go there.
+    /// Whether the friend has all that the newest head names, so that new files go there.
     pub is_in_step: bool,
-    /// It has missed a file of this task, and gets no more.
+    /// Whether the friend has missed a file of this task, and gets no more.
     pub is_left_out: bool,
-    /// The common number of its head.
+    /// The common number of the friend's head.
     pub head: Option<u64>,
     pub damaged: BTreeSet<Blob>,
-    /// Its vault has checked all files since the last damage was found.
+    /// Whether the friend's vault has checked all files since the last damage was found.
     pub is_checked: bool,
-    /// It has refused a file for lack of room.
+    /// Whether the friend has refused a file for lack of room.
     pub is_full: bool,
-    /// It has left its last retention challenges unanswered.
+    /// Whether the friend has left its last retention challenges unanswered.
     pub evades_challenges: bool,
-    /// What it has acknowledged while it was filled.
+    /// The files that the friend has acknowledged while it was filled.
     pub filled: Vec<Blob>,
-    /// Why it takes no shares, as words that follow its name.
+    /// Why the friend takes no shares, as text that follows its name.
+    #[deprecated = "trouble=>problem"]
     pub trouble: Option<(FailureEnds, String)>,
-    /// What it has lost or changed, as words that follow its name.
+    /// What the friend has lost or changed, as text that follows its name.
     pub fault: Option<String>,
-    /// Drawn during this task.
+    /// The challenges that were drawn during this task.
     pub challenges: Vec<Challenge>,
 }
 
@@ -87,9 +89,9 @@ struct ListedFile {
 }
 
 /// Counts a request until it ends or is dropped.
-struct Busy<'a>(&'a AtomicUsize);
+struct BusyGuard<'a>(&'a AtomicUsize);
 
-impl Drop for Busy<'_> {
+impl Drop for BusyGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -116,13 +118,15 @@ impl Holder {
             evades_challenges: record.unanswered_since.is_some(),
             ..Findings::default()
         };
+
         if access.read_only {
-            let why = format!(
+            let reason = format!(
                 "accepts no backup until somebody there confirms the recovery of this home with `thermidor friend confirm {}`",
                 access.home
             );
-            findings.trouble = Some((FailureEnds::ByItself, why));
+            findings.trouble = Some((FailureEnds::ByItself, reason));
         }
+
         let line = VaultLine::new(access.at, access.home.clone());
         Self { name, record, access, folder, busy: AtomicUsize::new(0), line, findings: Mutex::new(findings) }
     }
@@ -131,7 +135,7 @@ impl Holder {
         self.findings.lock()
     }
 
-    /// Whether anything may be sent there.
+    /// Whether anything may be sent to the friend.
     pub fn is_writable(&self) -> bool {
         !self.record.is_former && !self.access.read_only && !self.findings().is_silent
     }
@@ -150,7 +154,7 @@ impl Holder {
         self.findings().fault.get_or_insert(what);
     }
 
-    /// Its file counts as missing from now on, and is replaced by the next filling.
+    /// Blames the friend for a file, which counts as missing from now on and is replaced by the next filling.
     pub fn blame_for(&self, blob @ (kind, name): Blob) {
         if self.findings().damaged.insert(blob) {
             self.findings().is_checked = false;
@@ -158,40 +162,45 @@ impl Holder {
         }
     }
 
-    /// Records why it has not taken something.
+    /// Records why the friend has not taken something.
+    #[deprecated = "note=>record_error"]
     pub fn note(&self, error: &CallError) {
         use FailureEnds::{ByAPerson, ByItself};
         let trouble = match error {
-            CallError::Refused(StatusCode::INSUFFICIENT_STORAGE, why) => (
+            CallError::Refused(StatusCode::INSUFFICIENT_STORAGE, reason) => (
                 ByAPerson,
-                format!("has no room left ({why}): ask its admin to raise `lend` or to make room"),
+                format!("has no room left ({reason}): ask its admin to raise `lend` or to make room"),
             ),
             CallError::Refused(StatusCode::FORBIDDEN, _) => {
                 (ByAPerson, format!("{error}. Put another friend in its place in `spread:`"))
             }
             _ => (ByItself, error.to_string()),
         };
+
         tracing::info!(friend = %self.name, folder = %self.folder, "a friend of a spread backup {}", trouble.1);
         let mut findings = self.findings();
         findings.is_full |= matches!(error, CallError::Refused(StatusCode::INSUFFICIENT_STORAGE, _));
         findings.trouble = Some(trouble);
     }
 
-    fn heard<T>(&self, answer: Result<T, CallError>) -> Result<T, CallError> {
-        self.findings().is_silent = matches!(answer, Err(CallError::Silent(_)));
-        if let Err(error @ CallError::Silent(_)) = &answer {
+    /// Records whether the friend has responded, and passes the response on.
+    fn record_response<T>(&self, response: Result<T, CallError>) -> Result<T, CallError> {
+        self.findings().is_silent = matches!(response, Err(CallError::Silent(_)));
+        if let Err(error @ CallError::Silent(_)) = &response {
             self.note(error);
         }
-        answer
+        response
     }
 
+    #[deprecated = "ask=>request"]
     pub async fn ask(&self, call: Call) -> Result<Bytes, CallError> {
         self.busy.fetch_add(1, Ordering::Relaxed);
-        let _busy = Busy(&self.busy);
-        self.heard(self.line.ask(&call).await)
+        let _busy = BusyGuard(&self.busy);
+        self.record_response(self.line.request(&call).await)
     }
 
     /// Makes requests beyond restic's protocol.
+    #[deprecated = "visit=>with_client"]
     pub async fn visit<T, Work: Future<Output = Result<T, VaultClientError>>>(
         &self,
         work: impl FnOnce(VaultClient) -> Work,
@@ -201,12 +210,12 @@ impl Holder {
                 TcpStream::connect(self.access.at).await.map_err(|e| CallError::Silent(e.to_string()))?;
             let home = self.access.home.clone();
             let vault = self.name.clone();
-            Ok(work(VaultClient::handshake(stream, home, vault, SILENCE_MAX).await?).await?)
+            Ok(work(VaultClient::handshake(stream, home, vault, SILENCE_TIMEOUT).await?).await?)
         };
-        self.heard(done.await)
+        self.record_response(done.await)
     }
 
-    /// The path of something in its repository, now or at a past time in s since the Unix epoch.
+    /// The path of something in the friend's repository, now or at a past time in seconds since the Unix epoch.
     pub fn path(&self, as_of: Option<u64>, below: &str) -> String {
         let past = as_of.map(|time| format!("-/as-of/{time}/")).unwrap_or_default();
         format!("{past}{}/{below}", self.folder)
@@ -216,24 +225,23 @@ impl Holder {
         self.path(as_of, &format!("{}/{name}", kind.as_str()))
     }
 
-    /// Names and sizes; none if it has no such repository.
+    /// The names and sizes of the friend's files of one kind; none if it has no such repository.
     pub async fn list(
         &self,
         as_of: Option<u64>,
         kind: BlobKind,
         names_max: u64,
     ) -> Result<BTreeMap<BlobName, u64>, CallError> {
-        let answer = match self
-            .ask(Call::get(self.path(as_of, &format!("{}/", kind.as_str())), names_max * LISTED_FILE_MAX))
-            .await
-        {
+        let path = self.path(as_of, &format!("{}/", kind.as_str()));
+        let response = match self.ask(Call::get(path, names_max * LISTED_FILE_MAX)).await {
             Err(error) if error.is_not_found() => return Ok(BTreeMap::new()),
-            answer => answer,
+            response => response,
         };
+
         let parse = |json: Bytes| {
             serde_json::from_slice(&json).map_err(|e| CallError::Silent(format!("an invalid list: {e}")))
         };
-        let listed: Vec<ListedFile> = answer.and_then(parse).inspect_err(|error| self.note(error))?;
+        let listed: Vec<ListedFile> = response.and_then(parse).inspect_err(|error| self.note(error))?;
         Ok(listed.into_iter().map(|entry| (entry.name, entry.size)).collect())
     }
 
@@ -244,7 +252,9 @@ impl Holder {
         Ok(())
     }
 
-    /// It has just taken or sent this file, or this block of a share. A challenge is drawn while the home has it in hand.
+    /// Records that the friend has just taken or sent this file, or this block of a share. A challenge is drawn while
+    /// the home has the content at hand.
+    #[deprecated = "has_intact=>record_intact"]
     pub fn has_intact(&self, blob: Blob, content: &[u8]) {
         self.findings().damaged.remove(&blob);
         if let (BlobKind::Data, pack) = blob {
@@ -254,9 +264,9 @@ impl Holder {
         }
     }
 
-    /// Signs a head or a deletion list for this vault and sends it. Each vault has numbers of its own, so none can use up
-    /// those of the others.
-    pub async fn state(
+    /// Signs a head or a deletion list for this vault and sends it. Each vault has numbers of its own, so none can use
+    /// up those of the others.
+    pub async fn send_statement(
         &self,
         generation: u64,
         says: StatementBody,
@@ -267,18 +277,20 @@ impl Holder {
         let folder = self.folder.to_string();
         let mut statement =
             Statement { version: VERSION, home, vault, generation, number: unix_ms(), folder, says, scope };
+
         let mut refused = 0;
         self.visit(|mut client| async move {
             loop {
                 let signed: Result<SignedStatement, _> =
                     self.access.kit.signer().and_then(|key| key.sign(&statement));
                 let signed = signed.map_err(VaultClientError::Forged)?;
+
                 let sent = match statement.says {
                     StatementBody::Head(_) => client.send_head(&self.folder, &signed).await,
                     _ => client.announce(&signed).await,
                 };
                 match sent.as_ref().err().and_then(VaultClientError::last_accepted_number) {
-                    Some(last) if refused < REFUSED_MAX => {
+                    Some(last) if refused < SIGN_RETRIES_MAX => {
                         refused += 1;
                         statement.number = last.saturating_add(1).max(unix_ms());
                     }

@@ -11,7 +11,7 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// The shares of each folder from which the number of needed folders is taken.
+/// How many shares of each folder are read to learn how many folders are needed.
 const SAMPLES: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -34,9 +34,9 @@ pub enum JoinError {
 pub struct Joined {
     pub packs: usize,
     pub snapshots: usize,
-    /// Files that too few of the folders have: what a friend has missed, has not deleted yet, or has planted.
+    /// How many files too few of the folders have: what a friend has missed, has not deleted yet, or has planted.
     pub left_out: usize,
-    /// The keys and snapshots among them.
+    /// The keys and snapshots among the files that were left out.
     pub notably_left_out: Vec<PathBuf>,
     /// Files that enough folders have, but too few of them intact, as `KIND/NAME`.
     pub lost: Vec<String>,
@@ -44,39 +44,40 @@ pub struct Joined {
     pub damaged: BTreeMap<PathBuf, usize>,
 }
 
-fn at(path: &Path) -> impl FnOnce(io::Error) -> JoinError {
+fn io_error_at(path: &Path) -> impl FnOnce(io::Error) -> JoinError {
     move |error| JoinError::Io(path.to_owned(), error)
 }
 
-/// Writes the repository to `out`, which must be empty or absent. Its config comes last, so restic opens no half of one.
+/// Writes the repository to `out`, which must be empty or absent. The config comes last, so that restic never opens
+/// half a repository.
 pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
     let needed = needed_folders(folders)?;
     let configs = folders.iter().filter_map(|folder| read(&folder.join("config")).ok());
-    let config =
-        most_common(configs).filter(|(_, count)| *count >= needed).ok_or(JoinError::Mixed(needed))?.0;
-    match fs::read_dir(out).map(|mut entries| entries.next().is_some()) {
-        Ok(true) => return Err(JoinError::NotEmpty(out.to_owned())),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(at(out)(error)),
-        _ => {}
-    }
+    let (config, _) =
+        most_common(configs).filter(|(_, count)| *count >= needed).ok_or(JoinError::Mixed(needed))?;
+    ensure_empty(out)?;
     let keys = keys(folders)?;
+
     for kind in BlobKind::ALL {
-        fs::create_dir_all(out.join(kind.as_str())).map_err(at(out))?;
+        fs::create_dir_all(out.join(kind.as_str())).map_err(io_error_at(out))?;
     }
     let mut joined = Joined::default();
     for kind in ORDER {
         let mut all: BTreeMap<BlobName, Vec<&Path>> = BTreeMap::new();
         for folder in folders {
-            names(folder, kind)?.into_iter().for_each(|name| all.entry(name).or_default().push(folder));
+            for name in names(folder, kind)? {
+                all.entry(name).or_default().push(folder);
+            }
         }
+
         for (name, holders) in all {
             if holders.len() < needed && !(kind == BlobKind::Keys && keys.contains(&name)) {
                 joined.left_out += 1;
                 if matches!(kind, BlobKind::Keys | BlobKind::Snapshots) {
                     joined.notably_left_out.push(path_of(holders[0], kind, name));
                 }
-            } else if let Some(pieces) = joined.restore(&holders, kind, name, needed) {
-                write(&path_of(out, kind, name), &pieces)?;
+            } else if let Some(chunks) = joined.restore(&holders, kind, name, needed) {
+                write(&path_of(out, kind, name), &chunks)?;
                 joined.packs += usize::from(kind == BlobKind::Data);
                 joined.snapshots += usize::from(kind == BlobKind::Snapshots);
             } else {
@@ -84,15 +85,26 @@ pub fn join(out: &Path, folders: &[PathBuf]) -> Result<Joined, JoinError> {
             }
         }
     }
-    let written = File::open(out).map_err(at(out))?;
-    let flush = || rustix::fs::syncfs(&written).map_err(|errno| at(out)(errno.into()));
+
+    let written = File::open(out).map_err(io_error_at(out))?;
+    let flush = || rustix::fs::syncfs(&written).map_err(|errno| io_error_at(out)(errno.into()));
     flush()?;
     write(&out.join("config"), &[config])?;
-    flush().map(|()| joined)
+    flush()?;
+    Ok(joined)
 }
 
-/// The keys that some folder has intact. A key refers to no other file, so it needs fewer folders than a pack. But restic
-/// stops at a forged one, so those of a single folder count only if there is no other.
+/// Fails unless the folder is empty or absent.
+fn ensure_empty(out: &Path) -> Result<(), JoinError> {
+    match fs::read_dir(out).map(|mut entries| entries.next().is_some()) {
+        Ok(true) => Err(JoinError::NotEmpty(out.to_owned())),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_error_at(out)(error)),
+        _ => Ok(()),
+    }
+}
+
+/// The keys that some folder has intact. A key refers to no other file, so it needs fewer folders than a pack. But
+/// restic stops at a forged key, so those of a single folder count only if there is no other.
 fn keys(folders: &[PathBuf]) -> Result<BTreeSet<BlobName>, JoinError> {
     let mut keys = BTreeSet::new();
     let mut confirmed = BTreeSet::new();
@@ -102,9 +114,11 @@ fn keys(folders: &[PathBuf]) -> Result<BTreeSet<BlobName>, JoinError> {
             BlobName::of(&file) == *name
                 && serde_json::from_slice::<serde_json::Value>(&file).is_ok_and(|key| key["kdf"] == "scrypt")
         };
-        confirmed.extend(
-            names(folder, BlobKind::Keys)?.into_iter().filter(is_key).filter(|name| !keys.insert(*name)),
-        );
+        for name in names(folder, BlobKind::Keys)?.into_iter().filter(is_key) {
+            if !keys.insert(name) {
+                confirmed.insert(name);
+            }
+        }
     }
     [confirmed, keys].into_iter().find(|keys| !keys.is_empty()).ok_or(JoinError::NoKey)
 }
@@ -113,7 +127,7 @@ fn keys(folders: &[PathBuf]) -> Result<BTreeSet<BlobName>, JoinError> {
 fn needed_folders(folders: &[PathBuf]) -> Result<usize, JoinError> {
     let mut stated = Vec::new();
     for folder in folders {
-        fs::metadata(folder).map_err(at(folder))?;
+        fs::metadata(folder).map_err(io_error_at(folder))?;
         let header = |name: BlobName| {
             let mut header = [0; HEADER];
             File::open(path_of(folder, BlobKind::Data, name))
@@ -124,6 +138,7 @@ fn needed_folders(folders: &[PathBuf]) -> Result<usize, JoinError> {
         let headers = names(folder, BlobKind::Data)?.into_iter().filter_map(header).take(SAMPLES);
         stated.push(most_common(headers).ok_or_else(|| JoinError::NoShares(folder.clone()))?.0);
     }
+
     let needed = most_common(stated.iter().map(|(needed, _)| *needed)).map_or(1, |(needed, _)| needed);
     let given = stated.iter().map(|(_, number)| number).collect::<BTreeSet<_>>().len();
     if given < needed { Err(JoinError::TooFew { needed, given }) } else { Ok(needed) }
@@ -145,6 +160,7 @@ impl Joined {
             if kind != BlobKind::Data && BlobName::of(&file) == name {
                 return Some(vec![file]);
             }
+
             let share = Cut::of_header(&file)
                 .filter(|(cut, _)| kind == BlobKind::Data && usize::from(cut.needed) == needed);
             let Some((cut, number, block)) =
@@ -153,13 +169,18 @@ impl Joined {
                 *self.damaged.entry(folder.to_path_buf()).or_default() += 1;
                 continue;
             };
+
             shares.push((folder, cut, (number, block)));
             let blocks: Vec<_> =
                 shares.iter().filter(|share| share.1 == cut).map(|share| share.2.clone()).collect();
             let Some(pack) = Pack::join(name, cut, &blocks) else { continue };
-            for (folder, theirs, (number, block)) in shares.iter().filter(|_| shares.len() > needed) {
-                if *theirs != cut || pack.block(*number) != *block {
-                    *self.damaged.entry(folder.to_path_buf()).or_default() += 1;
+
+            // If there are just enough shares, the pack's name has proved each of them.
+            if shares.len() > needed {
+                for (folder, share_cut, (number, block)) in &shares {
+                    if *share_cut != cut || pack.block(*number) != *block {
+                        *self.damaged.entry(folder.to_path_buf()).or_default() += 1;
+                    }
                 }
             }
             return Some(pack.pieces(0..cut.length));
@@ -180,10 +201,11 @@ fn names(folder: &Path, kind: BlobKind) -> Result<BTreeSet<BlobName>, JoinError>
         BlobKind::Data => (0..=u8::MAX).map(|prefix| top.join(format!("{prefix:02x}"))).collect(),
         _ => vec![top],
     };
+
     let mut names = BTreeSet::new();
     for dir in dirs.iter().filter(|dir| dir.is_dir()) {
-        for entry in fs::read_dir(dir).map_err(at(dir))? {
-            names.extend(entry.map_err(at(dir))?.file_name().to_str().and_then(BlobName::read));
+        for entry in fs::read_dir(dir).map_err(io_error_at(dir))? {
+            names.extend(entry.map_err(io_error_at(dir))?.file_name().to_str().and_then(BlobName::read));
         }
     }
     Ok(names)
@@ -195,11 +217,13 @@ fn read(path: &Path) -> io::Result<Bytes> {
     Ok(content.into())
 }
 
-fn write(path: &Path, pieces: &[Bytes]) -> Result<(), JoinError> {
+fn write(path: &Path, chunks: &[Bytes]) -> Result<(), JoinError> {
     let written = || {
-        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        if let Some(parent) = path.parent() {
+            fs::create_dir_all(parent)?;
+        }
         let mut file = File::create_new(path)?;
-        pieces.iter().try_for_each(|piece| file.write_all(piece))
+        chunks.iter().try_for_each(|chunk| file.write_all(chunk))
     };
-    written().map_err(at(path))
+    written().map_err(io_error_at(path))
 }

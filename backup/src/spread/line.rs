@@ -23,12 +23,13 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 /// How long no byte may move during a request.
-pub const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// The same for an upload, whose last megabytes leave the buffers of a slow line unseen.
-const UPLOAD_SILENCE_MAX: Duration = Duration::from_secs(600);
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long no byte may move during an upload, whose last megabytes leave the buffers of a slow line unseen.
+const UPLOAD_SILENCE_TIMEOUT: Duration = Duration::from_secs(600);
 /// Bytes per second below which a download is given up, so that a friend can't hold a task by trickling.
 const RATE_MIN: u32 = 2048;
-/// Bytes of a refusal's text that are read.
+
+/// How much of a refusal's text is kept, in characters.
 const REASON_MAX: usize = 500;
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -46,24 +47,24 @@ impl CallError {
         matches!(self, Self::Refused(StatusCode::NOT_FOUND, _))
     }
 
-    fn silent(why: impl ToString) -> Self {
-        Self::Silent(why.to_string())
+    fn silent(reason: impl ToString) -> Self {
+        Self::Silent(reason.to_string())
     }
 }
 
 #[derive(Clone)]
 pub struct Call {
     method: Method,
-    /// Below this home's name.
+    /// The path below this home's name.
     path: String,
     range: Option<Range<u64>>,
     body: (Bytes, Bytes),
-    answer_max: u64,
+    response_max: u64,
 }
 
 impl Call {
-    pub fn get(path: String, answer_max: u64) -> Self {
-        Self { method: Method::GET, path, range: None, body: Default::default(), answer_max }
+    pub fn get(path: String, response_max: u64) -> Self {
+        Self { method: Method::GET, path, range: None, body: Default::default(), response_max }
     }
 
     pub fn get_range(path: String, range: Range<u64>) -> Self {
@@ -90,17 +91,18 @@ pub struct VaultLine {
 
 struct WatchedConnection {
     send: SendRequest<Full<Chain<Bytes, Bytes>>>,
-    moved: Arc<Mutex<Instant>>,
+    last_activity: Arc<Mutex<Instant>>,
 }
 
 impl VaultLine {
     pub fn new(at: SocketAddr, home: HomeName) -> Self {
-        Self { at, home, lag_max: SILENCE_MAX, idle: Mutex::default() }
+        Self { at, home, lag_max: SILENCE_TIMEOUT, idle: Mutex::default() }
     }
 
-    /// Returns the answer's body. A broken connection is replaced once: the vault closes idle ones.
-    pub async fn ask(&self, call: &Call) -> Result<Bytes, CallError> {
-        let patience = if call.body.1.is_empty() { SILENCE_MAX } else { UPLOAD_SILENCE_MAX };
+    /// Sends a request, and returns the response's body. A broken connection is replaced once: the vault closes idle
+    /// ones.
+    pub async fn request(&self, call: &Call) -> Result<Bytes, CallError> {
+        let timeout = if call.body.1.is_empty() { SILENCE_TIMEOUT } else { UPLOAD_SILENCE_TIMEOUT };
         let mut idle = self.idle.lock().pop();
         let mut may_repeat = true;
         loop {
@@ -108,23 +110,25 @@ impl VaultLine {
                 Some(connection) => connection,
                 None => self.connect().await?,
             };
-            let moved = connection.moved.clone();
+
+            let last_activity = connection.last_activity.clone();
             let received = AtomicU64::new(0);
-            let answer = tokio::select! {
-                answer = self.exchange(&mut connection, call, &received) => answer,
-                () = lag(&received, self.lag_max), if call.method == Method::GET => {
+            let response = tokio::select! {
+                response = self.exchange(&mut connection, call, &received) => response,
+                () = wait_for_lag(&received, self.lag_max), if call.method == Method::GET => {
                     return Err(CallError::silent(format!("it sends less than {RATE_MIN} bytes a second")));
                 }
-                () = silence(&moved, patience) => {
-                    return Err(CallError::silent(format!("nothing has moved for {} s", patience.as_secs())));
+                () = wait_for_silence(&last_activity, timeout) => {
+                    return Err(CallError::silent(format!("nothing has moved for {} s", timeout.as_secs())));
                 }
             };
-            match answer {
+
+            match response {
                 Err(CallError::Silent(_)) if std::mem::take(&mut may_repeat) => {}
                 Err(error @ (CallError::Silent(_) | CallError::TooLong)) => return Err(error),
-                answer => {
+                response => {
                     self.idle.lock().push(connection);
-                    return answer;
+                    return response;
                 }
             }
         }
@@ -133,12 +137,12 @@ impl VaultLine {
     async fn connect(&self) -> Result<WatchedConnection, CallError> {
         let stream = TcpStream::connect(self.at).await.map_err(CallError::silent)?;
         stream.set_nodelay(true).map_err(CallError::silent)?;
-        let moved = Arc::new(Mutex::new(Instant::now()));
-        let watched = TokioIo::new(WatchedStream { stream, moved: moved.clone() });
+        let last_activity = Arc::new(Mutex::new(Instant::now()));
+        let watched = TokioIo::new(WatchedStream { stream, last_activity: last_activity.clone() });
         let (send, connection) = handshake(watched).await.map_err(CallError::silent)?;
-        // Its errors are those of the requests.
+        // The connection's errors show in its requests.
         tokio::spawn(connection);
-        Ok(WatchedConnection { send, moved })
+        Ok(WatchedConnection { send, last_activity })
     }
 
     async fn exchange(
@@ -160,20 +164,24 @@ impl VaultLine {
             request = request.header(header::CONTENT_LENGTH, first.len() + second.len());
         }
         let request = request.body(Full::new(first.chain(second))).map_err(CallError::silent)?;
+
         connection.send.ready().await.map_err(CallError::silent)?;
         let (parts, mut body) =
             connection.send.send_request(request).await.map_err(CallError::silent)?.into_parts();
-        let most = if parts.status.is_success() { call.answer_max } else { 4 * REASON_MAX as u64 };
-        let mut content =
-            super::buffer::with_capacity(hyper::body::Body::size_hint(&body).lower().min(most) as usize);
+
+        let length_max = if parts.status.is_success() { call.response_max } else { 4 * REASON_MAX as u64 };
+        let mut content = super::buffer::with_capacity(
+            hyper::body::Body::size_hint(&body).lower().min(length_max) as usize,
+        );
         while let Some(frame) = body.frame().await {
-            let piece = frame.map_err(CallError::silent)?.into_data().unwrap_or_default();
-            if (content.len() + piece.len()) as u64 > most {
+            let chunk = frame.map_err(CallError::silent)?.into_data().unwrap_or_default();
+            if (content.len() + chunk.len()) as u64 > length_max {
                 return Err(CallError::TooLong);
             }
-            content.extend_from_slice(&piece);
+            content.extend_from_slice(&chunk);
             received.store(content.len() as u64, Ordering::Relaxed);
         }
+
         if parts.status.is_success() {
             return Ok(content.into());
         }
@@ -185,34 +193,34 @@ impl VaultLine {
     }
 }
 
-/// Ends when nothing has moved for that long.
-async fn silence(moved: &Mutex<Instant>, patience: Duration) {
+/// Ends when nothing has moved for the time `timeout`.
+async fn wait_for_silence(last_activity: &Mutex<Instant>, timeout: Duration) {
     let mut since = Instant::now();
-    while since.elapsed() < patience {
-        tokio::time::sleep_until(since + patience).await;
-        since = since.max(*moved.lock());
+    while since.elapsed() < timeout {
+        tokio::time::sleep_until(since + timeout).await;
+        since = since.max(*last_activity.lock());
     }
 }
 
-/// Ends when a download is that far behind [`RATE_MIN`].
-async fn lag(received: &AtomicU64, most: Duration) {
-    let begun = Instant::now();
-    let end = || begun + most + Duration::from_secs(received.load(Ordering::Relaxed)) / RATE_MIN;
+/// Ends when a download is `lag_max` behind [`RATE_MIN`].
+async fn wait_for_lag(received: &AtomicU64, lag_max: Duration) {
+    let started = Instant::now();
+    let end = || started + lag_max + Duration::from_secs(received.load(Ordering::Relaxed)) / RATE_MIN;
     while Instant::now() < end() {
         tokio::time::sleep_until(end()).await;
     }
 }
 
-/// Records when it was last read or written.
+/// A stream that records when it was last read or written.
 struct WatchedStream {
     stream: TcpStream,
-    moved: Arc<Mutex<Instant>>,
+    last_activity: Arc<Mutex<Instant>>,
 }
 
 impl WatchedStream {
-    fn noted<T>(&self, result: Poll<T>) -> Poll<T> {
+    fn record_activity<T>(&self, result: Poll<T>) -> Poll<T> {
         if result.is_ready() {
-            *self.moved.lock() = Instant::now();
+            *self.last_activity.lock() = Instant::now();
         }
         result
     }
@@ -225,26 +233,26 @@ impl AsyncRead for WatchedStream {
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.stream).poll_read(cx, to);
-        self.noted(result)
+        self.record_activity(result)
     }
 }
 
 impl AsyncWrite for WatchedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.noted(result)
+        self.record_activity(result)
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        pieces: &[io::IoSlice<'_>],
+        chunks: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let result = Pin::new(&mut self.stream).poll_write_vectored(cx, pieces);
-        self.noted(result)
+        let result = Pin::new(&mut self.stream).poll_write_vectored(cx, chunks);
+        self.record_activity(result)
     }
 
-    /// Otherwise hyper would copy each share into a buffer.
+    /// Without vectored writes, hyper would copy each share into a buffer.
     fn is_write_vectored(&self) -> bool {
         true
     }
@@ -268,6 +276,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let line = VaultLine::new(listener.local_addr().unwrap(), HomeName::new("bob").unwrap());
         let line = VaultLine { lag_max: Duration::from_millis(200), ..line };
+
         tokio::spawn(async move {
             let mut stream = listener.accept().await.unwrap().0;
             stream.read_u8().await.unwrap();
@@ -276,7 +285,8 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });
-        let error = line.ask(&Call::get("config".into(), 200)).await.unwrap_err();
+
+        let error = line.request(&Call::get("config".into(), 200)).await.unwrap_err();
         assert_eq!(error.to_string(), "does not answer (it sends less than 2048 bytes a second)");
     }
 }

@@ -1,5 +1,5 @@
-//! Reads files from the friends. Whatever can be checked is: a friend that returns something else is named, and others are
-//! asked.
+//! Reads files from the friends. Everything that can be checked is checked: a friend that returns something wrong is
+//! blamed, and others are asked.
 
 use super::holder::Holder;
 use super::line::{Call, CallError};
@@ -12,11 +12,11 @@ use rand::seq::SliceRandom;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
-/// Upper limit of a key, a lock or a snapshot, which have a few hundred bytes.
+/// The longest key, lock or snapshot that is read, in bytes. They have a few hundred.
 const SMALL_FILE_MAX: u64 = 4 << 20;
 
 impl Holder {
-    /// A file or a part of it. A vault that answers with anything but its absence has damaged it.
+    /// Downloads a file or a part of it. A vault that responds with any error but the file's absence has damaged it.
     async fn fetch(&self, blob: Blob, call: Call) -> Option<Bytes> {
         match self.ask(call).await {
             Ok(content) => return Some(content),
@@ -29,7 +29,8 @@ impl Holder {
 }
 
 impl Spread {
-    /// Whom to ask for a file: the least busy first, and else by chance, so that all lines and all shares are used.
+    /// The friends to ask for a file, the least busy first and otherwise by chance, so that all lines and shares are
+    /// used.
     fn sources(&self, blob: Blob) -> std::vec::IntoIter<&Holder> {
         let mut sources: Vec<&Holder> = self.holders.iter().collect();
         sources.shuffle(&mut rand::rng());
@@ -44,21 +45,23 @@ impl Spread {
     /// Asks more sources until `count` have given something, or none is left.
     async fn gather<'a, Fetch: Future<Output = Option<Bytes>>>(
         sources: &mut impl Iterator<Item = &'a Holder>,
-        got: &mut Vec<(&'a Holder, Bytes)>,
+        received: &mut Vec<(&'a Holder, Bytes)>,
         count: usize,
         fetch: impl Fn(&'a Holder) -> Fetch,
     ) {
         loop {
-            let asked: Vec<&Holder> = sources.take(count.saturating_sub(got.len())).collect();
-            if asked.is_empty() {
+            let batch: Vec<&Holder> = sources.take(count.saturating_sub(received.len())).collect();
+            if batch.is_empty() {
                 return;
             }
-            let answers = join_all(asked.iter().copied().map(&fetch)).await;
-            got.extend(asked.into_iter().zip(answers).filter_map(|(holder, answer)| Some((holder, answer?))));
+            let responses = join_all(batch.iter().copied().map(&fetch)).await;
+            received.extend(
+                batch.into_iter().zip(responses).filter_map(|(holder, response)| Some((holder, response?))),
+            );
         }
     }
 
-    /// A file is lost only if no friend that may have it is away.
+    /// The error for a file that could not be read. It counts as lost only if no friend that may have it is away.
     fn unreadable(&self, blob: Blob) -> SpreadError {
         let is_away = !self.unreached.is_empty() || self.members().any(|holder| holder.findings().is_silent);
         if is_away && blob.0 != BlobKind::Locks {
@@ -68,16 +71,17 @@ impl Spread {
         }
     }
 
-    /// A file that each friend has whole.
+    /// Reads a file that each friend has whole.
     pub(super) async fn read_file(&self, as_of: Option<u64>, blob: Blob) -> Result<Bytes, SpreadError> {
         let first_key = self.known.lock().first_key.clone();
         if let Some(key) = first_key.filter(|key| blob == (BlobKind::Keys, BlobName::of(key))) {
             return Ok(key);
         }
+
         let listed = self.known.lock().file_sizes.get(&blob).copied();
-        let most = listed.unwrap_or(if blob.0 == BlobKind::Index { PACK_MAX } else { SMALL_FILE_MAX });
+        let size_max = listed.unwrap_or(if blob.0 == BlobKind::Index { PACK_MAX } else { SMALL_FILE_MAX });
         for holder in self.sources(blob) {
-            match holder.fetch(blob, Call::get(holder.blob_path(as_of, blob), most)).await {
+            match holder.fetch(blob, Call::get(holder.blob_path(as_of, blob), size_max)).await {
                 Some(content) if BlobName::of(&content) == blob.1 => {
                     holder.has_intact(blob, &content);
                     return Ok(content);
@@ -89,13 +93,14 @@ impl Spread {
         Err(self.unreadable(blob))
     }
 
-    /// A pack that is neither signed nor sent by this task has the length that its shares agree on.
+    /// How a pack is cut. A pack that is neither signed nor sent by this task has the length that its shares agree on.
     pub(super) async fn cut_of(&self, as_of: Option<u64>, pack: BlobName) -> Result<Cut, SpreadError> {
         let needed = self.record.needed;
         let blob = (BlobKind::Data, pack);
         if let Some(&length) = self.known.lock().pack_lengths.get(&pack) {
             return Ok(Cut { needed, length });
         }
+
         let mut sources = self.sources(blob);
         let mut headers = Vec::new();
         for count in [self.needed(), self.holders.len()] {
@@ -103,6 +108,7 @@ impl Spread {
                 Holder::fetch(holder, blob, Call::get_range(holder.blob_path(as_of, blob), 0..HEADER as u64))
             };
             Self::gather(&mut sources, &mut headers, count, fetch).await;
+
             let cuts = headers.iter().filter_map(|(_, header)| Cut::of_header(header)).map(|(cut, _)| cut);
             if let Some((cut, _)) =
                 most_common(cuts).filter(|(cut, count)| cut.needed == needed && *count >= self.needed())
@@ -119,10 +125,10 @@ impl Spread {
         self.read_pack_from(self.needed(), as_of, name).await
     }
 
-    /// The same from so many friends at first. Each of them that sends a wrong share is named.
+    /// Like [`Self::read_pack`], but begins with `first_count` friends. Each friend that sends a wrong share is blamed.
     async fn read_pack_from(
         &self,
-        first: usize,
+        first_count: usize,
         as_of: Option<u64>,
         name: BlobName,
     ) -> Result<Pack, SpreadError> {
@@ -136,11 +142,12 @@ impl Spread {
             }
             block
         };
+
         let mut sources = self.sources(blob);
-        let mut got = Vec::new();
-        for count in [first, self.holders.len()] {
-            Self::gather(&mut sources, &mut got, count, fetch).await;
-            let blocks = numbered(&got);
+        let mut received = Vec::new();
+        for count in [first_count, self.holders.len()] {
+            Self::gather(&mut sources, &mut received, count, fetch).await;
+            let blocks = numbered(&received);
             let joined = computed(move || {
                 let pack = Pack::join(name, cut, &blocks)?;
                 // If just enough blocks give the right pack, each of them is right.
@@ -150,9 +157,14 @@ impl Spread {
                 let verdicts: Vec<bool> = blocks.iter().map(is_right).collect();
                 Some((pack, verdicts))
             });
+
             let Some((pack, verdicts)) = joined.await? else { continue };
-            for ((holder, block), is_right) in got.iter().zip(verdicts) {
-                if is_right { holder.has_intact(blob, block) } else { holder.blame_for(blob) }
+            for ((holder, block), is_right) in received.iter().zip(verdicts) {
+                if is_right {
+                    holder.has_intact(blob, block);
+                } else {
+                    holder.blame_for(blob);
+                }
             }
             return Ok(pack);
         }
@@ -160,7 +172,7 @@ impl Spread {
     }
 
     /// A range of a pack. A part has no hash, so it is read from one friend more than it takes, and they must agree.
-    /// Where that costs more than the whole pack, or they don't, the whole pack is read.
+    /// Where that costs more than the whole pack, or they disagree, the whole pack is read.
     pub(super) async fn read_range(
         &self,
         as_of: Option<u64>,
@@ -171,8 +183,8 @@ impl Spread {
         if (range.end - range.start) * (self.quorum() as u64) < cut.length {
             let parts =
                 cut.locate(range.clone()).map(|(number, part)| self.read_part(as_of, name, number, part));
-            if let Some(pieces) = join_all(parts).await.into_iter().collect::<Result<Option<Vec<_>>, _>>()? {
-                return Ok(pieces);
+            if let Some(chunks) = join_all(parts).await.into_iter().collect::<Result<Option<Vec<_>>, _>>()? {
+                return Ok(chunks);
             }
             // Only all shares show who is wrong.
             return Ok(self.read_pack_from(self.holders.len(), as_of, name).await?.pieces(range));
@@ -193,25 +205,25 @@ impl Spread {
         let in_file = &(part.start + HEADER as u64..part.end + HEADER as u64);
         let fetch = |holder| async move {
             let call = Call::get_range(Holder::blob_path(holder, as_of, blob), in_file.clone());
-            holder.fetch(blob, call).await.filter(|piece| piece.len() as u64 == in_file.end - in_file.start)
+            holder.fetch(blob, call).await.filter(|chunk| chunk.len() as u64 == in_file.end - in_file.start)
         };
+
         let answering =
             self.sources(blob).filter(|holder| !holder.findings().is_silent && !holder.has_damaged(blob));
         let mut sources = answering.collect::<Vec<_>>().into_iter();
-        let mut got = Vec::new();
-        Self::gather(&mut sources, &mut got, self.quorum(), fetch).await;
-        let pieces = numbered(&got);
+        let mut received = Vec::new();
+        Self::gather(&mut sources, &mut received, self.quorum(), fetch).await;
+
+        let chunks = numbered(&received);
         computed(move || {
-            let (known, spare) = pieces.split_at_checked(needed)?;
-            spare
-                .iter()
-                .all(|(other, piece)| block_from(known, *other) == *piece)
-                .then(|| block_from(known, number))
+            let (known, spare) = chunks.split_at_checked(needed)?;
+            let all_agree = spare.iter().all(|(other, chunk)| block_from(known, *other) == *chunk);
+            all_agree.then(|| block_from(known, number))
         })
         .await
     }
 }
 
-fn numbered(got: &[(&Holder, Bytes)]) -> Vec<(u8, Bytes)> {
-    got.iter().map(|(holder, block)| (holder.record.number, block.clone())).collect()
+fn numbered(received: &[(&Holder, Bytes)]) -> Vec<(u8, Bytes)> {
+    received.iter().map(|(holder, block)| (holder.record.number, block.clone())).collect()
 }

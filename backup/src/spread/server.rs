@@ -1,4 +1,4 @@
-//! Answers a vault's requests for all friends together: restic's protocol, and what jobs ask beyond it.
+//! Handles a vault's requests for all friends together: restic's protocol, and the requests of jobs beyond it.
 
 use super::heads::CONFIG_MAX;
 use super::share::PACK_MAX;
@@ -27,7 +27,7 @@ use thermidor_transport::{local_user, serve_connections};
 use tokio::net::TcpListener;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Connections at the same time; more wait.
+/// How many connections are served at the same time; more wait.
 const CONNECTIONS_MAX: usize = 32;
 
 type Reply = Response<UnsyncBoxBody<Bytes, Infallible>>;
@@ -41,20 +41,22 @@ pub(super) async fn serve(spread: Arc<Spread>, listener: TcpListener, at: Socket
                 Ok(Some(user)) if user == rustix::process::geteuid().as_raw() => {}
                 other => return tracing::debug!(?other, "refused a local connection to a spread backup"),
             }
+
             let service = service_fn(|request| {
                 let spread = spread.clone();
                 async move {
-                    let answer = spread.answer(request).await;
-                    if let Err(SpreadError::TooFew(why)) = &answer {
-                        spread.known.lock().last_shortage = Some(why.clone());
+                    let result = spread.handle(request).await;
+                    if let Err(SpreadError::TooFew(reason)) = &result {
+                        spread.known.lock().last_shortage = Some(reason.clone());
                     }
-                    Ok::<_, Infallible>(answer.unwrap_or_else(refused))
+                    Ok::<_, Infallible>(result.unwrap_or_else(error_reply))
                 }
             });
+
             if let Err(error) = stream.set_nodelay(true) {
                 tracing::debug!(%error, "short answers of a spread backup may be delayed");
             }
-            // The date is the friends', or none.
+            // A response has the friends' date, or none.
             let mut http = http1::Builder::new();
             if let Err(error) =
                 http.auto_date_header(false).serve_connection(TokioIo::new(stream), service).await
@@ -66,28 +68,28 @@ pub(super) async fn serve(spread: Arc<Spread>, listener: TcpListener, at: Socket
     .await
 }
 
-/// A piece of a pack, which keeps the pack's place among the downloads. hyper takes pieces long before it has sent them.
-struct PackPiece {
+/// A chunk of a pack, which holds the pack's download permit. hyper takes chunks long before it has sent them.
+struct PackChunk {
     bytes: Bytes,
-    _place: Arc<OwnedSemaphorePermit>,
+    _permit: Arc<OwnedSemaphorePermit>,
 }
 
-impl AsRef<[u8]> for PackPiece {
+impl AsRef<[u8]> for PackChunk {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-fn reply(status: StatusCode, pieces: Vec<Bytes>) -> Reply {
-    let length: usize = pieces.iter().map(Bytes::len).sum();
-    let frames = pieces.into_iter().map(|piece| Ok(Frame::data(piece)));
+fn reply(status: StatusCode, chunks: Vec<Bytes>) -> Reply {
+    let length: usize = chunks.iter().map(Bytes::len).sum();
+    let frames = chunks.into_iter().map(|chunk| Ok(Frame::data(chunk)));
     let mut reply = Response::new(StreamBody::new(stream::iter(frames)).boxed_unsync());
     *reply.status_mut() = status;
     reply.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     reply
 }
 
-fn done() -> Reply {
+fn empty_reply() -> Reply {
     reply(StatusCode::OK, Vec::new())
 }
 
@@ -95,7 +97,7 @@ fn json(value: &impl serde::Serialize) -> Result<Reply, SpreadError> {
     Ok(reply(StatusCode::OK, vec![serde_json::to_vec(value).map_err(SpreadError::bad)?.into()]))
 }
 
-fn refused(error: SpreadError) -> Reply {
+fn error_reply(error: SpreadError) -> Reply {
     let status = match error {
         SpreadError::TooFew(_) => StatusCode::BAD_GATEWAY,
         SpreadError::Lost(_) => StatusCode::NOT_FOUND,
@@ -104,39 +106,40 @@ fn refused(error: SpreadError) -> Reply {
     reply(status, vec![error.to_string().into()])
 }
 
-async fn content(mut body: Incoming, most: u64) -> Result<Vec<u8>, SpreadError> {
-    // With room for a pack's padding.
-    let mut content =
-        super::buffer::with_capacity(body.size_hint().lower().min(most) as usize + usize::from(u8::MAX));
+async fn read_body(mut body: Incoming, length_max: u64) -> Result<Vec<u8>, SpreadError> {
+    // The buffer has room for a pack's padding.
+    let mut content = super::buffer::with_capacity(
+        body.size_hint().lower().min(length_max) as usize + usize::from(u8::MAX),
+    );
     while let Some(frame) = body.frame().await {
         content.extend_from_slice(&frame.map_err(SpreadError::bad)?.into_data().unwrap_or_default());
-        if content.len() as u64 > most {
+        if content.len() as u64 > length_max {
             return Err(SpreadError::bad("the body is too long"));
         }
     }
     Ok(content)
 }
 
-async fn parsed<T: DeserializeOwned>(body: Incoming) -> Result<T, SpreadError> {
-    serde_json::from_slice(&content(body, PACK_MAX).await?).map_err(SpreadError::bad)
+async fn read_json<T: DeserializeOwned>(body: Incoming) -> Result<T, SpreadError> {
+    serde_json::from_slice(&read_body(body, PACK_MAX).await?).map_err(SpreadError::bad)
 }
 
 impl Spread {
-    async fn answer(&self, request: Request<Incoming>) -> Result<Reply, SpreadError> {
+    async fn handle(&self, request: Request<Incoming>) -> Result<Reply, SpreadError> {
         let (parts, body) = request.into_parts();
         match request_path::read(parts.uri.path()) {
             Some(RequestPath::Restic(folder, view, resource)) if folder == self.folder => {
                 let as_of = if let View::AsOf(ms) = view { Some(ms / 1000) } else { None };
-                self.answer_restic(as_of, resource, &parts, body).await
+                self.handle_restic(as_of, resource, &parts, body).await
             }
             Some(RequestPath::Own(endpoint, folder)) if folder == self.folder || folder == Folder::ROOT => {
-                self.answer_job(endpoint, &parts.method, body).await
+                self.handle_job(endpoint, &parts.method, body).await
             }
             _ => Err(SpreadError::not_found()),
         }
     }
 
-    async fn answer_restic(
+    async fn handle_restic(
         &self,
         as_of: Option<u64>,
         resource: Resource,
@@ -156,8 +159,11 @@ impl Spread {
                 let config = self.known.lock().config.clone();
                 match config {
                     Some(config) => self.send(parts, WantedFile::Whole(config)).await,
-                    // Only enough friends can tell that there is no repository.
-                    None => self.survey_of(None, &[BlobKind::Keys]).await.and(Err(SpreadError::not_found())),
+                    None => {
+                        // Only enough friends can tell that there is no repository.
+                        self.survey_of(None, &[BlobKind::Keys]).await?;
+                        Err(SpreadError::not_found())
+                    }
                 }
             }
             (Resource::Blob(BlobKind::Data, name), &Method::GET | &Method::HEAD, _) => {
@@ -166,21 +172,26 @@ impl Spread {
             (Resource::Blob(kind, name), &Method::GET | &Method::HEAD, _) => {
                 self.send(parts, WantedFile::Whole(self.read_file(as_of, (kind, name)).await?)).await
             }
-            (Resource::Whole, &Method::POST, None) => self.ensure_quorum().map(|()| done()),
+            (Resource::Whole, &Method::POST, None) => {
+                self.ensure_quorum()?;
+                Ok(empty_reply())
+            }
             (Resource::Config, &Method::POST, None) if self.known.lock().config.is_none() => {
-                self.found(content(body, CONFIG_MAX).await?).await.map(|()| done())
+                self.found(read_body(body, CONFIG_MAX).await?).await?;
+                Ok(empty_reply())
             }
             (Resource::Blob(kind, name), &Method::POST, None) => {
-                // A lock is renewed while packs take all places.
-                let _place = match kind {
+                // Only packs need a permit, so that a lock can be renewed while they hold all.
+                let _permit = match kind {
                     BlobKind::Data => Some(self.uploads.acquire().await.map_err(SpreadError::bad)?),
                     _ => None,
                 };
-                self.store((kind, name), content(body, PACK_MAX).await?).await.map(|()| done())
+                self.store((kind, name), read_body(body, PACK_MAX).await?).await?;
+                Ok(empty_reply())
             }
             (Resource::Blob(BlobKind::Locks, name), &Method::DELETE, None) => {
                 self.unlock(name).await;
-                Ok(done())
+                Ok(empty_reply())
             }
             _ => {
                 Err(SpreadError::Refused(StatusCode::FORBIDDEN, "a spread backup does not allow this".into()))
@@ -194,24 +205,29 @@ impl Spread {
             WantedFile::Whole(content) => content.len() as u64,
             WantedFile::Pack(as_of, name) => self.cut_of(*as_of, *name).await?.length,
         };
+
         if parts.method == Method::HEAD {
-            let mut reply = done();
+            let mut reply = empty_reply();
             reply.headers_mut().insert(header::CONTENT_LENGTH, size.into());
             return Ok(reply);
         }
+
         let outside = |e| SpreadError::Refused(StatusCode::RANGE_NOT_SATISFIABLE, format!("{e}"));
         let (status, from, to) = match wanted(&parts.headers, size).map_err(outside)? {
             ByteRange::All => (StatusCode::OK, 0, size),
             ByteRange::Part(from, to) => (StatusCode::PARTIAL_CONTENT, from, to),
         };
+
         let mut reply = match source {
             WantedFile::Whole(content) => reply(status, vec![content.slice(from as usize..to as usize)]),
             WantedFile::Pack(as_of, name) => {
-                let place = Arc::new(self.downloads.clone().acquire_owned().await.map_err(SpreadError::bad)?);
-                let held = |bytes| Bytes::from_owner(PackPiece { bytes, _place: place.clone() });
+                let permit =
+                    Arc::new(self.downloads.clone().acquire_owned().await.map_err(SpreadError::bad)?);
+                let held = |bytes| Bytes::from_owner(PackChunk { bytes, _permit: permit.clone() });
                 reply(status, self.read_range(as_of, name, from..to).await?.into_iter().map(held).collect())
             }
         };
+
         if status == StatusCode::PARTIAL_CONTENT {
             let range = format!("bytes {from}-{}/{size}", to - 1).parse().map_err(SpreadError::bad)?;
             reply.headers_mut().insert(header::CONTENT_RANGE, range);
@@ -219,16 +235,16 @@ impl Spread {
         Ok(reply)
     }
 
-    async fn answer_job(
+    async fn handle_job(
         &self,
         endpoint: Endpoint,
         method: &Method,
         body: Incoming,
     ) -> Result<Reply, SpreadError> {
         match (endpoint, method) {
-            (Endpoint::Head, &Method::GET) => Ok(self.dated(json(&self.signed_head()?)?).await),
+            (Endpoint::Head, &Method::GET) => Ok(self.with_date(json(&self.signed_head()?)?).await),
             (Endpoint::Head | Endpoint::Deletions, &Method::POST) => {
-                let signed: SignedStatement = parsed(body).await?;
+                let signed: SignedStatement = read_json(body).await?;
                 let opened = self.kit.signer().and_then(|key| key.public().verify(&signed));
                 let Statement { number, says, scope, .. } = opened.map_err(SpreadError::bad)?;
                 match says {
@@ -236,39 +252,44 @@ impl Spread {
                     StatementBody::Delete(named) => self.delete(named, scope).await?,
                     _ => return Err(SpreadError::bad("this statement is for a single vault")),
                 }
-                Ok(done())
+                Ok(empty_reply())
             }
             (Endpoint::Capacity, &Method::GET) => json(&self.capacity().await?),
             (Endpoint::Verify, &Method::POST) => {
-                let VerifyRequest { kind, name } = parsed(body).await?;
+                let VerifyRequest { kind, name } = read_json(body).await?;
                 json(&VerifyReply { intact: self.verify((kind, name)).await })
             }
             // This is how a job asks for the time.
-            (Endpoint::Generation, &Method::GET) => Ok(self.dated(refused(SpreadError::not_found())).await),
+            (Endpoint::Generation, &Method::GET) => {
+                Ok(self.with_date(error_reply(SpreadError::not_found())).await)
+            }
             _ => Err(SpreadError::not_found()),
         }
     }
 
-    /// Adds the middle one of the friends' clocks, which no single friend can set.
-    async fn dated(&self, mut reply: Reply) -> Reply {
+    /// Adds the median of the friends' clocks as the date, which no single friend can set.
+    async fn with_date(&self, mut reply: Reply) -> Reply {
         let answering = self.members().filter(|holder| !holder.findings().is_silent);
         let clocks = answering.map(|holder| {
             holder.visit(|mut client| async move { client.capacity().await.map(|_| client.clock()) })
         });
         let mut clocks: Vec<u64> = join_all(clocks).await.into_iter().flatten().flatten().collect();
         clocks.sort_unstable();
+
         let middle = clocks.get(clocks.len().saturating_sub(1) / 2).and_then(|ms| i64::try_from(*ms).ok());
         let date = middle.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
         let date = date.map(|date| date.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string());
-        reply
-            .headers_mut()
-            .extend(date.and_then(|date| Some((header::DATE, HeaderValue::try_from(date).ok()?))));
+        if let Some(date) = date
+            && let Ok(value) = HeaderValue::try_from(date)
+        {
+            reply.headers_mut().insert(header::DATE, value);
+        }
         reply
     }
 }
 
 enum WantedFile {
     Whole(Bytes),
-    /// Now, or at a past time in s since the Unix epoch.
+    /// A pack as it is now, or at a past time in seconds since the Unix epoch.
     Pack(Option<u64>, crate::vault::BlobName),
 }

@@ -22,25 +22,26 @@ pub struct SpreadSetup {
     pub kit: Kit,
     pub folder: Folder,
     pub record: SpreadRecord,
-    /// The holders that were tried: the way there, or why there is none, as words that follow the friend's name.
+    /// For each holder that was tried: the way there, or why there is none, as text that follows the friend's name.
     pub reached: BTreeMap<HomeName, Result<HolderAccess, (FailureEnds, String)>>,
 }
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum SpreadError {
-    /// Passes when friends return.
+    /// Too few friends are there. This ends when friends return.
     #[error("{0}")]
     TooFew(String),
     #[error("too few friends have {}/{} intact", .0.0.as_str(), .0.1)]
     Lost(Blob),
-    /// What a vault would answer.
+    /// A refusal as a vault would send it.
     #[error("{1}")]
     Refused(StatusCode, String),
 }
 
 impl SpreadError {
-    pub(super) fn bad(why: impl ToString) -> Self {
-        Self::Refused(StatusCode::BAD_REQUEST, why.to_string())
+    #[deprecated = "bad=>bad_request"]
+    pub(super) fn bad(reason: impl ToString) -> Self {
+        Self::Refused(StatusCode::BAD_REQUEST, reason.to_string())
     }
 
     pub(super) fn not_found() -> Self {
@@ -53,9 +54,9 @@ pub(super) struct Spread {
     pub generation: u64,
     pub kit: Kit,
     pub folder: Folder,
-    /// As it was when the task began.
+    /// The record as it was when the task began.
     pub record: SpreadRecord,
-    /// Those that were reached, also former ones.
+    /// The holders that were reached, including former ones.
     pub holders: Vec<Holder>,
     pub unreached: BTreeMap<HomeName, (FailureEnds, String)>,
     /// Former holders that were tried in vain.
@@ -78,7 +79,7 @@ pub(super) struct Known {
     pub pack_lengths: HashMap<BlobName, u64>,
     /// The sizes of other files, where most friends list the same.
     pub file_sizes: BTreeMap<Blob, u64>,
-    /// The last answer that said too few friends were there.
+    /// The text of the last response that reported too few friends.
     pub last_shortage: Option<String>,
 }
 
@@ -93,14 +94,17 @@ impl Spread {
                 Some(Ok(access)) => {
                     holders.push(Holder::new(name.clone(), holder.clone(), access, folder.clone()))
                 }
-                tried if holder.is_former => unreached_former.extend(tried.map(|_| name.clone())),
-                Some(Err(why)) => drop(unreached.insert(name.clone(), why)),
-                None => drop(unreached.insert(name.clone(), (FailureEnds::ByItself, "was not asked".into()))),
+                Some(Err(_)) if holder.is_former => unreached_former.push(name.clone()),
+                None if holder.is_former => {}
+                Some(Err(reason)) => {
+                    unreached.insert(name.clone(), reason);
+                }
+                None => {
+                    unreached.insert(name.clone(), (FailureEnds::ByItself, "was not asked".into()));
+                }
             }
         }
-        let uploads = Semaphore::new(PACKS_AT_ONCE);
-        let downloads = Arc::new(Semaphore::new(READS_AT_ONCE));
-        let (known, shortage) = Default::default();
+
         let spread = Self {
             home,
             generation,
@@ -110,10 +114,10 @@ impl Spread {
             holders,
             unreached,
             unreached_former,
-            known,
-            uploads,
-            downloads,
-            shortage,
+            known: Mutex::default(),
+            uploads: Semaphore::new(PACKS_AT_ONCE),
+            downloads: Arc::new(Semaphore::new(READS_AT_ONCE)),
+            shortage: watch::Sender::default(),
         };
         spread.read_heads().await;
         spread
@@ -134,27 +138,30 @@ impl Spread {
         self.holders.iter().filter(|holder| !holder.record.is_former)
     }
 
+    #[deprecated = "all_answer=>all_writable"]
     pub fn all_answer(&self) -> bool {
         self.unreached.is_empty() && self.members().all(Holder::is_writable)
     }
 
     /// The error when fewer than `count` friends can do something, with the reason of each that can't.
     pub fn too_few(&self, what: &str, count: usize) -> SpreadError {
-        let reason = |holder: &Holder| {
-            let trouble = holder.findings().trouble.clone().map(|(_, why)| why);
+        let describe = |holder: &Holder| {
+            let problem = holder.findings().trouble.clone().map(|(_, reason)| reason);
             let has_damage = !holder.findings().damaged.is_empty();
             let is_behind = has_damage || holder.findings().head != self.head_number();
-            let why = trouble.or_else(|| is_behind.then(|| "is not filled yet".into()))?;
-            Some(format!("{} {why}", holder.name))
+            let reason = problem.or_else(|| is_behind.then(|| "is not filled yet".into()))?;
+            Some(format!("{} {reason}", holder.name))
         };
-        let unreached = self.unreached.iter().map(|(name, (_, why))| format!("{name} {why}"));
-        let reasons: Vec<String> = unreached.chain(self.members().filter_map(reason)).collect();
+
+        let unreached = self.unreached.iter().map(|(name, (_, reason))| format!("{name} {reason}"));
+        let reasons: Vec<String> = unreached.chain(self.members().filter_map(describe)).collect();
         let all = self.record.present_holders().count();
         SpreadError::TooFew(format!("{what} needs {count} of the {all} friends, but {}", reasons.join("; ")))
     }
 }
 
 /// Runs coding and hashing outside of the async threads.
+#[deprecated = "computed=>run_blocking"]
 pub(super) async fn computed<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, SpreadError> {
@@ -166,6 +173,8 @@ pub(super) async fn computed<T: Send + 'static>(
 /// The value that occurs most often, and how often.
 pub(super) fn most_common<T: Ord>(values: impl IntoIterator<Item = T>) -> Option<(T, usize)> {
     let mut counts = BTreeMap::new();
-    values.into_iter().for_each(|value| *counts.entry(value).or_insert(0) += 1);
+    for value in values {
+        *counts.entry(value).or_insert(0) += 1;
+    }
     counts.into_iter().max_by_key(|(_, count)| *count)
 }

@@ -18,7 +18,8 @@ use std::ops::Range;
 
 const MAGIC: &[u8; 16] = b"thermidor share\n";
 const VERSION: u8 = 1;
-/// The longest pack in bytes: twice the largest of restic.
+
+/// The longest pack in bytes: twice as long as restic's longest.
 pub const PACK_MAX: u64 = 256 << 20;
 /// How many sets of shares are tried. Sixteen friends make 120.
 const SETS_MAX: usize = 256;
@@ -27,7 +28,7 @@ const SETS_MAX: usize = 256;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cut {
     pub needed: u8,
-    /// Of the pack, in bytes.
+    /// The pack's length in bytes.
     pub length: u64,
 }
 
@@ -82,13 +83,14 @@ pub struct Pack {
 }
 
 impl Pack {
-    /// `None` unless the content has that name.
+    /// Cuts a pack into `needed` blocks. Returns `None` unless the content has that name.
     pub fn new(name: BlobName, mut content: Vec<u8>, needed: u8) -> Option<Self> {
         let cut = Cut { needed, length: content.len() as u64 };
         let length = cut.block_length() as usize;
         content.resize(length * usize::from(needed), 0);
         let mut rest = Bytes::from(content);
-        Self { cut, blocks: (0..needed).map(|number| (number, rest.split_to(length))).collect() }.named(name)
+        let blocks = (0..needed).map(|number| (number, rest.split_to(length))).collect();
+        Self { cut, blocks }.verified(name)
     }
 
     /// Joins a pack from the first set of these blocks that gives its name. Blocks near the front are tried first.
@@ -96,25 +98,29 @@ impl Pack {
         let joined = |set: Vec<usize>| {
             let known: Vec<_> = set.into_iter().map(|at| blocks[at].clone()).collect();
             let blocks = (0..cut.needed).map(|number| (number, block_from(&known, number))).collect();
-            Self { cut, blocks }.named(name)
+            Self { cut, blocks }.verified(name)
         };
         sets(blocks.len(), cut.needed.into()).take(SETS_MAX).find_map(joined)
     }
 
-    /// The padding counts too: only then does a right pack prove each share that it was joined from.
-    fn named(self, name: BlobName) -> Option<Self> {
+    /// Returns the pack if it matches `name`. The padding counts too: only then does a right pack prove each share that
+    /// it was joined from.
+    fn verified(self, name: BlobName) -> Option<Self> {
         let mut hash = Context::new(&SHA256);
-        self.pieces(0..self.cut.length).iter().for_each(|piece| hash.update(piece));
+        for chunk in self.pieces(0..self.cut.length) {
+            hash.update(&chunk);
+        }
         let is_padded = self.pieces(self.cut.length..u64::MAX).concat().iter().all(|byte| *byte == 0);
         (self.cut.length > 0 && is_padded && BlobName::digest(hash.finish()) == name).then_some(self)
     }
 
     /// A range of the pack.
+    #[deprecated = "pieces=>chunks"]
     pub fn pieces(&self, range: Range<u64>) -> Vec<Bytes> {
-        let piece = |(number, part): (u8, Range<u64>)| {
+        let chunk = |(number, part): (u8, Range<u64>)| {
             self.blocks[usize::from(number)].1.slice(part.start as usize..part.end as usize)
         };
-        self.cut.locate(range).map(piece).collect()
+        self.cut.locate(range).map(chunk).collect()
     }
 
     pub fn block(&self, number: u8) -> Bytes {
@@ -132,10 +138,12 @@ impl Pack {
     }
 }
 
-/// Copies nothing if the block is among the known ones.
+/// Computes the block `wanted` from the known ones. Copies nothing if it is among them.
 pub fn block_from(known: &[(u8, Bytes)], wanted: u8) -> Bytes {
-    let same = known.iter().find(|(number, _)| *number == wanted);
-    same.map_or_else(|| interpolate(known, wanted).into(), |(_, block)| block.clone())
+    match known.iter().find(|(number, _)| *number == wanted) {
+        Some((_, block)) => block.clone(),
+        None => interpolate(known, wanted).into(),
+    }
 }
 
 /// All sets of `size` positions below `count`; those within the first positions come first.
@@ -157,12 +165,14 @@ mod tests {
         let name = BlobName::of(&content);
         let pack = Pack::new(name, content.clone(), 3).unwrap();
         let right: Vec<_> = (0..5).map(|number| (number, pack.block(number))).collect();
+
         for wrong in sets(5, 2) {
             let mut blocks = right.clone();
             wrong.iter().for_each(|at| blocks[*at].1 = vec![7; 34].into());
             let joined = Pack::join(name, pack.cut, &blocks).unwrap();
             assert_eq!(joined.pieces(30..70).concat(), content[30..70], "{wrong:?}");
         }
+
         let mut padded = right[..3].to_vec();
         padded[2].1 = [&content[68..], &[0, 1]].concat().into();
         assert!(Pack::join(name, pack.cut, &padded).is_none());

@@ -21,9 +21,10 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 /// A connection that delivers nothing for this long is opened again: after a change of address nobody closes it.
-const SILENT_MAX: Duration = Duration::from_secs(120);
-/// First and longest pause before another attempt.
-const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The first and the longest delay before another attempt.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
+
 /// The longest list that is read, in bytes: half a million names.
 const LIST_MAX: usize = 64 << 20;
 
@@ -38,7 +39,7 @@ struct StoredFile {
 #[derive(Clone)]
 pub(super) struct Route {
     pub repository: Repository,
-    pub patience: ResticTimeouts,
+    pub timeouts: ResticTimeouts,
     pub runtime: Handle,
     /// Closed when the result is no longer needed.
     pub wanted: watch::Receiver<()>,
@@ -49,37 +50,43 @@ impl Route {
         self.wanted.has_changed().map(drop).map_err(|_| ResticError::Cancelled)
     }
 
-    /// Waits for something, unless the result is no longer needed.
+    /// Blocks until `work` is done, unless the result is no longer needed.
     fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, ResticError> {
         let mut wanted = self.wanted.clone();
         self.runtime.block_on(async {
             tokio::select! {
                 biased;
                 _ = wanted.changed() => Err(ResticError::Cancelled),
-                done = work => Ok(done),
+                result = work => Ok(result),
             }
         })
     }
 
-    /// Repeats a step while the vault can't be reached, for as long as the patience lasts.
-    fn persist<T>(&self, mut step: impl AsyncFnMut() -> Result<T, ResticError>) -> Result<T, ResticError> {
-        let begun = Instant::now();
-        let mut pause = BACKOFF.first;
+    /// Repeats a step while the vault can't be reached, until the timeout for repeated errors has passed.
+    fn with_retries<T>(
+        &self,
+        mut step: impl AsyncFnMut() -> Result<T, ResticError>,
+    ) -> Result<T, ResticError> {
+        let started = Instant::now();
+        let mut delay = RETRY_BACKOFF.first;
         // The server of a spread backup is on this machine, and answers only when it has the whole range.
-        let longest = if self.repository.folder.is_spread() { Duration::MAX } else { SILENT_MAX };
-        let silence = self.patience.silence.min(longest);
+        let longest = if self.repository.folder.is_spread() { Duration::MAX } else { SILENCE_TIMEOUT };
+        let silence = self.timeouts.silence.min(longest);
+
         loop {
-            let why = match self.wait(async { tokio::time::timeout(silence, step()).await })? {
-                Ok(Err(ResticError::Unreachable(why))) => why,
-                Ok(done) => return done,
+            let reason = match self.wait(async { tokio::time::timeout(silence, step()).await })? {
+                Ok(Err(ResticError::Unreachable(reason))) => reason,
+                Ok(result) => return result,
                 Err(_) => format!("it has sent nothing for {} s", silence.as_secs()),
             };
-            if begun.elapsed() + pause >= self.patience.trouble {
-                return Err(ResticError::Unreachable(why));
+
+            if started.elapsed() + delay >= self.timeouts.trouble {
+                return Err(ResticError::Unreachable(reason));
             }
-            tracing::debug!(why, "a download from a vault is tried again");
-            self.wait(async { tokio::time::sleep(pause).await })?;
-            pause = BACKOFF.after(pause);
+
+            tracing::debug!(why = reason, "a download from a vault is tried again");
+            self.wait(async { tokio::time::sleep(delay).await })?;
+            delay = RETRY_BACKOFF.after(delay);
         }
     }
 }
@@ -98,7 +105,7 @@ impl Connection {
 
     /// Downloads a list or a small file at a path below the repository.
     pub fn read_whole(&mut self, route: &Route, path: &str) -> Result<Bytes, ResticError> {
-        let content = route.persist(async || {
+        let content = route.with_retries(async || {
             let body = self.get(&route.repository, path, None).await?;
             Limited::new(body, LIST_MAX).collect().await.map_err(unreachable)
         })?;
@@ -113,10 +120,10 @@ impl Connection {
     /// Stores a file at a path below the repository.
     pub fn upload(&mut self, route: &Route, path: &str, content: Bytes) -> Result<(), ResticError> {
         let repository = &route.repository;
-        route.persist(async || {
+        route.with_retries(async || {
             let request = Request::post(format!("{}{path}", repository.path()));
-            let (_, reply) = self.send(repository, request, content.clone()).await?;
-            match reply.status() {
+            let (_, response) = self.send(repository, request, content.clone()).await?;
+            match response.status() {
                 StatusCode::OK => Ok(()),
                 StatusCode::INSUFFICIENT_STORAGE => Err(ResticError::NoRoom),
                 status if status.is_server_error() => Err(unreachable(status)),
@@ -125,7 +132,8 @@ impl Connection {
         })
     }
 
-    /// Takes the connection, or opens one. The caller puts it back if it can be used again.
+    /// Sends a request on the open connection, or on a new one. The caller puts the connection back if it can be used
+    /// again.
     async fn send(
         &mut self,
         repository: &Repository,
@@ -134,18 +142,20 @@ impl Connection {
     ) -> Result<(SendRequest<Full<Bytes>>, hyper::Response<Incoming>), ResticError> {
         let request = request.header(header::HOST, repository.home.as_str()).body(Full::new(body));
         let request = request.map_err(|e| ResticError::Failed(e.to_string()))?;
-        let mut send = match self.0.take().filter(|send| !send.is_closed()) {
-            Some(send) => send,
+
+        let mut sender = match self.0.take().filter(|sender| !sender.is_closed()) {
+            Some(sender) => sender,
             None => {
                 let stream = TcpStream::connect(repository.at).await.map_err(unreachable)?;
-                let (send, connection) = handshake(TokioIo::new(stream)).await.map_err(unreachable)?;
+                let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(unreachable)?;
                 tokio::spawn(connection);
-                send
+                sender
             }
         };
-        send.ready().await.map_err(unreachable)?;
-        let reply = send.send_request(request).await.map_err(unreachable)?;
-        Ok((send, reply))
+
+        sender.ready().await.map_err(unreachable)?;
+        let response = sender.send_request(request).await.map_err(unreachable)?;
+        Ok((sender, response))
     }
 
     async fn get(
@@ -159,12 +169,13 @@ impl Connection {
         if let Some(Range { start, end }) = range {
             request = request.header(header::RANGE, format!("bytes={start}-{}", end - 1));
         }
-        let (send, reply) = self.send(repository, request, Bytes::new()).await?;
+
+        let (sender, response) = self.send(repository, request, Bytes::new()).await?;
         let expected = if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
-        match reply.status() {
+        match response.status() {
             status if status == expected => {
-                self.0 = Some(send);
-                Ok(reply.into_body())
+                self.0 = Some(sender);
+                Ok(response.into_body())
             }
             StatusCode::NOT_FOUND => Err(ResticError::Damaged(format!("{path} is missing"))),
             StatusCode::RANGE_NOT_SATISFIABLE => Err(ResticError::Damaged(format!("{path} is too short"))),
@@ -181,10 +192,10 @@ pub(super) struct Download<'a> {
     connection: &'a mut Connection,
     route: &'a Route,
     path: String,
-    /// What has not arrived yet.
+    /// The part of the range that has not arrived yet.
     missing: Range<u64>,
     body: Option<Incoming>,
-    /// What has arrived and was not taken yet.
+    /// The bytes that have arrived and were not taken yet.
     received: BytesMut,
 }
 
@@ -193,18 +204,19 @@ impl Download<'_> {
     pub fn take(&mut self, length: usize) -> Result<BytesMut, ResticError> {
         let route = self.route;
         while self.received.len() < length {
-            route.persist(async || self.receive().await)?;
+            route.with_retries(async || self.receive().await)?;
         }
         Ok(self.received.split_to(length))
     }
 
-    /// Receives at least one byte. If it fails or is dropped, so is the connection.
+    /// Receives at least one byte. If this fails or its future is dropped, the connection is dropped too.
     async fn receive(&mut self) -> Result<(), ResticError> {
         let mut body = match self.body.take() {
             Some(body) => body,
             None => self.connection.get(&self.route.repository, &self.path, Some(&self.missing)).await?,
         };
-        let open = self.connection.0.take();
+
+        let sender = self.connection.0.take();
         let frame = body.frame().await.transpose().map_err(unreachable)?;
         let data = frame.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
         if data.is_empty() || data.len() as u64 > self.missing.end - self.missing.start {
@@ -213,22 +225,24 @@ impl Download<'_> {
                 self.path
             )));
         }
+
         self.missing.start += data.len() as u64;
         self.received.extend_from_slice(&data);
-        (self.connection.0, self.body) = (open, Some(body));
+        self.connection.0 = sender;
+        self.body = Some(body);
         Ok(())
     }
 }
 
 impl Drop for Download<'_> {
     fn drop(&mut self) {
-        // The rest of the answer is still on its way.
+        // The rest of the response is still on its way, so the connection can't be used again.
         if !self.missing.is_empty() {
             self.connection.0 = None;
         }
     }
 }
 
-fn unreachable(why: impl ToString) -> ResticError {
-    ResticError::Unreachable(why.to_string())
+fn unreachable(reason: impl ToString) -> ResticError {
+    ResticError::Unreachable(reason.to_string())
 }

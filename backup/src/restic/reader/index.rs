@@ -18,16 +18,16 @@ pub(crate) struct Location {
     /// Number of the pack in this index.
     pub pack: u32,
     pub offset: u32,
-    /// Bytes in the pack.
+    /// The blob's length in the pack, in bytes.
     pub length: u32,
-    /// Bytes after decompression; 0 if it is not compressed.
+    /// The blob's length after decompression, in bytes; 0 if it is not compressed.
     pub uncompressed: u32,
-    /// The SHA-256 of its content.
+    /// The SHA-256 of the blob's content.
     pub id: BlobName,
 }
 
 impl Location {
-    /// Bytes of its content.
+    /// The length of the blob's content, in bytes.
     pub fn size(&self) -> u64 {
         u64::from(if self.uncompressed > 0 {
             self.uncompressed
@@ -36,7 +36,7 @@ impl Location {
         })
     }
 
-    /// The offset after its last byte.
+    /// The offset after the blob's last byte.
     pub fn end(&self) -> u64 {
         u64::from(self.offset) + u64::from(self.length)
     }
@@ -74,12 +74,13 @@ struct IndexedBlob {
 }
 
 impl Index {
-    /// Adds a decrypted index file; `None` if it is invalid.
+    /// Adds a decrypted index file. Returns `None` if it is invalid.
     pub fn add(&mut self, plain: &[u8]) -> Option<()> {
         let file: IndexFile = parse_json(plain)?;
         for IndexedPack { id: name, blobs } in file.packs.unwrap_or_default() {
             let pack = u32::try_from(self.packs.len()).ok()?;
             self.packs.push(name);
+
             for IndexedBlob { id, kind, offset, length, uncompressed_length } in blobs {
                 let location = Location { pack, offset, length, uncompressed: uncompressed_length, id };
                 if kind == "tree" {
@@ -106,9 +107,10 @@ impl Index {
 
     /// The blobs of a pack, in the order of their offsets.
     pub fn blobs_of(&self, pack: BlobName) -> Vec<Location> {
-        let mut blobs = Vec::from_iter(self.blobs.iter().copied().filter(|blob| self.pack_of(blob) == pack));
+        let mut blobs: Vec<_> =
+            self.blobs.iter().copied().filter(|blob| self.pack_of(blob) == pack).collect();
         blobs.sort_unstable_by_key(|blob| blob.offset);
-        // Several index files may list it.
+        // Several index files may list the same pack.
         blobs.dedup_by_key(|blob| blob.offset);
         blobs
     }
@@ -133,7 +135,7 @@ impl Index {
     }
 }
 
-/// Parses a decrypted file of the repository that is no pack.
+/// Parses a decrypted file of the repository other than a pack.
 pub(super) fn parse_json<T: DeserializeOwned>(plain: &[u8]) -> Option<T> {
     match plain.split_first()? {
         (&COMPRESSED, packed) => serde_json::from_slice(&decompress(packed, 0)?).ok(),
@@ -161,7 +163,9 @@ mod tests {
 
     #[test]
     fn a_broken_frame_leaves_nothing_in_the_next_one() {
-        let [long, short] = [100_000, 10].map(|times| b"dear Marie\n".repeat(times));
+        let line = b"dear Marie\n";
+        let long = line.repeat(100_000);
+        let short = line.repeat(10);
         let pack = |plain: &[u8]| compress_to_vec(plain, CompressionLevel::Fastest);
         let packed = pack(&long);
 

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 /// Length of the nonce before an encrypted text, and of the authentication tag after it.
 const BLOCK: usize = 16;
-/// By how many bytes an encrypted text is longer.
+/// How many bytes the encryption adds to a text.
 pub(super) const OVERHEAD: u32 = 2 * BLOCK as u32;
 
 /// The keys of one repository, or those of a key file.
@@ -35,12 +35,13 @@ impl MasterKey {
             k: &'a str,
             r: &'a str,
         }
-        let MasterKeyJson { mac, encrypt } =
-            serde_json::from_str(text.get(text.find('{')?..=text.rfind('}')?)?).ok()?;
+
+        let json = text.get(text.find('{')?..=text.rfind('}')?)?;
+        let MasterKeyJson { mac, encrypt } = serde_json::from_str(json).ok()?;
         Some(Self { encrypt: decode(encrypt)?, mac_k: decode(mac.k)?, mac_r: decode(mac.r)? })
     }
 
-    /// From the 64 bytes that scrypt makes of a password.
+    /// Makes the keys from the 64 bytes that scrypt derives from a password.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (encrypt, mac) = bytes.split_first_chunk()?;
         let (mac_k, mac_r) = mac.split_first_chunk()?;
@@ -55,11 +56,13 @@ impl MasterKey {
     pub fn decrypt<'a>(&self, stored: &'a mut [u8]) -> Option<&'a [u8]> {
         let (nonce, rest) = stored.split_first_chunk_mut::<BLOCK>()?;
         let (encrypted, tag) = rest.split_last_chunk_mut::<BLOCK>()?;
+
         let expected = self.tag(nonce, encrypted);
-        // The time that this takes does not depend on where the tags differ.
+        // The comparison takes the same time wherever the tags differ.
         if expected.iter().zip(&*tag).fold(0, |differ, (one, other)| differ | (one ^ other)) != 0 {
             return None;
         }
+
         self.apply_keystream(nonce, encrypted);
         Some(encrypted)
     }
@@ -68,7 +71,7 @@ impl MasterKey {
         self.encrypt_with(rand::random(), plain)
     }
 
-    /// A nonce must never serve two texts under one key.
+    /// Encrypts with the given nonce, which must never be used for two texts under one key.
     pub fn encrypt_with(&self, nonce: [u8; BLOCK], plain: &[u8]) -> Vec<u8> {
         let mut encrypted = plain.to_vec();
         self.apply_keystream(&nonce, &mut encrypted);

@@ -31,10 +31,11 @@ use thermidor_host::durable_file::remove_if_there;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 
-/// Priority of the threads that read: that of any program, since a person waits for them. The daemon's is higher.
+/// The priority of the threads that read. It is that of any ordinary program, since a person waits for them. The
+/// daemon's is higher.
 const NICE: i32 = 0;
-/// Downloads from one vault at the same time, as many as restic makes.
-const CONNECTIONS: usize = 5;
+/// How many downloads from one vault run at the same time. restic makes as many.
+const CONNECTIONS_MAX: usize = 5;
 /// The largest index file that is read, in bytes; restic writes a few MiB.
 const INDEX_MAX: u64 = 256 << 20;
 
@@ -42,7 +43,7 @@ const INDEX_MAX: u64 = 256 << 20;
 #[derive(Clone)]
 pub struct Reader {
     repository: Repository,
-    patience: ResticTimeouts,
+    timeouts: ResticTimeouts,
     key: Arc<MasterKey>,
     index: Arc<Index>,
     /// Folder for index files and for packs with folders, encrypted as they are in the vault.
@@ -59,12 +60,12 @@ impl Reader {
         repository: &Repository,
         master_key: &str,
         cache: &Path,
-        patience: ResticTimeouts,
+        timeouts: ResticTimeouts,
     ) -> Result<Self, ResticError> {
         let key = MasterKey::parse(master_key);
         Ok(Self {
             repository: repository.clone(),
-            patience,
+            timeouts,
             key: Arc::new(key.ok_or_else(|| ResticError::Unreadable("it printed no master key".into()))?),
             index: Arc::default(),
             cache: cache.to_owned(),
@@ -73,14 +74,14 @@ impl Reader {
         })
     }
 
-    /// Takes what it can from restic's caches in that folder.
+    /// Makes the reader take what it can from restic's caches in the folder `caches`.
     pub(super) async fn with_restic_cache(self, caches: &Path) -> Result<Self, ResticError> {
         let id = self.on_own_thread(ReadSession::repository_id).await?;
         Ok(Self { restic_cache: Some(caches.join(id.to_string())), ..self })
     }
 
-    /// Loads the index files that the repository has now, but for damaged ones. The wanted snapshot may need nothing of
-    /// those, and otherwise its blobs are reported as missing.
+    /// Loads the index files that the repository has now, and skips damaged ones. The wanted snapshot may need nothing
+    /// from them, and otherwise its blobs are reported as missing.
     pub(super) async fn with_present_index(self) -> Result<Self, ResticError> {
         let files = self.on_own_thread(|session| session.connection.list_index(&session.route)).await?;
         let (index, damage) = self.on_own_thread(move |session| session.load_index(&files)).await?;
@@ -106,8 +107,8 @@ impl Reader {
 
     fn session(&self, wanted: &watch::Receiver<()>) -> ReadSession {
         let repository = self.repository.clone();
-        let patience = self.patience;
-        let route = Route { repository, patience, runtime: Handle::current(), wanted: wanted.clone() };
+        let timeouts = self.timeouts;
+        let route = Route { repository, timeouts, runtime: Handle::current(), wanted: wanted.clone() };
         let others = self.others.iter().map(|other| other.session(wanted)).collect();
         ReadSession { reader: self.clone(), route, connection: Connection::default(), others }
     }
@@ -119,16 +120,18 @@ impl Reader {
     ) -> Result<T, ResticError> {
         let (_wanted_while_this_lives, wanted) = watch::channel(());
         let mut session = self.session(&wanted);
-        let (send, result) = oneshot::channel();
+        let (result_sender, result) = oneshot::channel();
+
         let started = std::thread::Builder::new().name("restore".into()).spawn(move || {
-            // On Linux this concerns the calling thread only, and those that it starts.
+            // On Linux this affects only the calling thread, and the threads that it starts.
             if let Err(error) = rustix::process::setpriority_process(None, NICE) {
                 tracing::debug!(%error, "can't set the priority of a restore");
             }
-            // Nobody may wait for the result any more.
-            drop(send.send(work(&mut session)));
+            // The receiver may be gone, if nobody waits for the result any more.
+            drop(result_sender.send(work(&mut session)));
         });
         started.map_err(|e| ResticError::Io("another thread".into(), e))?;
+
         result
             .await
             .map_err(|_| ResticError::Unreadable("reading the repository ended unexpectedly".into()))?
@@ -144,7 +147,7 @@ pub(crate) struct ReadSession {
 }
 
 impl ReadSession {
-    /// The same for another thread.
+    /// Returns a session on the same repositories, for another thread.
     pub fn another(&self) -> Self {
         let others = self.others.iter().map(Self::another).collect();
         Self {
@@ -158,7 +161,7 @@ impl ReadSession {
     /// How many downloads should run at the same time. Each needs memory for its largest blob.
     pub fn downloads_at_once(&self) -> usize {
         let is_spread = self.route.repository.folder.is_spread();
-        let own = if is_spread { crate::vault::spread_format::READS_AT_ONCE } else { CONNECTIONS };
+        let own = if is_spread { crate::vault::spread_format::READS_AT_ONCE } else { CONNECTIONS_MAX };
         self.others.iter().map(Self::downloads_at_once).fold(own, usize::min)
     }
 
@@ -171,7 +174,7 @@ impl ReadSession {
     pub fn locate(&self, id: BlobName) -> Result<Location, ResticError> {
         let mut all = std::iter::once(self).chain(&self.others);
         all.find_map(|session| session.reader.index.copies(id).first().copied())
-            .ok_or_else(|| not_indexed(id))
+            .ok_or_else(|| not_indexed_error(id))
     }
 
     /// The entries of a folder.
@@ -182,9 +185,9 @@ impl ReadSession {
 
     fn tree_json(&mut self, id: BlobName) -> Result<Vec<u8>, ResticError> {
         self.ensure_wanted()?;
-        self.any_copy(id, |session, location| {
+        self.read_any_copy(id, |session, location| {
             let pack = session.reader.index.pack_of(location);
-            let length = session.reader.index.tree_end(pack).ok_or_else(|| not_indexed(id))?;
+            let length = session.reader.index.tree_end(pack).ok_or_else(|| not_indexed_error(id))?;
             session.cached("data", pack, length, |session, file| {
                 let mut stored = vec![0; location.length as usize];
                 file.read_exact_at(&mut stored, location.offset.into()).ok()?;
@@ -195,13 +198,13 @@ impl ReadSession {
 
     /// The content of a blob, from any copy of it that is intact.
     pub fn blob(&mut self, id: BlobName) -> Result<Vec<u8>, ResticError> {
-        self.any_copy(id, |session, location| {
-            let mut found = Vec::new();
-            session.own_blobs(&[*location], |_, content| {
-                found = content;
+        self.read_any_copy(id, |session, location| {
+            let mut blob = Vec::new();
+            session.download_own_blobs(&[*location], |_, content| {
+                blob = content;
                 Ok(())
             })?;
-            Ok(found)
+            Ok(blob)
         })
     }
 
@@ -226,49 +229,53 @@ impl ReadSession {
                 Some(other) => &mut self.others[other],
                 None => &mut *self,
             };
-            session.own_blobs(part, |position, content| each(done + position, content))?;
+            session.download_own_blobs(part, |position, content| each(done + position, content))?;
             done += part.len();
         }
         Ok(())
     }
 
-    fn own_blobs(
+    /// Like [`Self::blobs`], for blobs that are all in this session's own repository.
+    fn download_own_blobs(
         &mut self,
         run: &[Location],
         mut each: impl FnMut(usize, Vec<u8>) -> Result<(), ResticError>,
     ) -> Result<(), ResticError> {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
         let path = format!("data/{}", self.reader.index.pack_of(first));
-        let mut at = u64::from(first.offset);
-        let mut download = self.connection.download(&self.route, path.clone(), at..last.end());
+        let mut offset = u64::from(first.offset);
+        let mut download = self.connection.download(&self.route, path.clone(), offset..last.end());
+
         for (position, location) in run.iter().enumerate() {
             self.route.ensure_wanted()?;
-            download.take((u64::from(location.offset) - at) as usize)?;
+            download.take((u64::from(location.offset) - offset) as usize)?;
             let content = self.reader.decode(location, &mut download.take(location.length as usize)?);
-            each(position, content.ok_or_else(|| changed(&path))?)?;
-            at = location.end();
+            each(position, content.ok_or_else(|| changed_error(&path))?)?;
+            offset = location.end();
         }
         Ok(())
     }
 
-    fn any_copy(
+    /// Tries `read` on each copy of a blob, in this repository and then in the others, until one is not damaged.
+    fn read_any_copy(
         &mut self,
         id: BlobName,
         mut read: impl FnMut(&mut Self, &Location) -> Result<Vec<u8>, ResticError>,
     ) -> Result<Vec<u8>, ResticError> {
         let index = self.reader.index.clone();
-        let mut damage = not_indexed(id);
+        let mut damage = not_indexed_error(id);
         for location in index.copies(id) {
             match read(self, location) {
                 Err(error @ ResticError::Damaged(_)) => damage = error,
-                done => return done,
+                result => return result,
             }
         }
+
         for other in &mut self.others {
             for location in other.reader.index.clone().copies(id) {
                 match read(other, location) {
                     Err(error @ ResticError::Damaged(_)) => damage = error,
-                    done => return done,
+                    result => return result,
                 }
             }
         }
@@ -280,17 +287,19 @@ impl ReadSession {
         struct Config {
             id: BlobName,
         }
+
         let mut stored = self.connection.read_whole(&self.route, "config")?.to_vec();
         let config = self.reader.key.decrypt(&mut stored).and_then(index::parse_json::<Config>);
-        Ok(config.ok_or_else(|| changed("config"))?.id)
+        Ok(config.ok_or_else(|| changed_error("config"))?.id)
     }
 
-    /// Also returns an error for each damaged file, which is left out.
+    /// Loads these index files. Also returns an error for each damaged file, which is left out.
     fn load_index(&mut self, files: &[(BlobName, u64)]) -> Result<(Index, Vec<ResticError>), ResticError> {
         let cache = self.reader.cache.clone();
         std::fs::create_dir_all(&cache).map_err(|e| ResticError::of_file(&cache, e))?;
         let mut index = Index::default();
         let mut damage = Vec::new();
+
         for &(name, size) in files.iter().filter(|(_, size)| *size <= INDEX_MAX) {
             self.ensure_wanted()?;
             let added = self.cached("index", name, size, |session, file| {
@@ -303,7 +312,10 @@ impl ReadSession {
                 added => added?,
             }
         }
+
         index.sort();
+
+        // A view of the past does not show which files the repository uses now.
         if self.reader.repository.as_of.is_none() {
             let listed: HashSet<BlobName> = files.iter().map(|(name, _)| *name).collect();
             let is_used = |name| listed.contains(&name) || index.tree_end(name).is_some();
@@ -321,27 +333,38 @@ impl ReadSession {
         length: u64,
         mut read: impl FnMut(&Self, &File) -> Option<T>,
     ) -> Result<T, ResticError> {
-        let text = name.to_string();
-        let place = self.reader.cache.join(&text);
-        let of_restic =
-            self.reader.restic_cache.as_ref().map(|dir| dir.join(kind).join(&text[..2]).join(&text));
-        for cached in of_restic.iter().chain([&place]) {
-            if let Some(found) = File::open(cached).ok().and_then(|file| read(self, &file)) {
-                return Ok(found);
+        let name_text = name.to_string();
+        let own_path = self.reader.cache.join(&name_text);
+        let restic_path = self
+            .reader
+            .restic_cache
+            .as_ref()
+            .map(|dir| dir.join(kind).join(&name_text[..2]).join(&name_text));
+        for cached in restic_path.iter().chain([&own_path]) {
+            if let Some(value) = File::open(cached).ok().and_then(|file| read(self, &file)) {
+                return Ok(value);
             }
         }
 
         let path = format!("{kind}/{name}");
         let content = self.connection.download(&self.route, path.clone(), 0..length).take(length as usize)?;
-        // Not truncated: another reader may be writing the same bytes, or reading them.
-        let file = File::options().read(true).write(true).create(true).truncate(false).open(&place);
-        let file = file.and_then(|file| file.write_all_at(&content, 0).map(|()| file));
-        read(self, &file.map_err(|e| ResticError::of_file(&place, e))?).ok_or_else(|| changed(&path))
+
+        // The file is not truncated: another reader may be writing the same bytes, or reading them.
+        let failed = |e| ResticError::of_file(&own_path, e);
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&own_path)
+            .map_err(failed)?;
+        file.write_all_at(&content, 0).map_err(failed)?;
+        read(self, &file).ok_or_else(|| changed_error(&path))
     }
 }
 
 impl Reader {
-    /// The content of a blob; `None` if it is not what its name says.
+    /// Decrypts and decompresses a blob. Returns `None` if its content does not match its name.
     fn decode(&self, location: &Location, stored: &mut [u8]) -> Option<Vec<u8>> {
         let plain = self.key.decrypt(stored)?;
         let content = match location.uncompressed {
@@ -363,10 +386,10 @@ fn remove_unused(cache: &Path, is_used: impl Fn(BlobName) -> bool) -> io::Result
     Ok(())
 }
 
-fn not_indexed(id: BlobName) -> ResticError {
+fn not_indexed_error(id: BlobName) -> ResticError {
     ResticError::Damaged(format!("no index has blob {}", id.short()))
 }
 
-fn changed(path: &str) -> ResticError {
+fn changed_error(path: &str) -> ResticError {
     ResticError::Damaged(format!("{path} was changed"))
 }

@@ -1,7 +1,7 @@
 //! Checks one snapshot instead of all, as `restic check` would, and reads single files of the repository back.
 
 use super::salvage::References;
-use super::{ReadSession, changed, index};
+use super::{ReadSession, changed_error, index};
 use crate::restic::ResticError;
 use crate::vault::{BlobKind, BlobName, Challenge, Listing};
 use serde::Deserialize;
@@ -18,6 +18,7 @@ impl ReadSession {
                 return Err(ResticError::Damaged(format!("data/{pack} is missing or too short")));
             }
         }
+
         listing.sizes.retain(|(kind, name), _| *kind != BlobKind::Data || ends.contains_key(name));
         Ok(listing)
     }
@@ -28,6 +29,7 @@ impl ReadSession {
         struct SnapshotFile {
             tree: BlobName,
         }
+
         let name = listing.names(BlobKind::Snapshots).find(|name| name.to_string().starts_with(id));
         let name = name.ok_or_else(|| ResticError::Damaged(format!("snapshot {id} is missing")))?;
         let size = listing.sizes[&(BlobKind::Snapshots, name)].min(super::INDEX_MAX);
@@ -40,11 +42,12 @@ impl ReadSession {
         })
     }
 
-    /// Checks that the index has every blob below `root`. Folders that are the same below the root `proved` are skipped.
+    /// Checks that the index has every blob below `root`. Folders that are the same below the root `proved` are
+    /// skipped.
     pub fn check_folders(&mut self, root: BlobName, proved: Option<BlobName>) -> Result<(), ResticError> {
         let mut seen = HashSet::new();
-        let mut waiting = vec![(root, proved)];
-        while let Some((tree, earlier)) = waiting.pop() {
+        let mut pending = vec![(root, proved)];
+        while let Some((tree, earlier)) = pending.pop() {
             if earlier == Some(tree) || !seen.insert(tree) {
                 continue;
             }
@@ -56,7 +59,7 @@ impl ReadSession {
                 _ => BTreeMap::new(),
             };
             for (name, subfolder) in subfolders {
-                waiting.push((subfolder, earlier_subfolders.get(&name).copied()));
+                pending.push((subfolder, earlier_subfolders.get(&name).copied()));
             }
         }
         Ok(())
@@ -68,6 +71,7 @@ impl ReadSession {
         struct TreeReferences {
             nodes: Option<Vec<References>>,
         }
+
         let invalid = |e| ResticError::Damaged(format!("folder {} is invalid: {e}", tree.short()));
         let TreeReferences { nodes } = serde_json::from_slice(&self.tree_json(tree)?).map_err(invalid)?;
 
@@ -76,25 +80,29 @@ impl ReadSession {
             for blob in content.unwrap_or_default() {
                 self.locate(blob)?;
             }
-            subfolders.extend(subtree.map(|subtree| (name, subtree)));
+            if let Some(subtree) = subtree {
+                subfolders.insert(name, subtree);
+            }
         }
         Ok(subfolders)
     }
 
-    /// Downloads a file, and compares it and the blobs in it with their names. Returns a challenge about it.
+    /// Downloads a file, and compares it and the blobs in it with their names. Returns a challenge about the file.
     pub fn read_back(&mut self, kind: BlobKind, name: BlobName, size: u64) -> Result<Challenge, ResticError> {
         let path = format!("{}/{name}", kind.as_str());
         let mut content = self.connection.download(&self.route, path.clone(), 0..size).take(size as usize)?;
         let challenge = Challenge::generate(kind, &content, &mut rand::rng());
         if challenge.question.name != name {
-            return Err(changed(&path));
+            return Err(changed_error(&path));
         }
 
         // A pack matches its name also if faulty memory has spoiled a blob before restic named the pack.
         if kind == BlobKind::Data {
             for blob in self.reader.index.blobs_of(name) {
                 let stored = content.get_mut(blob.offset as usize..blob.end() as usize);
-                stored.and_then(|stored| self.reader.decode(&blob, stored)).ok_or_else(|| changed(&path))?;
+                stored
+                    .and_then(|stored| self.reader.decode(&blob, stored))
+                    .ok_or_else(|| changed_error(&path))?;
             }
         }
         Ok(challenge)

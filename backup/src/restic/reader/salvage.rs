@@ -2,8 +2,8 @@
 //! lack something.
 //!
 //! restic neither checks nor prunes a repository in which a snapshot lacks data. So each file or folder that does is
-//! replaced by a stand-in, the file `NAME.damaged` with the pieces that are left. The stand-in carries the original
-//! entry in a field that restic ignores. Our restores read that, and so report the damage as they did before.
+//! replaced by a stand-in, the file `NAME.damaged` with the chunks that are left. The stand-in carries the original
+//! entry in a field that restic ignores. Our restores read that field, and so report the damage as they did before.
 
 use super::ReadSession;
 use super::index::Location;
@@ -21,7 +21,7 @@ const DAMAGED_ENDING: &str = ".damaged";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SalvagedTree {
     Whole,
-    /// It lacks something, and this tree has the rest.
+    /// The folder lacks something, and this new tree has the rest.
     Rewritten(BlobName),
     Lost,
 }
@@ -61,7 +61,7 @@ impl ReadSession {
             let stored = match download.take(gap).and_then(|_| download.take(blob.length as usize)) {
                 Ok(stored) => stored,
                 Err(ResticError::Damaged(_)) if blobs.len() == 1 => break,
-                // A bad sector fails a whole piece of the download, and may lie in a later blob.
+                // A bad sector fails a whole chunk of the download, and may lie in a later blob.
                 Err(ResticError::Damaged(_)) => {
                     drop(download);
                     self.copy_intact_blobs(pack, &blobs[position..=position], writer)?;
@@ -69,6 +69,7 @@ impl ReadSession {
                 }
                 Err(error) => return Err(error),
             };
+
             offset = blob.end();
             if self.reader.decode(blob, &mut stored.clone()).is_some() {
                 writer.add_stored(blob.id, &stored, (blob.uncompressed > 0).then_some(blob.uncompressed))?;
@@ -77,7 +78,7 @@ impl ReadSession {
         Ok(blobs.len())
     }
 
-    /// Rewrites those of these root folders that need blobs which the index lacks.
+    /// Rewrites each of these root folders that needs blobs which the index lacks.
     pub fn salvage_trees(&mut self, roots: &[BlobName]) -> Result<Vec<SalvagedTree>, ResticError> {
         let writer = PackWriter::new(self, BlobType::Tree);
         let mut rewriter = TreeRewriter { session: self, writer, seen: HashMap::new() };
@@ -94,7 +95,7 @@ impl ReadSession {
 struct TreeRewriter<'a> {
     session: &'a mut ReadSession,
     writer: PackWriter,
-    /// Snapshots share most of their folders.
+    /// The results so far. Snapshots share most of their folders.
     seen: HashMap<BlobName, SalvagedTree>,
 }
 
@@ -122,6 +123,7 @@ impl TreeRewriter<'_> {
         struct RawTree {
             nodes: Option<Vec<Value>>,
         }
+
         let invalid = |e| ResticError::Damaged(format!("folder {} is invalid: {e}", id.short()));
         let RawTree { nodes } = serde_json::from_slice(&self.session.tree_json(id)?).map_err(invalid)?;
 
@@ -142,10 +144,11 @@ impl TreeRewriter<'_> {
                 }
                 Some(SalvagedTree::Whole) | None => {}
             }
+
             let content = content.unwrap_or_default();
-            let left = Vec::from_iter(content.iter().filter_map(|blob| self.session.locate(*blob).ok()));
-            if left.len() < content.len() {
-                stand_ins.push(stand_in(node, &left));
+            let intact: Vec<_> = content.iter().filter_map(|blob| self.session.locate(*blob).ok()).collect();
+            if intact.len() < content.len() {
+                stand_ins.push(stand_in(node, &intact));
             } else {
                 by_name.insert(sort_key(&node), node);
             }
@@ -161,6 +164,7 @@ impl TreeRewriter<'_> {
             }
             by_name.insert(sort_key(&node), node);
         }
+
         let text = format!("{}\n", json!({ "nodes": Vec::from_iter(by_name.into_values()) }));
         let new = BlobName::of(text.as_bytes());
         if !self.is_indexed(new) && self.seen.insert(new, SalvagedTree::Whole).is_none() {
@@ -175,14 +179,14 @@ impl TreeRewriter<'_> {
 }
 
 /// A file without permissions in the place of a damaged entry, which may be a stand-in itself.
-fn stand_in(mut node: Value, pieces: &[Location]) -> Value {
+fn stand_in(mut node: Value, chunks: &[Location]) -> Value {
     let original = node.get(ORIGINAL).unwrap_or(&node).clone();
     node["name"] = json!(format!("{}{DAMAGED_ENDING}", name_of(&original)));
     node["type"] = json!("file");
     node["mode"] = json!(0);
     node["links"] = json!(1);
-    node["size"] = json!(pieces.iter().map(Location::size).sum::<u64>());
-    node["content"] = pieces.iter().map(|piece| json!(piece.id)).collect();
+    node["size"] = json!(chunks.iter().map(Location::size).sum::<u64>());
+    node["content"] = chunks.iter().map(|chunk| json!(chunk.id)).collect();
     node["subtree"] = Value::Null;
     node[ORIGINAL] = original;
     node

@@ -34,7 +34,7 @@ pub(crate) struct Entry {
     pub name: OsString,
     #[serde(rename = "type")]
     pub kind: EntryKind,
-    /// With the bits of Go's `FileMode`.
+    /// The mode, with the bits of Go's `FileMode`.
     #[serde(default)]
     mode: u32,
     #[serde(default)]
@@ -54,7 +54,7 @@ pub(crate) struct Entry {
     pub links: u64,
     #[serde(default)]
     linktarget: String,
-    /// For a target that is not UTF-8.
+    /// A link's target if it is not UTF-8.
     #[serde(default, deserialize_with = "bytes")]
     linktarget_raw: Vec<u8>,
     #[serde(default, deserialize_with = "list")]
@@ -81,9 +81,15 @@ pub(crate) struct ExtendedAttribute {
 impl Entry {
     /// The permissions as `chmod` takes them.
     pub fn permissions(&self) -> u32 {
-        let special = [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
-        let set = special.into_iter().filter(|(stored, _)| self.mode & stored != 0);
-        set.fold(self.mode & 0o777, |all, (_, bit)| all | bit)
+        // Go has bits of its own for set-user-ID, set-group-ID and sticky.
+        let special_bits = [(1 << 23, 0o4000), (1 << 22, 0o2000), (1 << 20, 0o1000)];
+        let mut permissions = self.mode & 0o777;
+        for (go_bit, unix_bit) in special_bits {
+            if self.mode & go_bit != 0 {
+                permissions |= unix_bit;
+            }
+        }
+        permissions
     }
 
     /// Where a symbolic link points.
@@ -103,6 +109,7 @@ pub(super) fn parse(json: &[u8]) -> serde_json::Result<Vec<Entry>> {
         #[serde(deserialize_with = "list")]
         nodes: Vec<Entry>,
     }
+
     let Tree { mut nodes } = serde_json::from_slice(json)?;
     nodes.retain(|entry| entry.kind != EntryKind::Other);
     for entry in &mut nodes {
@@ -113,7 +120,7 @@ pub(super) fn parse(json: &[u8]) -> serde_json::Result<Vec<Entry>> {
     Ok(nodes)
 }
 
-/// An empty list is stored as `null`.
+/// Deserialises a list, which restic stores as `null` if it is empty.
 fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
     Ok(Option::deserialize(from)?.unwrap_or_default())
 }
@@ -132,11 +139,12 @@ fn name<'de, D: Deserializer<'de>>(from: D) -> Result<OsString, D::Error> {
     name.ok_or_else(|| D::Error::custom(format!("`{text}` is not a file's name")))
 }
 
-/// Names are stored with the escapes of a string in Go, so that any byte can be in them.
+/// Decodes a name. Names are stored with the escapes of a string in Go, so that any byte can be in them.
 pub(super) fn unescape(mut text: &str) -> Option<Vec<u8>> {
     let mut name = Vec::with_capacity(text.len());
     while let Some((plain, escaped)) = text.split_once('\\') {
         name.extend_from_slice(plain.as_bytes());
+
         let (letter, rest) = escaped.split_at_checked(1)?;
         let digits = match letter {
             "x" => 2,
@@ -145,16 +153,18 @@ pub(super) fn unescape(mut text: &str) -> Option<Vec<u8>> {
             _ => 0,
         };
         let (number, rest) = rest.split_at_checked(digits)?;
+
         match letter {
             "x" => name.push(u8::from_str_radix(number, 16).ok()?),
             "u" | "U" => {
-                let sign = char::from_u32(u32::from_str_radix(number, 16).ok()?)?;
-                name.extend_from_slice(sign.encode_utf8(&mut [0; 4]).as_bytes());
+                let character = char::from_u32(u32::from_str_radix(number, 16).ok()?)?;
+                name.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
             }
             _ => name.push(b"\x07\x08\x0c\n\r\t\x0b\\\""["abfnrtv\\\"".find(letter)?]),
         }
         text = rest;
     }
+
     name.extend_from_slice(text.as_bytes());
     Some(name)
 }

@@ -7,7 +7,7 @@ use crate::vault::{BlobKind, BlobName};
 use serde::Serialize;
 use serde_json::json;
 
-/// A pack is sent once it has so many bytes.
+/// A pack is sent once it has this many bytes.
 const PACK_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -30,7 +30,7 @@ struct PackedBlob {
 }
 
 impl PackedBlob {
-    /// Its entry in the header of its pack.
+    /// The blob's entry in the header of its pack.
     fn header_entry(&self) -> Vec<u8> {
         let type_byte = match (self.blob_type, self.uncompressed_length) {
             (BlobType::Data, None) => 0,
@@ -38,9 +38,12 @@ impl PackedBlob {
             (BlobType::Data, Some(_)) => 2,
             (BlobType::Tree, Some(_)) => 3,
         };
+
         let mut entry = vec![type_byte];
         entry.extend(self.length.to_le_bytes());
-        entry.extend(self.uncompressed_length.into_iter().flat_map(u32::to_le_bytes));
+        if let Some(length) = self.uncompressed_length {
+            entry.extend(length.to_le_bytes());
+        }
         entry.extend(self.id.as_bytes());
         entry
     }
@@ -83,10 +86,11 @@ impl PackWriter {
         if self.blobs.is_empty() {
             return Ok(());
         }
+
         let blobs = std::mem::take(&mut self.blobs);
         let mut pack = std::mem::take(&mut self.pack);
 
-        let header = Vec::from_iter(blobs.iter().flat_map(PackedBlob::header_entry));
+        let header: Vec<_> = blobs.iter().flat_map(PackedBlob::header_entry).collect();
         let header = self.session.reader.key.encrypt(&header);
         pack.extend_from_slice(&header);
         pack.extend(length_of(&header)?.to_le_bytes());
