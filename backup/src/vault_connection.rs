@@ -12,8 +12,8 @@ use std::time::Duration;
 use thermidor_model::name::HomeName;
 use thermidor_transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dial_vault};
 
-/// Time limit for each address of a friend.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// How long to wait for each address of a friend, and for a response.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A connection to a friend's vault, or to what is shown as one. Clones share it.
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl VaultConnection {
         }
     }
 
-    /// How many more bytes this home can store there; `None`: the place does not say.
+    /// How many more bytes this home can store there, or `None` if the place does not report that.
     pub async fn free_bytes(&self) -> anyhow::Result<Option<u64>> {
         if let Some(place) = self.place() {
             return Ok(place.store.free_bytes().await?);
@@ -79,9 +79,9 @@ impl VaultConnection {
 
         let stream = tokio::net::TcpStream::connect(self.local_address()).await?;
         let mut client =
-            VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), PATIENCE).await?;
-        let room = client.capacity().await?;
-        Ok(Some(room.free.min(room.quota.saturating_sub(room.used))))
+            VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), CONNECT_TIMEOUT).await?;
+        let capacity = client.capacity().await?;
+        Ok(Some(capacity.free.min(capacity.quota.saturating_sub(capacity.used))))
     }
 
     /// The local address for restic.
@@ -97,14 +97,14 @@ impl VaultConnection {
     pub fn last_error(&self) -> Option<String> {
         match &self.route {
             Destination::Friend(forwarder) => {
-                forwarder.last_error().map(|why| format!("{} {why}", self.vault))
+                forwarder.last_error().map(|error| format!("{} {error}", self.vault))
             }
-            Destination::Place(server) => server.last_error().map(|why| why.to_string()),
+            Destination::Place(server) => server.last_error().map(|error| error.to_string()),
             Destination::Spread { server, .. } => server.last_shortage(),
         }
     }
 
-    /// The same as a value, if this leads to a place.
+    /// The last error as a value, if this connection leads to a place.
     pub fn place_error(&self) -> Option<PlaceError> {
         match &self.route {
             Destination::Place(server) => server.last_error(),
@@ -134,13 +134,15 @@ pub async fn open(
     throttle: Throttle,
 ) -> anyhow::Result<VaultConnection> {
     let own = OwnCertificate::new(&kit.transport()?, generation)?;
-    let met = dial_vault(addresses, &own, pin, PATIENCE).await?;
+    let dialed = dial_vault(addresses, &own, pin, CONNECT_TIMEOUT).await?;
+
     // From here on only the vault that answered is accepted.
-    let pin = Pin::Key(met.key);
-    let welcome = met.welcome;
-    let forwarder = Forwarder::open_throttled(addresses.to_vec(), own, pin, PATIENCE, throttle)
+    let pin = Pin::Key(dialed.key);
+    let welcome = dialed.welcome;
+    let forwarder = Forwarder::open_throttled(addresses.to_vec(), own, pin, CONNECT_TIMEOUT, throttle)
         .await
         .context("opening a local port for the vault")?;
+
     let Welcome { vault, home, read_only, .. } = welcome;
     Ok(VaultConnection {
         vault,
@@ -151,8 +153,8 @@ pub async fn open(
     })
 }
 
-/// The connection of a home that has nothing but its recovery kit. No key is pinned, because the kit authenticates what
-/// is restored.
+/// The connection of a home that has nothing but its recovery kit. No key is pinned, because the kit authenticates
+/// what is restored.
 pub struct KitConnector<'a>(pub &'a Kit);
 
 impl KitConnector<'_> {

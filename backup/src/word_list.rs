@@ -2,14 +2,14 @@
 
 use bip39::Language;
 
-/// Maximum number of suggestions.
-const NEAR_MAX: usize = 3;
+/// The most words that are suggested.
+const SUGGESTIONS_MAX: usize = 3;
 
 /// A word that is not in the list.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("word {position}, `{word}`, is not in the word list{}", suggestion_text(near))]
 pub struct UnknownWord {
-    /// Its position in the text, from 1.
+    /// The word's position in the text, counted from 1.
     pub position: usize,
     pub word: String,
     /// Similar words in the list.
@@ -26,24 +26,24 @@ fn suggestion_text(near: &[&'static str]) -> String {
     if near.is_empty() { String::new() } else { format!("; perhaps `{}`", near.join("` or `")) }
 }
 
-/// One word for each two bytes.
+/// Returns one word for each two bytes.
 pub(crate) fn words_of<const N: usize>(bytes: &[u8]) -> [&'static str; N] {
-    std::array::from_fn(|at| word(u16::from_be_bytes([bytes[2 * at], bytes[2 * at + 1]]) & 2047))
+    std::array::from_fn(|index| word(u16::from_be_bytes([bytes[2 * index], bytes[2 * index + 1]]) & 2047))
 }
 
-/// `number` is below 2048.
+/// Returns the word with this number, which is below 2048.
 pub(crate) fn word(number: u16) -> &'static str {
     Language::English.word_list()[usize::from(number) % 2048]
 }
 
-/// The first four letters are enough: no two words share them.
+/// Returns the number of a word. Its first four letters are enough, since no two words share them.
 pub(crate) fn number(word: &str) -> Option<u16> {
     let word = word.to_lowercase();
     let list = Language::English.word_list();
-    let at = list.partition_point(|known| *known < word.as_str());
-    let known = list.get(at)?;
-    let is_it = *known == word || (word.len() >= 4 && known.starts_with(&word));
-    is_it.then(|| u16::try_from(at).ok()).flatten()
+    let index = list.partition_point(|known| *known < word.as_str());
+    let known = list.get(index)?;
+    let is_match = *known == word || (word.len() >= 4 && known.starts_with(&word));
+    if is_match { u16::try_from(index).ok() } else { None }
 }
 
 /// Similar words, the most similar first.
@@ -56,11 +56,11 @@ fn similar_words(word: &str) -> Vec<&'static str> {
         .filter(|(distance, _)| *distance <= 2)
         .collect();
     all.sort();
-    all.into_iter().take(NEAR_MAX).map(|(_, known)| known).collect()
+    all.into_iter().take(SUGGESTIONS_MAX).map(|(_, known)| known).collect()
 }
 
-/// Number of letters to insert, delete, replace or swap with a neighbour; `usize::MAX` if the lengths differ by more than
-/// two.
+/// Returns the number of letters to insert, delete, replace or swap with a neighbour, or `usize::MAX` if the lengths
+/// differ by more than two.
 pub(crate) fn edit_distance(one: &str, other: &str) -> usize {
     // Somebody may have pasted a whole text.
     if one.chars().count().abs_diff(other.chars().count()) > 2 {
@@ -80,10 +80,12 @@ mod tests {
             let four: String = word(n).chars().take(4).collect();
             assert_eq!(number(&four), Some(n), "{four}");
         }
+
         assert_eq!(number("ABANdon"), Some(0));
         for none in ["", "aba", "zzzz", "abandonment", "é"] {
             assert_eq!(number(none), None, "{none}");
         }
+
         assert_eq!(similar_words("abandno")[0], "abandon");
         assert!(similar_words("cabel").contains(&"cable"));
         assert_eq!(similar_words("xxxxxxxx"), Vec::<&str>::new());

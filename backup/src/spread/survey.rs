@@ -1,5 +1,5 @@
-//! What the friends list, and which files exist by that. One exists if as many friends list it as a pack needs, or if the
-//! signed head has it and it can be read. So one friend can neither plant a file nor hide one.
+//! Lists the friends' files and decides which of them exist. A file exists if as many friends list it as a pack needs,
+//! or if the signed head has it and it can be read. So one friend can neither plant a file nor hide one.
 
 use super::holder::Holder;
 use super::share::Cut;
@@ -10,17 +10,18 @@ use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::name::HomeName;
 
-/// The locks come first: a backup that ends meanwhile shows by its lock or by its snapshot. A file is listed before those
-/// that it refers to.
+/// The order in which the kinds are listed. The locks come first, so a backup that ends meanwhile shows by its lock or
+/// by its snapshot. A file is listed before the files that it refers to.
 const KINDS: [BlobKind; 5] =
     [BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys];
-/// Packs whose headers are read at the same time.
+
+/// How many packs' headers are read at the same time.
 const HEADERS_AT_ONCE: usize = 8;
 /// The longest list that is read, in names.
 const NAMES_MAX: u64 = 1 << 19;
 
-/// How many names of a kind a friend may list, so that it can't use up the home's memory: twice those that are signed, and
-/// what a backup of terabytes adds.
+/// How many names of a kind a friend may list, so that it can't use up the home's memory: twice the signed names,
+/// plus what a backup of terabytes adds.
 fn names_max(head: Option<&Head>, kind: BlobKind) -> u64 {
     let signed = head.map_or(0, |head| head.names(kind).len() as u64);
     let further = match kind {
@@ -71,7 +72,7 @@ pub(super) fn is_in(head: Option<&Head>, (kind, name): Blob) -> bool {
 }
 
 impl Spread {
-    /// All files of the present.
+    /// Surveys all files as they are now.
     pub(super) async fn survey(&self) -> Result<Survey, SpreadError> {
         self.survey_of(None, &KINDS).await
     }
@@ -83,11 +84,14 @@ impl Spread {
     ) -> Result<Survey, SpreadError> {
         let mut survey = Survey { listed: self.listings(as_of, kinds).await?, ..Survey::default() };
         let head = self.head();
+
         let all: BTreeSet<Blob> =
             survey.listed.values().flat_map(|listing| listing.sizes.keys().copied()).collect();
         let existing = all.into_iter().filter(|blob| self.exists(&survey, head.as_deref(), *blob));
-        let sized = stream::iter(existing.collect::<Vec<_>>()).map(|blob| self.sized(&survey, as_of, blob));
-        let sizes: Vec<_> = sized.buffer_unordered(HEADERS_AT_ONCE).collect().await;
+        let existing: Vec<_> = existing.collect();
+        let reads = stream::iter(existing).map(|blob| self.with_size(&survey, as_of, blob));
+        let sizes: Vec<_> = reads.buffer_unordered(HEADERS_AT_ONCE).collect().await;
+
         for sized in sizes {
             match sized {
                 Ok((blob, size)) if self.exists(&survey, head.as_deref(), blob) => {
@@ -97,15 +101,18 @@ impl Spread {
                 Err(error) => return Err(error),
             }
         }
-        if let Some(key) =
-            self.known.lock().first_key.as_ref().filter(|_| head.is_some() && kinds.contains(&BlobKind::Keys))
+
+        // The repository's first key comes with the first head, so it exists even if no friend lists it.
+        if let Some(key) = &self.known.lock().first_key
+            && head.is_some()
+            && kinds.contains(&BlobKind::Keys)
         {
             survey.whole.sizes.insert((BlobKind::Keys, BlobName::of(key)), key.len() as u64);
         }
         Ok(survey)
     }
 
-    /// A friend that has fallen silent is waited for again only if it is needed.
+    /// Returns the listing of each friend that responds. A silent friend is waited for again only if it is needed.
     async fn listings(
         &self,
         as_of: Option<u64>,
@@ -114,15 +121,17 @@ impl Spread {
         let list = |holder| async move {
             let mut listing = Listing::default();
             for &kind in kinds {
-                let most = names_max(self.head().as_deref(), kind);
-                // The holder has noted the reason.
-                let listed = Holder::list(holder, as_of, kind, most).await.ok()?;
+                let limit = names_max(self.head().as_deref(), kind);
+                // The holder has recorded the reason of a failure.
+                let listed = Holder::list(holder, as_of, kind, limit).await.ok()?;
                 listing.sizes.extend(listed.into_iter().map(|(name, size)| ((kind, name), size)));
             }
             Some((holder.name.clone(), listing))
         };
+
         let (silent, others): (Vec<_>, Vec<_>) =
             self.holders.iter().partition(|holder| holder.findings().is_silent);
+
         let mut listed = BTreeMap::new();
         for group in [others, silent] {
             listed.extend(join_all(group.into_iter().map(list)).await.into_iter().flatten());
@@ -137,12 +146,12 @@ impl Spread {
     fn exists(&self, survey: &Survey, head: Option<&Head>, blob: Blob) -> bool {
         let is_signed = is_in(head, blob);
         let counts = |holder: &&Holder| (is_signed || !holder.record.is_former) && survey.has(holder, blob);
-        let least = if is_signed && blob.0 != BlobKind::Data { 1 } else { self.needed() };
-        self.holders.iter().filter(counts).count() >= least
+        let required = if is_signed && blob.0 != BlobKind::Data { 1 } else { self.needed() };
+        self.holders.iter().filter(counts).count() >= required
     }
 
-    /// The size that restic sees. A share of the wrong size is damaged.
-    async fn sized(
+    /// Returns a file with the size that restic sees. A share or copy of another size counts as damaged.
+    async fn with_size(
         &self,
         survey: &Survey,
         as_of: Option<u64>,
@@ -158,17 +167,21 @@ impl Spread {
             wrong.for_each(|holder| holder.blame_for(blob));
             return Ok((blob, cut.length));
         }
+
         let sizes: Vec<u64> = self.holders.iter().filter_map(size_at).collect();
         let common = most_common(sizes.iter().copied());
-        if let Some((size, _)) =
-            common.filter(|(_, count)| *count >= self.needed() && 2 * count > sizes.len())
+        if let Some((size, count)) = common
+            && count >= self.needed()
+            && 2 * count > sizes.len()
         {
             self.known.lock().file_sizes.insert(blob, size);
         }
+
         let size = match common {
             Some((size, count)) if count == sizes.len() => size,
             _ => self.read_file(as_of, blob).await?.len() as u64,
         };
+
         let wrong = self.holders.iter().filter(|holder| size_at(holder).is_some_and(|there| there != size));
         wrong.for_each(|holder| holder.blame_for(blob));
         Ok((blob, size))

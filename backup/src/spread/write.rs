@@ -1,5 +1,5 @@
-//! Stores restic's files. A file is acknowledged when each friend has it or is left out for the rest of the task. So no
-//! friend gets an index before its packs, or a snapshot before its index.
+//! Stores restic's files. A file is acknowledged when each friend has it or is left out for the rest of the task. So
+//! no friend gets an index before its packs, or a snapshot before its index.
 
 use super::holder::Holder;
 use super::line::{Call, CallError};
@@ -52,10 +52,13 @@ impl Spread {
         });
         let content =
             checked.await?.ok_or_else(|| SpreadError::bad("the content does not match its name"))?;
+
         {
             let mut known = self.known.lock();
             match &content {
-                Content::Pack(pack) => drop(known.pack_lengths.insert(name, pack.cut.length)),
+                Content::Pack(pack) => {
+                    known.pack_lengths.insert(name, pack.cut.length);
+                }
                 Content::Whole(key) if kind == BlobKind::Keys && known.config.is_none() => {
                     known.first_key = Some(key.clone());
                     return Ok(());
@@ -63,13 +66,14 @@ impl Spread {
                 Content::Whole(_) => {}
             }
         }
+
         // A lock only has to be seen, and a backup that can still be read must be able to take a new kit's key.
         let count =
             if matches!(kind, BlobKind::Locks | BlobKind::Keys) { self.needed() } else { self.quorum() };
         self.at_enough(self.writers(), count, |holder| content.send(holder, blob)).await
     }
 
-    /// A lock that stays at a few friends is not seen, and their vaults remove it.
+    /// Removes a lock at the friends. A lock that remains at a few of them is not seen, and their vaults remove it.
     pub(super) async fn unlock(&self, lock: BlobName) {
         let remove = |holder| async move {
             match Holder::ask(holder, Call::delete(holder.blob_path(None, (BlobKind::Locks, lock)))).await {
@@ -80,32 +84,40 @@ impl Spread {
         join_all(self.members().filter(|holder| holder.is_writable()).map(remove)).await;
     }
 
-    /// Does something at several friends, of which `count` must succeed. Then the others are left out. Otherwise nobody
-    /// is, since nothing was acknowledged: the same friends may still have to delete what fills their quotas.
+    /// Runs `work` at several friends, of which `count` must succeed. If they do, those that failed are left out of
+    /// the task. Otherwise nobody is, since nothing was acknowledged, and the same friends may still have to delete
+    /// what fills their quotas.
     pub(super) async fn at_enough<'a, Work: Future<Output = Result<(), CallError>>>(
         &'a self,
         holders: Vec<&'a Holder>,
         count: usize,
         work: impl Fn(&'a Holder) -> Work,
     ) -> Result<(), SpreadError> {
-        let asked = if holders.len() < count { Vec::new() } else { holders };
-        let results = join_all(asked.iter().copied().map(work)).await;
-        let failed: Vec<_> =
-            asked.iter().zip(results).filter_map(|(holder, result)| Some((holder, result.err()?))).collect();
-        failed.iter().for_each(|(holder, error)| holder.note(error));
-        if asked.len() - failed.len() >= count {
-            failed.iter().for_each(|(holder, _)| holder.findings().is_left_out = true);
+        let targets = if holders.len() < count { Vec::new() } else { holders };
+        let results = join_all(targets.iter().copied().map(work)).await;
+
+        let failed: Vec<_> = targets
+            .iter()
+            .zip(results)
+            .filter_map(|(holder, result)| Some((holder, result.err()?)))
+            .collect();
+        for (holder, error) in &failed {
+            holder.note(error);
+        }
+        if targets.len() - failed.len() >= count {
+            for (holder, _) in &failed {
+                holder.findings().is_left_out = true;
+            }
             return Ok(());
         }
+
         let error = self.too_few("a backup", count);
-        // restic stops at these by itself, and a job makes room after the first.
-        let told =
-            [StatusCode::INSUFFICIENT_STORAGE, StatusCode::SERVICE_UNAVAILABLE].into_iter().find(|status| {
-                failed
-                    .iter()
-                    .any(|(_, error)| matches!(error, CallError::Refused(theirs, _) if theirs == status))
-            });
-        if let Some(status) = told {
+        // restic stops by itself at these statuses, and a job makes room after the first of them.
+        let final_statuses = [StatusCode::INSUFFICIENT_STORAGE, StatusCode::SERVICE_UNAVAILABLE];
+        let was_returned = |status: &StatusCode| {
+            failed.iter().any(|(_, error)| matches!(error, CallError::Refused(theirs, _) if theirs == status))
+        };
+        if let Some(status) = final_statuses.into_iter().find(was_returned) {
             return Err(SpreadError::Refused(status, error.to_string()));
         }
         self.shortage.send_replace(Some(error.to_string()));

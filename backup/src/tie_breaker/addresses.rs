@@ -13,30 +13,31 @@ use std::time::Duration;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Clones share what is known.
+/// The last known addresses of some servers. Clones share them.
 #[derive(Clone)]
 pub(super) struct KnownAddresses {
-    /// Each as `HOST:PORT`.
+    /// The servers, each as `HOST:PORT`.
     servers: Vec<String>,
-    found: Arc<Mutex<BTreeMap<String, Vec<SocketAddr>>>>,
+    by_server: Arc<Mutex<BTreeMap<String, Vec<SocketAddr>>>>,
 }
 
 impl KnownAddresses {
     pub fn of(servers: Vec<String>) -> Self {
-        Self { servers, found: Arc::default() }
+        Self { servers, by_server: Arc::default() }
     }
 
-    /// A name that can't be looked up keeps its addresses. Fails only if none at all is known.
+    /// Looks all servers up again. A name that can't be looked up keeps its addresses. Fails only if no address is
+    /// known.
     pub async fn refresh(&self) -> Result<(), TieError> {
         let lookups = Vec::from_iter(self.servers.iter().cloned().map(look_up));
         let outcomes = join_all(lookups).await;
 
-        let mut found = self.found.lock();
+        let mut by_server = self.by_server.lock();
         let mut failure = None;
         for (server, outcome) in self.servers.iter().zip(outcomes) {
             match outcome {
                 Ok(addresses) => {
-                    found.insert(server.clone(), addresses);
+                    by_server.insert(server.clone(), addresses);
                 }
                 Err(error) => {
                     tracing::debug!(%server, %error, "can't look up the tie-breaker's address");
@@ -44,36 +45,38 @@ impl KnownAddresses {
                 }
             }
         }
+
         match failure {
-            Some(error) if found.is_empty() => Err(error),
+            Some(error) if by_server.is_empty() => Err(error),
             _ => Ok(()),
         }
     }
 
-    /// Takes these for the addresses of every server, unless some are known.
+    /// Takes `ips` as the addresses of every server, unless some addresses are known already.
     pub fn assume(&self, ips: &[IpAddr]) {
-        let mut found = self.found.lock();
-        if !found.is_empty() || ips.is_empty() {
+        let mut by_server = self.by_server.lock();
+        if !by_server.is_empty() || ips.is_empty() {
             return;
         }
+
         for server in &self.servers {
             if let Some(port) = server.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()) {
-                found.insert(server.clone(), ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect());
+                by_server.insert(server.clone(), ips.iter().map(|ip| SocketAddr::new(*ip, port)).collect());
             }
         }
     }
 
-    /// By server. Asks DNS only if nothing is known yet.
+    /// Returns the addresses of each server. Queries DNS only if nothing is known yet.
     pub async fn get(&self) -> Result<BTreeMap<String, Vec<SocketAddr>>, TieError> {
-        let is_unknown = self.found.lock().is_empty();
+        let is_unknown = self.by_server.lock().is_empty();
         if is_unknown {
             self.refresh().await?;
         }
-        Ok(self.found.lock().clone())
+        Ok(self.by_server.lock().clone())
     }
 
     pub fn ips(&self) -> Vec<IpAddr> {
-        let ips = BTreeSet::from_iter(self.found.lock().values().flatten().map(SocketAddr::ip));
+        let ips = BTreeSet::from_iter(self.by_server.lock().values().flatten().map(SocketAddr::ip));
         ips.into_iter().collect()
     }
 }
@@ -82,7 +85,7 @@ async fn look_up(server: String) -> io::Result<Vec<SocketAddr>> {
     Ok(tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(server)).await??.collect())
 }
 
-/// A place's client asks for only one name.
+/// The name is ignored, since a place's client resolves only one.
 impl Resolve for KnownAddresses {
     fn resolve(&self, _: Name) -> Resolving {
         let known = self.clone();
@@ -107,12 +110,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_that_can_no_longer_be_looked_up_keeps_its_addresses() {
-        // Without a port the lookup fails before any server is asked.
+        // Without a port the lookup fails before any DNS server is queried.
         let known = KnownAddresses::of(vec!["nas".into()]);
         assert!(matches!(known.get().await, Err(TieError::Lookup(..))));
 
         let before = SocketAddr::from(([192, 0, 2, 7], 8000));
-        known.found.lock().insert("nas".into(), vec![before]);
+        known.by_server.lock().insert("nas".into(), vec![before]);
         known.refresh().await.unwrap();
         assert_eq!(Vec::from_iter(known.resolve("nas".parse().unwrap()).await.unwrap()), [before]);
     }

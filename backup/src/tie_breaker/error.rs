@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 use thermidor_transport::DialError;
 
-/// Its text can follow the place's name and a colon.
+/// The text of each error is worded to follow the place's name and a colon.
 #[derive(Debug, thiserror::Error)]
 pub enum TieError {
     #[error("an SFTP server can't break a tie, because a power cut may lose a file that it has confirmed")]

@@ -1,5 +1,5 @@
-//! The files of a round at a real place. Each has 32 bytes that only the home can compute, and is named by their hash like
-//! every file of restic. So a list is enough to read a round, and the place can't forge a file.
+//! The files of a round at a real place. Each has 32 bytes that only the home can compute, and is named by their hash
+//! like every file of restic. So a list is enough to read a round, and the place can't forge a file.
 
 use super::error::TieError;
 use super::protocol::{Board, Contender, Mark};
@@ -23,7 +23,7 @@ impl<'a> RoundFiles<'a> {
         BlobName::of(&self.content(mark))
     }
 
-    /// Radiators of different versions must compute the same.
+    /// Returns the bytes of a file. Radiators of different versions must compute the same bytes.
     fn content(&self, mark: Mark) -> [u8; 32] {
         let label = match mark {
             Mark::Armed => "armed",

@@ -28,32 +28,34 @@ use thermidor_model::tie_breaker::Round;
 use thermidor_transport::{OwnCertificate, Pin};
 use tokio::sync::Mutex;
 
-/// Short, because the home waits, and the next attempt has a new connection.
+/// This timeout is short, because the home is waiting and the next attempt has a new connection.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
-/// For everything else. A NAS may have to wake its disks.
+/// The timeout of every call but a claim. A NAS may have to wake its disks.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A place that is opened for rounds. It keeps its connection and the server's addresses between calls. Every call has a
-/// time limit, and can be repeated or dropped.
+/// A place that is opened for rounds. It keeps its connection and the server's addresses between calls. Every call has
+/// a time limit, and can be repeated or dropped.
 pub struct Ballot {
     site: Site,
     key: [u8; 32],
     probe: [u8; 32],
-    /// The claims that have won. Locked during a claim, so that no second call withdraws what the first has won.
+    /// The claims that have won. The lock is held during a claim, so that no second call withdraws the first one's
+    /// win.
     wins: Mutex<BTreeSet<BlobName>>,
 }
 
 impl Ballot {
-    /// `key` is the same on both radiators. A folder must be a share that is mounted on this machine.
+    /// Opens a place. `key` is the same on both radiators. A folder must be on a share that this machine has mounted.
     pub async fn at_place(
         place: &BackupPlaceSpec,
         password: Option<Secret>,
         key: [u8; 32],
     ) -> Result<Self, TieError> {
-        Ok(Self::at(within(TIMEOUT, Site::of_place(place, password)).await?, key))
+        Ok(Self::at(with_timeout(TIMEOUT, Site::of_place(place, password)).await?, key))
     }
 
-    /// The first three arguments are those of [`dial_vault`](thermidor_transport::dial_vault). It connects at its first use.
+    /// Opens a friend's vault, and connects at the first use. The first three arguments are those of
+    /// [`dial_vault`](thermidor_transport::dial_vault).
     pub fn at_friend(addresses: &[String], own: OwnCertificate, pin: Pin, key: [u8; 32]) -> Self {
         Self::at(Site::of_friend(addresses, own, pin), key)
     }
@@ -64,7 +66,7 @@ impl Ballot {
 
     /// Looks the server's addresses up again, then writes a file and deletes it.
     pub async fn probe(&self) -> Result<(), TieError> {
-        within(TIMEOUT, async {
+        with_timeout(TIMEOUT, async {
             self.site.locate().await?;
             self.site.write(&self.probe).await?;
             self.site.remove(BlobName::of(&self.probe)).await
@@ -86,17 +88,18 @@ impl Ballot {
         self.site.assume_addresses(addresses);
     }
 
-    /// Writes the round's "armed" file. Never call it once the stand-in votes: it would hide that the place was emptied.
+    /// Writes the round's "armed" file. Never call this once the stand-in votes: it would hide that the place was
+    /// emptied.
     pub async fn prepare(&self, round: &Round) -> Result<(), TieError> {
-        within(TIMEOUT, self.files(round).write(Mark::Armed)).await
+        with_timeout(TIMEOUT, self.files(round).write(Mark::Armed)).await
     }
 
     pub async fn inspect(&self, round: &Round) -> Result<RoundState, TieError> {
-        within(TIMEOUT, protocol::inspect(&self.files(round))).await
+        with_timeout(TIMEOUT, protocol::inspect(&self.files(round))).await
     }
 
-    /// Tries to win the round. Store a win before acting on it, and never claim a stored win with another `Ballot`, which
-    /// might withdraw it. After an error the claim may still arrive, so the round is spent.
+    /// Tries to win the round. Store a win before acting on it, and never claim a stored win with another `Ballot`,
+    /// which might withdraw it. After an error the claim may still arrive, so the round is spent.
     pub async fn claim(&self, round: &Round, me: NodeId) -> Result<Claim, TieError> {
         let side = side_in(round, me)?;
         let files = self.files(round);
@@ -106,7 +109,8 @@ impl Ballot {
         if wins.contains(&own_claim) {
             return Ok(Claim::Won);
         }
-        let outcome = within(CLAIM_TIMEOUT, protocol::claim(&files, side)).await?;
+
+        let outcome = with_timeout(CLAIM_TIMEOUT, protocol::claim(&files, side)).await?;
         if outcome == Claim::Won {
             wins.insert(own_claim);
         }
@@ -115,15 +119,16 @@ impl Ballot {
 
     /// Writes the winner's claim again, in case the place was rolled back.
     pub async fn renew(&self, round: &Round, me: NodeId) -> Result<(), TieError> {
-        within(TIMEOUT, protocol::renew(&self.files(round), side_in(round, me)?)).await
+        with_timeout(TIMEOUT, protocol::renew(&self.files(round), side_in(round, me)?)).await
     }
 
-    /// Says that `me` will never claim this round again, which ends it. **Call it once for each of the two radiators**,
-    /// also after a test round: the claims are deleted by the second call, since the loser may be claiming until then.
+    /// Records that `me` will never claim this round again, which ends it. **Call this once for each of the two
+    /// radiators**, also after a test round. Only the second call deletes the claims, since the loser may be claiming
+    /// until then.
     pub async fn forget(&self, round: &Round, me: NodeId) -> Result<(), TieError> {
         let side = side_in(round, me)?;
         let files = self.files(round);
-        within(TIMEOUT, protocol::forget(&files, side)).await?;
+        with_timeout(TIMEOUT, protocol::forget(&files, side)).await?;
         self.wins.lock().await.remove(&files.name(Mark::Claim(side)));
         Ok(())
     }
@@ -143,7 +148,10 @@ fn side_in(round: &Round, me: NodeId) -> Result<Contender, TieError> {
     }
 }
 
-async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, TieError>>) -> Result<T, TieError> {
+async fn with_timeout<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, TieError>>,
+) -> Result<T, TieError> {
     let limit = stretched_less(limit);
     tokio::time::timeout(limit, work).await.map_err(|_| TieError::Silent(limit))?
 }

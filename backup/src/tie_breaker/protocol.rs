@@ -1,15 +1,15 @@
-//! Who wins a round at a place that can only write and list. Each radiator writes its claim and then lists, so at least one
-//! of them sees the other's.
+//! Decides who wins a round at a place that can only write and list. Each radiator writes its claim and then lists, so
+//! at least one of them sees the other's claim.
 
 use super::error::TieError;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RoundState {
-    /// It was never prepared, or the place has lost it.
+    /// The round was never prepared, or the place has lost it.
     Missing,
     Ready,
-    /// A radiator has claimed it, or has given it up.
+    /// A radiator has claimed the round, or has given it up.
     Claimed,
 }
 
@@ -24,7 +24,7 @@ pub enum Claim {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Contender {
-    /// It never withdraws.
+    /// The side that never withdraws.
     Preferred,
     Other,
 }
@@ -43,7 +43,7 @@ impl Contender {
 /// A file of a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Mark {
-    /// Without it nobody wins, so a place that was emptied gives no second winner.
+    /// Nobody wins without this file, so a place that was emptied gives no second winner.
     Armed,
     /// See [`Board::reserve`].
     Reservation,
@@ -55,7 +55,7 @@ pub(super) enum Mark {
 }
 
 impl Mark {
-    /// In the order in which they are deleted.
+    /// All files, in the order in which they are deleted.
     pub const ALL: [Self; 7] = [
         Self::Armed,
         Self::Reservation,
@@ -72,7 +72,7 @@ pub(super) trait Board: Sync {
     /// The file is durable once this succeeds. After an error it may still appear, at any time.
     fn write(&self, mark: Mark) -> impl Future<Output = Result<(), TieError>> + Send;
 
-    /// Has every file that was there from the call's start to its end.
+    /// Returns at least every file that was there from the call's start to its end.
     fn list(&self) -> impl Future<Output = Result<BTreeSet<Mark>, TieError>> + Send;
 
     /// Whether a list may lack this machine's own last write. Linux's SMB client keeps a list until somebody else
@@ -81,8 +81,8 @@ pub(super) trait Board: Sync {
 
     fn remove(&self, mark: Mark) -> impl Future<Output = Result<(), TieError>> + Send;
 
-    /// A share's lists may come from a cache, so it admits only the side that asks first, and returns that one; `None`
-    /// while it is not recorded yet. Other places admit both sides.
+    /// Returns the side that may claim, or `None` while that is not recorded yet. A share's lists may come from a
+    /// cache, so a share admits only the side that reserves first. Other places admit both sides.
     fn reserve(&self, side: Contender) -> impl Future<Output = Result<Option<Contender>, TieError>> + Send;
 }
 
@@ -97,7 +97,7 @@ pub(super) async fn inspect(board: &impl Board) -> Result<RoundState, TieError> 
     })
 }
 
-/// Must not be called again after a win.
+/// Tries to win the round. This must not be called again after a win.
 pub(super) async fn claim(board: &impl Board, me: Contender) -> Result<Claim, TieError> {
     match board.reserve(me).await? {
         Some(admitted) if admitted == me => {}
@@ -120,7 +120,10 @@ pub(super) async fn claim(board: &impl Board, me: Contender) -> Result<Claim, Ti
     match me {
         Contender::Preferred if listed.contains(&Mark::Withdrawn) => Ok(Claim::Won),
         Contender::Preferred => Ok(Claim::Undecided),
-        Contender::Other => board.write(Mark::Withdrawn).await.map(|()| Claim::Lost),
+        Contender::Other => {
+            board.write(Mark::Withdrawn).await?;
+            Ok(Claim::Lost)
+        }
     }
 }
 
@@ -129,11 +132,12 @@ pub(super) async fn renew(board: &impl Board, me: Contender) -> Result<(), TieEr
     board.write(Mark::Claim(me)).await
 }
 
-/// The claims stay until both sides have finished. Deleting "armed" before them would not be enough: a list may read it
-/// before both deletions, and a late write may bring it back.
+/// Ends the round for one side. The claims stay until both sides have finished. Deleting "armed" before them would not
+/// be enough: a list may read it before both deletions, and a late write may bring it back.
 pub(super) async fn forget(board: &impl Board, me: Contender) -> Result<(), TieError> {
     board.write(Mark::Finished(me)).await?;
     let listed = board.list().await?;
+
     let have_both_finished = listed.contains(&Mark::Finished(me.partner()));
     for mark in listed {
         if mark == Mark::Armed || have_both_finished {

@@ -1,5 +1,6 @@
-//! The protocol in every order of events, at a place in memory. A write may land after it has failed, a list reads one name
-//! at a time, and a crash forgets all but a win. A call's state is the answers that it has had, which are replayed.
+//! Tests the protocol in every order of events, at a place in memory. A write may land after it has failed, a list
+//! reads one name at a time, and a crash forgets all but a win. A call's state is the responses that it has received,
+//! which are replayed.
 
 use super::error::TieError;
 use super::protocol::{Board, Claim, Contender, Mark, claim, forget};
@@ -12,7 +13,7 @@ use std::time::Duration;
 enum Behaviour {
     Sound,
     CachesLists,
-    /// It caches lists too.
+    /// A share caches lists too.
     Share,
     LosesFiles,
 }
@@ -26,7 +27,7 @@ enum BoardRequest {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum BoardAnswer {
+enum BoardResponse {
     Done,
     Failed,
     Listed(BTreeSet<Mark>),
@@ -34,18 +35,18 @@ enum BoardAnswer {
 }
 
 struct Replay {
-    answers: Mutex<VecDeque<BoardAnswer>>,
-    unanswered: Mutex<Option<BoardRequest>>,
+    responses: Mutex<VecDeque<BoardResponse>>,
+    pending_request: Mutex<Option<BoardRequest>>,
 }
 
 impl Replay {
-    async fn ask(&self, request: BoardRequest) -> Result<BoardAnswer, TieError> {
-        let answer = self.answers.lock().pop_front();
-        match answer {
-            Some(BoardAnswer::Failed) => Err(TieError::Silent(Duration::ZERO)),
-            Some(answer) => Ok(answer),
+    async fn request(&self, request: BoardRequest) -> Result<BoardResponse, TieError> {
+        let response = self.responses.lock().pop_front();
+        match response {
+            Some(BoardResponse::Failed) => Err(TieError::Silent(Duration::ZERO)),
+            Some(response) => Ok(response),
             None => {
-                *self.unanswered.lock() = Some(request);
+                *self.pending_request.lock() = Some(request);
                 std::future::pending().await
             }
         }
@@ -54,11 +55,11 @@ impl Replay {
 
 impl Board for Replay {
     async fn write(&self, mark: Mark) -> Result<(), TieError> {
-        self.ask(BoardRequest::Write(mark)).await.map(drop)
+        self.request(BoardRequest::Write(mark)).await.map(drop)
     }
 
     async fn list(&self) -> Result<BTreeSet<Mark>, TieError> {
-        let BoardAnswer::Listed(marks) = self.ask(BoardRequest::List).await? else {
+        let BoardResponse::Listed(marks) = self.request(BoardRequest::List).await? else {
             panic!("expected a list")
         };
         Ok(marks)
@@ -69,11 +70,11 @@ impl Board for Replay {
     }
 
     async fn remove(&self, mark: Mark) -> Result<(), TieError> {
-        self.ask(BoardRequest::Remove(mark)).await.map(drop)
+        self.request(BoardRequest::Remove(mark)).await.map(drop)
     }
 
     async fn reserve(&self, _: Contender) -> Result<Option<Contender>, TieError> {
-        let BoardAnswer::Admitted(side) = self.ask(BoardRequest::Reserve).await? else {
+        let BoardResponse::Admitted(side) = self.request(BoardRequest::Reserve).await? else {
             panic!("expected a side")
         };
         Ok(Some(side))
@@ -84,15 +85,17 @@ impl Board for Replay {
 struct Claimant {
     has_won: bool,
     has_finished: bool,
-    answers: Vec<BoardAnswer>,
-    /// How many names its list has read, and those that it has found.
+    responses: Vec<BoardResponse>,
+    /// How many names the running list has read.
     names_read: usize,
-    found: BTreeSet<Mark>,
+    /// The files that the running list has found.
+    listed: BTreeSet<Mark>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 struct World {
     files: BTreeSet<Mark>,
+    /// Writes that have failed and may still land.
     late: BTreeSet<Mark>,
     reserved: Option<Contender>,
     radiators: [Claimant; 2],
@@ -103,8 +106,8 @@ impl World {
         &mut self.radiators[side as usize]
     }
 
-    fn answered(mut self, side: Contender, answer: BoardAnswer) -> Self {
-        self.radiator(side).answers.push(answer);
+    fn with_response(mut self, side: Contender, response: BoardResponse) -> Self {
+        self.radiator(side).responses.push(response);
         self
     }
 
@@ -134,10 +137,12 @@ impl Search {
         [Self { place, order }, Self { place, order: reversed }]
     }
 
-    /// What may follow the next step of a radiator's call. In the first one nothing fails.
+    /// Returns the worlds that may follow the next step of a radiator's call. In the first of them nothing fails.
     fn advance(&self, mut world: World, side: Contender) -> Vec<World> {
         let radiator = world.radiator(side).clone();
-        let replay = Replay { answers: Mutex::new(radiator.answers.into()), unanswered: Mutex::default() };
+        let replay =
+            Replay { responses: Mutex::new(radiator.responses.into()), pending_request: Mutex::default() };
+
         let has_won = if radiator.has_finished {
             forget(&replay, side).now_or_never().map(|_| false)
         } else {
@@ -148,28 +153,31 @@ impl Search {
             return vec![world.call_ended(side)];
         }
 
-        match replay.unanswered.into_inner().unwrap() {
+        match replay.pending_request.into_inner().unwrap() {
             BoardRequest::Write(mark) => {
                 let mut failed = world.clone();
                 if !failed.files.contains(&mark) {
                     failed.late.insert(mark);
                 }
                 world.files.insert(mark);
-                vec![world.answered(side, BoardAnswer::Done), failed.answered(side, BoardAnswer::Failed)]
+                vec![
+                    world.with_response(side, BoardResponse::Done),
+                    failed.with_response(side, BoardResponse::Failed),
+                ]
             }
             BoardRequest::List if radiator.has_finished => {
                 let files = world.files.clone();
-                vec![world.answered(side, BoardAnswer::Listed(files))]
+                vec![world.with_response(side, BoardResponse::Listed(files))]
             }
             BoardRequest::List => self.read_name(world, side),
             BoardRequest::Remove(mark) => {
                 world.files.remove(&mark);
-                vec![world.answered(side, BoardAnswer::Done)]
+                vec![world.with_response(side, BoardResponse::Done)]
             }
             BoardRequest::Reserve => {
                 let admitted =
                     if self.place == Behaviour::Share { *world.reserved.get_or_insert(side) } else { side };
-                vec![world.answered(side, BoardAnswer::Admitted(admitted))]
+                vec![world.with_response(side, BoardResponse::Admitted(admitted))]
             }
         }
     }
@@ -177,14 +185,14 @@ impl Search {
     fn read_name(&self, mut world: World, side: Contender) -> Vec<World> {
         let Some(&mark) = self.order.get(world.radiator(side).names_read) else {
             world.radiator(side).names_read = 0;
-            let found = std::mem::take(&mut world.radiator(side).found);
-            return vec![world.answered(side, BoardAnswer::Listed(found))];
+            let listed = std::mem::take(&mut world.radiator(side).listed);
+            return vec![world.with_response(side, BoardResponse::Listed(listed))];
         };
 
         world.radiator(side).names_read += 1;
         let missed = world.clone();
         if world.files.contains(&mark) {
-            world.radiator(side).found.insert(mark);
+            world.radiator(side).listed.insert(mark);
         }
         let may_miss = matches!(self.place, Behaviour::CachesLists | Behaviour::Share);
         if may_miss && mark == Mark::Claim(side.partner()) { vec![world, missed] } else { vec![world] }
@@ -194,7 +202,7 @@ impl Search {
     fn complete(&self, mut world: World, side: Contender) -> World {
         loop {
             world = self.advance(world, side).swap_remove(0);
-            if world.radiator(side).answers.is_empty() {
+            if world.radiator(side).responses.is_empty() {
                 return world;
             }
         }
@@ -213,6 +221,7 @@ impl Search {
             landed.files.insert(*mark);
             all.push(landed);
         }
+
         if self.place == Behaviour::LosesFiles {
             for mark in &world.files {
                 let mut lost = world.clone();
@@ -235,11 +244,13 @@ impl Search {
         all
     }
 
-    /// Every state, or one with two winners. An earlier attempt to write "armed" is still on its way.
+    /// Returns every reachable state, or as an error a state with two winners. At the start, an earlier attempt to
+    /// write "armed" is still on its way.
     fn run(&self) -> Result<HashSet<World>, Box<World>> {
         let start = World { files: [Mark::Armed].into(), late: [Mark::Armed].into(), ..World::default() };
         let mut seen = HashSet::from([start.clone()]);
         let mut todo = VecDeque::from([start]);
+
         while let Some(world) = todo.pop_front() {
             if world.winners() == 2 {
                 return Err(Box::new(world));
@@ -261,6 +272,7 @@ fn a_round_never_has_two_winners_and_always_gets_one_while_both_go_on() {
             if world.radiators.iter().any(|radiator| radiator.has_finished) {
                 continue;
             }
+
             for side in [Contender::Other, Contender::Other, Contender::Preferred, Contender::Preferred] {
                 if !world.radiator(side).has_won {
                     world = search.complete(world, side);

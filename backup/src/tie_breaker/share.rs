@@ -10,7 +10,7 @@ const SHARE_TYPES: [&str; 4] = ["nfs", "nfs4", "cifs", "smb3"];
 pub(super) struct MountedShare {
     path: String,
     pub folder: FolderStore,
-    /// The same folder.
+    /// The same folder as a `Store`.
     pub store: Store,
     addresses: Mutex<Vec<IpAddr>>,
 }
@@ -38,7 +38,7 @@ impl MountedShare {
     }
 }
 
-/// The addresses of the server behind the device of a path, if that is a share that can break a tie.
+/// Returns the addresses of the server behind a path's device, if that device is a share that can break a tie.
 fn share_server(path: &str, device: &str, mountinfo: &str) -> Result<Vec<IpAddr>, TieError> {
     let options = share_options(device, mountinfo).ok_or_else(|| TieError::NoShare(path.to_owned()))?;
     if options.contains(&"nostrictsync") {
@@ -47,7 +47,7 @@ fn share_server(path: &str, device: &str, mountinfo: &str) -> Result<Vec<IpAddr>
     Ok(server_of(&options))
 }
 
-/// The options with which a device is mounted; `None` if it is no share.
+/// Returns the options with which a device is mounted, or `None` if it is not a share.
 fn share_options<'a>(device: &str, mountinfo: &'a str) -> Option<Vec<&'a str>> {
     let line = mountinfo.lines().find(|line| line.split(' ').nth(2) == Some(device))?;
     let (_, file_system) = line.split_once(" - ")?;
@@ -77,6 +77,7 @@ mod tests {
             34 1 0:54 / /mnt/fast rw - cifs //NAS/backups rw,addr=192.0.2.7,nostrictsync\n";
         let at = |address: &str| vec![address.parse::<IpAddr>().unwrap()];
         let server = |device| share_server("/mnt", device, mounts);
+
         assert_eq!(server("0:51").unwrap(), at("192.0.2.7"));
         assert_eq!(server("0:52").unwrap(), at("fe80::7"));
         for device in ["8:17", "0:53", "0:5"] {

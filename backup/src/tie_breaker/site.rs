@@ -16,9 +16,9 @@ use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::BackupPlaceSpec;
 use thermidor_transport::{OwnCertificate, Pin};
 
-/// Less than the time after which a server usually closes an idle connection.
+/// This is less than the time after which a server usually closes an idle connection.
 const PROBE_INTERVAL: Duration = Duration::from_secs(50);
-/// Providers count requests.
+/// Buckets are probed less often, because providers count requests.
 const BUCKET_PROBE_INTERVAL: Duration = Duration::from_secs(300);
 
 pub(super) enum Site {
@@ -105,7 +105,7 @@ impl Site {
         }
     }
 
-    /// On a share, creates a file unless it exists, and returns what it contains. Elsewhere every caller is the first.
+    /// On a share, creates a file unless it exists, and returns what it contains. Elsewhere, returns `content`.
     pub async fn reserve(&self, name: BlobName, content: &[u8]) -> Result<Vec<u8>, TieError> {
         match self {
             Self::Share(share) => Ok(share.folder.create_round_file_once(name, content).await?),

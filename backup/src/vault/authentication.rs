@@ -10,9 +10,9 @@ use thermidor_model::name::HomeName;
 /// The other end of a connection, as far as the transport knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
-    /// The transport has proved that it is this friend.
+    /// The transport has proved that the caller is this friend.
     Proved(HomeName),
-    /// The same, but read-only: the friend's home claims a generation that nobody has confirmed here. Locks are
+    /// Like `Proved`, but read-only: the friend's home claims a generation that nobody has confirmed here. Locks are
     /// accepted and forgotten, so that restic restores without any flag.
     ProvedToRead(HomeName),
 }
@@ -29,7 +29,7 @@ impl Caller {
     }
 }
 
-/// The space of the friend who asks, if the path names that friend's repository.
+/// Returns the caller's space, if the path names that friend's repository.
 pub(super) fn authenticate(vault: &Vault, caller: &Caller, path: &str) -> Result<Arc<FriendSpace>, Refusal> {
     let named = request_path::friend_of(path).and_then(|name| vault.space(name));
     named.filter(|space| space.friend == *caller.friend()).ok_or(Refusal::Unknown)

@@ -9,7 +9,7 @@ use std::fmt;
 pub enum BlobKind {
     Data,
     Keys,
-    /// Can be deleted with the credentials alone.
+    /// Locks are the only files that can be deleted with the credentials alone.
     Locks,
     Snapshots,
     Index,
@@ -19,11 +19,11 @@ impl BlobKind {
     pub const ALL: [BlobKind; 5] =
         [BlobKind::Data, BlobKind::Keys, BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index];
 
-    pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.as_str() == word)
+    pub fn of(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.as_str() == name)
     }
 
-    /// The word in the protocol, and the folder's name.
+    /// The kind's name in the protocol, which is also the name of its folder.
     pub fn as_str(self) -> &'static str {
         match self {
             BlobKind::Data => "data",
@@ -41,8 +41,9 @@ impl BlobKind {
 pub struct BlobName([u8; 32]);
 
 impl BlobName {
+    #[deprecated = "read=>parse"]
     pub fn read(text: &str) -> Option<Self> {
-        // A blob has one name only.
+        // Upper case is refused, so that a blob has only one name.
         if text.bytes().any(|digit| digit.is_ascii_uppercase()) {
             return None;
         }
@@ -62,6 +63,7 @@ impl BlobName {
         self.to_string()[..8].to_owned()
     }
 
+    #[deprecated = "digest=>from_digest"]
     pub(crate) fn digest(digest: ring::digest::Digest) -> Self {
         let mut name = [0; 32];
         name.copy_from_slice(digest.as_ref());
@@ -98,12 +100,12 @@ impl TryFrom<String> for BlobName {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Item {
     pub folder: Folder,
-    /// `None` is the config.
+    /// `None` stands for the config.
     pub blob: Option<(BlobKind, BlobName)>,
 }
 
 impl Item {
-    /// `None` for the config.
+    /// Returns `None` for the config.
     pub fn kind(&self) -> Option<BlobKind> {
         self.blob.map(|(kind, _)| kind)
     }
@@ -117,6 +119,6 @@ impl Item {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileInfo {
     pub size: u64,
-    /// In ms since the Unix epoch.
+    /// When the file arrived, in milliseconds since the Unix epoch.
     pub arrived: u64,
 }

@@ -18,8 +18,8 @@ pub(super) struct BlobStore {
     root: PathBuf,
 }
 
-/// Numbers temporary files. Global, since a folder may be opened again while an upload to it ends.
-static NEXT: AtomicU64 = AtomicU64::new(0);
+/// The number of the next temporary file. It is global, since a folder may be opened again while an upload to it ends.
+static NEXT_TEMPORARY: AtomicU64 = AtomicU64::new(0);
 
 impl BlobStore {
     /// Opens or creates a friend's folder and deletes the uploads that a crash interrupted.
@@ -29,10 +29,11 @@ impl BlobStore {
         for name in ["repo", "tmp", "records"] {
             make_dir(&disk.root.join(name))?;
         }
-        for left in fs::read_dir(disk.root.join("tmp"))? {
-            let left = left?.path();
-            tracing::info!(file = %left.display(), "deleting an upload that a crash interrupted");
-            if left.is_dir() { fs::remove_dir_all(left)? } else { fs::remove_file(left)? }
+
+        for leftover in fs::read_dir(disk.root.join("tmp"))? {
+            let leftover = leftover?.path();
+            tracing::info!(file = %leftover.display(), "deleting an upload that a crash interrupted");
+            if leftover.is_dir() { fs::remove_dir_all(leftover)? } else { fs::remove_file(leftover)? }
         }
         Ok(disk)
     }
@@ -61,14 +62,15 @@ impl BlobStore {
         }
     }
 
-    /// Creates a repository's folders; an existing repository loses nothing. They are durable afterwards, also those
-    /// that an earlier attempt left.
+    /// Creates a repository's folders; an existing repository loses nothing. The folders are durable afterwards, even
+    /// those that an earlier attempt has left.
     pub fn create(&self, folder: &Folder) -> io::Result<()> {
         let repository = self.repository(folder);
         make_dir(&repository)?;
         for kind in BlobKind::ALL {
             make_dir(&self.dir(folder, kind))?;
         }
+
         let data = self.dir(folder, BlobKind::Data);
         for prefix in 0..=u8::MAX {
             match fs::create_dir(data.join(format!("{prefix:02x}"))) {
@@ -76,30 +78,36 @@ impl BlobStore {
                 _ => {}
             }
         }
+
         sync_dir(&data)?;
         sync_dir(&repository)
     }
 
     /// Removes a repository in a folder of its own. It disappears at once, by a rename into `tmp/`.
     pub fn remove_repository(&self, folder: &Folder) -> io::Result<()> {
-        let removed = self.root.join("tmp").join(NEXT.fetch_add(1, Ordering::Relaxed).to_string());
+        let removed = self.root.join("tmp").join(NEXT_TEMPORARY.fetch_add(1, Ordering::Relaxed).to_string());
         fs::rename(self.repository(folder), &removed)?;
         sync_dir(&self.root.join("repo"))?;
         fs::remove_dir_all(removed)
     }
 
     pub fn folders(&self) -> io::Result<Vec<Folder>> {
-        let mut found = Vec::new();
+        let mut folders = Vec::new();
         if self.dir(&Folder::ROOT, BlobKind::Data).is_dir() {
-            found.push(Folder::ROOT);
+            folders.push(Folder::ROOT);
         }
+
         for entry in fs::read_dir(self.root.join("repo"))? {
             let entry = entry?;
-            let folder = entry.file_name().to_str().and_then(Folder::new);
-            found.extend(folder.filter(|folder| self.dir(folder, BlobKind::Data).is_dir()));
+            if let Some(folder) = entry.file_name().to_str().and_then(Folder::new)
+                && self.dir(&folder, BlobKind::Data).is_dir()
+            {
+                folders.push(folder);
+            }
         }
-        found.sort();
-        Ok(found)
+
+        folders.sort();
+        Ok(folders)
     }
 
     pub fn has_repository(&self, folder: &Folder) -> bool {
@@ -114,30 +122,31 @@ impl BlobStore {
         if !metadata.is_file() {
             return Err(io::Error::other("this is not a regular file"));
         }
-        Ok((file, found(&metadata)))
+        Ok((file, file_info_of(&metadata)))
     }
 
     pub fn file_info(&self, item: &Item) -> io::Result<Option<FileInfo>> {
-        Ok(metadata_if_there(&self.path(item))?.as_ref().map(found))
+        Ok(metadata_if_there(&self.path(item))?.as_ref().map(file_info_of))
     }
 
-    /// Calls `each` for every blob of a kind and skips other files. Stops at the first error of `each`.
+    /// Calls `visit` for every blob of a kind and skips other files. Stops at the first error of `visit`.
     pub fn list(
         &self,
         folder: &Folder,
         kind: BlobKind,
-        each: &mut dyn FnMut(BlobName, FileInfo) -> io::Result<()>,
+        visit: &mut dyn FnMut(BlobName, FileInfo) -> io::Result<()>,
     ) -> io::Result<()> {
         let top = self.dir(folder, kind);
         if kind != BlobKind::Data {
-            return list_dir(&top, each);
+            return list_dir(&top, visit);
         }
+
         for entry in fs::read_dir(&top)? {
             let entry = entry?;
             let name = entry.file_name();
-            let prefix = name.to_str().is_some_and(|n| n.len() == 2 && u8::from_str_radix(n, 16).is_ok());
-            if prefix && entry.file_type()?.is_dir() {
-                list_dir(&entry.path(), each)?;
+            let is_prefix = name.to_str().is_some_and(|n| n.len() == 2 && u8::from_str_radix(n, 16).is_ok());
+            if is_prefix && entry.file_type()?.is_dir() {
+                list_dir(&entry.path(), visit)?;
             }
         }
         Ok(())
@@ -145,14 +154,14 @@ impl BlobStore {
 
     /// Creates a temporary file, which is deleted when it is dropped without being kept.
     pub fn temporary(&self) -> io::Result<TemporaryFile> {
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let number = NEXT_TEMPORARY.fetch_add(1, Ordering::Relaxed);
         let path = self.root.join("tmp").join(number.to_string());
         let file = File::options().write(true).create_new(true).open(&path)?;
         Ok(TemporaryFile { path, file, kept: false })
     }
 
-    /// Moves a temporary file to its final name, durably, with its time of arrival. `false` if there is a file already;
-    /// that one is made durable too, since a crash may have come before its fsync.
+    /// Moves a temporary file to its final name, durably, with its time of arrival. Returns `false` if a file is there
+    /// already. That file is made durable too, since a crash may have come before its fsync.
     pub fn persist(&self, mut temporary: TemporaryFile, item: &Item, arrived: u64) -> io::Result<bool> {
         stamp(&temporary.file, arrived)?;
         temporary.file.sync_all()?;
@@ -161,6 +170,7 @@ impl BlobStore {
         if matches!(item.blob, Some((BlobKind::Data, _))) {
             make_dir(dir)?;
         }
+
         match rustix::fs::renameat_with(CWD, &temporary.path, CWD, &to, RenameFlags::NOREPLACE) {
             Ok(()) => temporary.kept = true,
             Err(rustix::io::Errno::EXIST) => {
@@ -180,7 +190,7 @@ impl BlobStore {
         sync_dir(self.path(item).parent().unwrap_or(&self.root))
     }
 
-    /// Returns whether there was a file.
+    /// Removes a file durably. Returns whether it existed.
     pub fn remove(&self, item: &Item) -> io::Result<bool> {
         let path = self.path(item);
         let removed = remove_if_there(&path)?;
@@ -193,9 +203,11 @@ impl BlobStore {
     /// Replaces a record of the vault atomically. Its unfinished version is in `tmp/`, since `records/` is listed.
     pub fn write_record(&self, name: &str, content: &[u8]) -> io::Result<()> {
         use std::io::Write;
+
         let mut temporary = self.temporary()?;
         temporary.file.write_all(content)?;
         temporary.file.sync_all()?;
+
         let records = self.root.join("records");
         fs::rename(&temporary.path, records.join(name))?;
         temporary.kept = true;
@@ -214,7 +226,11 @@ impl BlobStore {
     pub fn records(&self, prefix: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(self.root.join("records"))? {
-            names.extend(entry?.file_name().into_string().ok().filter(|name| name.starts_with(prefix)));
+            if let Ok(name) = entry?.file_name().into_string()
+                && name.starts_with(prefix)
+            {
+                names.push(name);
+            }
         }
         names.sort();
         Ok(names)
@@ -239,14 +255,14 @@ impl Drop for TemporaryFile {
     }
 }
 
-fn list_dir(dir: &Path, each: &mut dyn FnMut(BlobName, FileInfo) -> io::Result<()>) -> io::Result<()> {
+fn list_dir(dir: &Path, visit: &mut dyn FnMut(BlobName, FileInfo) -> io::Result<()>) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let Some(name) = entry.file_name().to_str().and_then(BlobName::read) else { continue };
         match entry.metadata() {
-            Ok(metadata) if metadata.is_file() => each(name, found(&metadata))?,
+            Ok(metadata) if metadata.is_file() => visit(name, file_info_of(&metadata))?,
             Ok(_) => {}
-            // It was removed meanwhile.
+            // The file was removed meanwhile.
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(e),
         }
@@ -254,19 +270,18 @@ fn list_dir(dir: &Path, each: &mut dyn FnMut(BlobName, FileInfo) -> io::Result<(
     Ok(())
 }
 
-fn found(metadata: &fs::Metadata) -> FileInfo {
+fn file_info_of(metadata: &fs::Metadata) -> FileInfo {
     use std::os::unix::fs::MetadataExt;
     let ms = metadata.mtime().saturating_mul(1000).saturating_add(metadata.mtime_nsec() / 1_000_000);
     FileInfo { size: metadata.len(), arrived: u64::try_from(ms).unwrap_or(0) }
 }
 
+/// Stores a file's time of arrival as its modification time.
 fn stamp(file: &File, arrived: u64) -> io::Result<()> {
     let time = |tv_sec, tv_nsec| Timespec { tv_sec, tv_nsec };
     let at = time((arrived / 1000) as i64, ((arrived % 1000) * 1_000_000) as _);
-    Ok(rustix::fs::futimens(
-        file,
-        &Timestamps { last_access: time(0, UTIME_OMIT as _), last_modification: at },
-    )?)
+    let times = Timestamps { last_access: time(0, UTIME_OMIT as _), last_modification: at };
+    Ok(rustix::fs::futimens(file, &times)?)
 }
 
 /// Creates a folder if it does not exist, durably.
@@ -276,5 +291,8 @@ pub(super) fn make_dir(path: &Path) -> io::Result<()> {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
         Err(e) => return Err(e),
     }
-    path.parent().map_or(Ok(()), sync_dir)
+    match path.parent() {
+        Some(parent) => sync_dir(parent),
+        None => Ok(()),
+    }
 }

@@ -9,11 +9,12 @@ use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::FileExt;
 
-/// The longest range of one question, in bytes.
+/// The longest range that a challenge may cover, in bytes.
 pub const RANGE_MAX: u64 = 1 << 20;
 
-/// The question to a vault.
+/// The part of a challenge that is sent to the vault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated = "Question=>ChallengeRequest"]
 pub struct Question {
     pub kind: BlobKind,
     pub name: BlobName,
@@ -21,17 +22,18 @@ pub struct Question {
     pub offset: u64,
     /// Length of the range, in bytes.
     pub length: u64,
-    /// The key of the hash. Before it is known no answer can be computed.
+    /// The key of the hash. No response can be computed before it is known.
     pub nonce: [u8; 32],
 }
 
-/// The answer: BLAKE3 of the range, keyed with the nonce.
+/// The response to a challenge: BLAKE3 of the range, keyed with the nonce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[deprecated = "Answer=>ChallengeResponse"]
 pub struct Answer {
     pub hash: [u8; 32],
 }
 
-/// A question with the answer that the home has computed. Each is used once.
+/// A request with the response that the home has computed. Each challenge is used once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
     pub question: Question,
@@ -45,7 +47,7 @@ pub enum Outcome {
     Kept,
     /// The answer is wrong: the stored bytes are not those that were sent.
     Wrong(BlobName),
-    /// The vault gave no answer; with the reason.
+    /// The vault gave no answer, for this reason.
     Unanswered(BlobName, String),
 }
 
@@ -55,7 +57,7 @@ impl Challenge {
         Self::about_file(kind, BlobName::of(content), 0, content, random)
     }
 
-    /// The same for a file of that name, which has `content` from the byte `start` on.
+    /// Makes a challenge about the file `name`, which has `content` from the byte `start` on.
     pub(crate) fn about_file(
         kind: BlobKind,
         name: BlobName,
@@ -63,35 +65,36 @@ impl Challenge {
         content: &[u8],
         random: &mut impl Rng,
     ) -> Self {
-        let (offset, length) = range(content.len() as u64, random);
+        let (offset, length) = random_range(content.len() as u64, random);
         let question = Question { kind, name, offset: start + offset, length, nonce: random.random() };
         let range = &content[offset as usize..(offset + length) as usize];
         let answer = Answer { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
         Self { question, answer }
     }
 
-    /// Judges the vault's answer; an error is its refusal, or that it was unreachable.
+    /// Judges the vault's response. An error in `result` means that the vault refused or was unreachable.
+    #[deprecated = "check_answer=>check_response"]
     pub fn check_answer(&self, result: Result<Answer, impl std::fmt::Display>) -> Outcome {
         match result {
             Ok(answer) if answer == self.answer => Outcome::Kept,
             Ok(_) => Outcome::Wrong(self.question.name),
-            Err(why) => Outcome::Unanswered(self.question.name, why.to_string()),
+            Err(error) => Outcome::Unanswered(self.question.name, error.to_string()),
         }
     }
 }
 
-/// Start and length of a random range of a blob of `all` bytes.
-fn range(all: u64, random: &mut impl Rng) -> (u64, u64) {
-    let length = random.random_range(0..=all.min(RANGE_MAX)).max(all.min(64));
-    (random.random_range(0..=all - length), length)
+/// Returns the start and length of a random range of a blob of `size` bytes.
+fn random_range(size: u64, random: &mut impl Rng) -> (u64, u64) {
+    let length = random.random_range(0..=size.min(RANGE_MAX)).max(size.min(64));
+    (random.random_range(0..=size - length), length)
 }
 
-/// Makes a challenge while a blob passes in pieces. The range is chosen beforehand, so nothing of the blob has to be
+/// Makes a challenge while a blob passes in chunks. The range is chosen beforehand, so nothing of the blob has to be
 /// kept.
 pub(crate) struct ChallengeBuilder {
     question: Question,
     answer: blake3::Hasher,
-    /// `None` if somebody else compares the blob with its name.
+    /// Hashes the whole blob. `None` if somebody else compares the blob with its name.
     whole: Option<Context>,
     size: u64,
     seen: u64,
@@ -100,7 +103,7 @@ pub(crate) struct ChallengeBuilder {
 impl ChallengeBuilder {
     /// Starts with the expected name and size of the blob.
     pub(crate) fn begin(kind: BlobKind, name: BlobName, size: u64, random: &mut impl Rng) -> Self {
-        let (offset, length) = range(size, random);
+        let (offset, length) = random_range(size, random);
         let question = Question { kind, name, offset, length, nonce: random.random() };
         let answer = blake3::Hasher::new_keyed(&question.nonce);
         Self { question, answer, whole: Some(Context::new(&SHA256)), size, seen: 0 }
@@ -111,19 +114,19 @@ impl ChallengeBuilder {
         Self { whole: None, ..self }
     }
 
-    /// Adds the next piece; returns whether the blob is complete.
-    pub(crate) fn update(&mut self, piece: &[u8]) -> bool {
+    /// Adds the next chunk. Returns whether the blob is complete.
+    pub(crate) fn update(&mut self, chunk: &[u8]) -> bool {
         let Question { offset, length, .. } = self.question;
-        let within = |at: u64| at.saturating_sub(self.seen).min(piece.len() as u64) as usize;
-        self.answer.update(&piece[within(offset)..within(offset + length)]);
+        let within = |at: u64| at.saturating_sub(self.seen).min(chunk.len() as u64) as usize;
+        self.answer.update(&chunk[within(offset)..within(offset + length)]);
         if let Some(whole) = &mut self.whole {
-            whole.update(piece);
+            whole.update(chunk);
         }
-        self.seen += piece.len() as u64;
+        self.seen += chunk.len() as u64;
         self.seen >= self.size
     }
 
-    /// The challenge, unless the blob was incomplete or was found not to match its name.
+    /// Returns the challenge, unless the blob was incomplete or was found not to match its name.
     pub(crate) fn end(self) -> Option<Challenge> {
         let hash = self.whole.map(|whole| BlobName::digest(whole.finish()));
         let is_right = self.seen == self.size && hash.is_none_or(|hash| hash == self.question.name);
@@ -133,7 +136,8 @@ impl ChallengeBuilder {
 }
 
 impl FriendSpace {
-    /// Answers a question about a blob, from the disk.
+    /// Computes the response to a challenge from the blob on the disk.
+    #[deprecated = "answer=>respond_to_challenge"]
     pub fn answer(
         &self,
         folder: &super::request_path::Folder,
@@ -142,12 +146,14 @@ impl FriendSpace {
         if question.length > RANGE_MAX {
             return Err(Refusal::TooLong);
         }
+
         let item = Item { folder: folder.clone(), blob: Some((question.kind, question.name)) };
-        let (file, found) = self.disk.open_item(&item)?;
+        let (file, info) = self.disk.open_item(&item)?;
         let end = question.offset.checked_add(question.length);
-        if end.is_none_or(|end| end > found.size) {
-            return Err(Refusal::Range(found.size));
+        if end.is_none_or(|end| end > info.size) {
+            return Err(Refusal::Range(info.size));
         }
+
         let mut range = vec![0; question.length as usize];
         file.read_exact_at(&mut range, question.offset)?;
         Ok(Answer { hash: *blake3::keyed_hash(&question.nonce, &range).as_bytes() })
@@ -164,24 +170,29 @@ mod tests {
         for size in [0, 1, 64, 5000, 3_000_000] {
             let content: Vec<u8> = (0..size).map(|n: u64| (n * n / 7) as u8).collect();
             let name = BlobName::of(&content);
-            for piece in [1000, 65_536] {
-                let mut drawing = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut random);
+            for chunk_size in [1000, 65_536] {
+                let mut builder = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut random);
                 let mut is_whole = size == 0;
-                content.chunks(piece).for_each(|piece| is_whole = drawing.update(piece));
+                for chunk in content.chunks(chunk_size) {
+                    is_whole = builder.update(chunk);
+                }
                 assert!(is_whole);
-                let challenge = drawing.end().unwrap();
+
+                let challenge = builder.end().unwrap();
                 let Question { offset, length, nonce, .. } = challenge.question;
                 let range = &content[offset as usize..][..length as usize];
                 let right = Answer { hash: *blake3::keyed_hash(&nonce, range).as_bytes() };
                 assert_eq!(challenge.check_answer(Ok::<_, &str>(right)), Outcome::Kept);
             }
-            // Cut short, too long, or other content under that name.
+
+            // The blob is cut short, is too long, or has other content than its name says.
             let half = &content[..content.len() / 2];
             let more = [&content[..], b"x"].concat();
             for other in [half, &more, &vec![1; content.len()]] {
-                let mut drawing = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut random);
-                drawing.update(other);
-                assert_eq!(drawing.end().is_some(), other == content, "{size}");
+                let mut builder = ChallengeBuilder::begin(BlobKind::Data, name, size, &mut random);
+                builder.update(other);
+                assert_eq!(builder.end().is_some(), other == content, "{size}");
+
                 let mut upload =
                     ChallengeBuilder::begin(BlobKind::Data, name, size, &mut random).for_upload();
                 upload.update(other);
@@ -199,15 +210,18 @@ mod tests {
             let question = &challenge.question;
             assert!(question.offset + question.length <= size);
             assert!(question.length >= size.min(64));
+
             let range = &content[question.offset as usize..][..question.length as usize];
             let right = Answer { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
             assert_eq!(challenge.check_answer(Ok::<_, &str>(right.clone())), Outcome::Kept);
+
             let mut wrong = right;
             wrong.hash[0] ^= 1;
             assert_eq!(challenge.check_answer(Ok::<_, &str>(wrong)), Outcome::Wrong(question.name));
-            let why = "404".to_owned();
-            let unanswered = Outcome::Unanswered(question.name, why.clone());
-            assert_eq!(challenge.check_answer(Err(why)), unanswered);
+
+            let reason = "404".to_owned();
+            let unanswered = Outcome::Unanswered(question.name, reason.clone());
+            assert_eq!(challenge.check_answer(Err(reason)), unanswered);
         }
     }
 }

@@ -10,12 +10,13 @@ use std::io;
 use std::path::Path;
 use thermidor_host::durable_file;
 
-/// Challenges that are kept per subject and friend: about 100 KB.
+/// How many challenges are kept per subject and friend. They take about 100 KB.
 pub const CHALLENGES_MAX: usize = 256;
-/// Challenges that are sent at the same time, and at most which part of the stock (one eighth), so that it lasts until
-/// the next backup.
-const ASKED_MAX: usize = 8;
-const ASKED_PART: usize = 8;
+/// The most challenges that are sent at the same time.
+const BATCH_MAX: usize = 8;
+/// A batch takes at most an eighth of the stock, so that the stock lasts until the next backup.
+const BATCH_DIVISOR: usize = 8;
+
 const VERSION: u8 = 1;
 
 /// The retention challenges for one subject at one friend.
@@ -24,7 +25,7 @@ pub struct ChallengeStore {
     version: u8,
     /// Number of the last signed head whose deletions were removed from here.
     head: u64,
-    /// Packs that have passed so far. Each has the same chance to be in the stock.
+    /// How many packs have passed so far. Each has the same chance to be in the stock.
     seen: u64,
     challenges: Vec<Challenge>,
 }
@@ -76,28 +77,32 @@ impl ChallengeStore {
     pub fn add(&mut self, challenge: Challenge, random: &mut impl Rng) {
         self.seen += 1;
         if self.challenges.len() < CHALLENGES_MAX {
-            return self.challenges.push(challenge);
+            self.challenges.push(challenge);
+            return;
         }
-        let place = random.random_range(0..self.seen);
-        if let Some(there) = usize::try_from(place).ok().and_then(|place| self.challenges.get_mut(place)) {
-            *there = challenge;
+
+        let index = random.random_range(0..self.seen);
+        if let Ok(index) = usize::try_from(index)
+            && let Some(slot) = self.challenges.get_mut(index)
+        {
+            *slot = challenge;
         }
     }
 
     /// Takes random challenges out. The caller has to write the file before it sends them.
     pub fn take(&mut self, random: &mut impl Rng) -> Vec<Challenge> {
         self.challenges.shuffle(random);
-        let count = self.challenges.len().div_ceil(ASKED_PART).min(ASKED_MAX);
+        let count = self.challenges.len().div_ceil(BATCH_DIVISOR).min(BATCH_MAX);
         self.challenges.split_off(self.challenges.len() - count)
     }
 
     /// Puts back challenges that were not sent.
-    pub fn put_back(&mut self, unasked: impl IntoIterator<Item = Challenge>) {
-        self.challenges.extend(unasked);
+    pub fn put_back(&mut self, unsent: impl IntoIterator<Item = Challenge>) {
+        self.challenges.extend(unsent);
         self.challenges.truncate(CHALLENGES_MAX);
     }
 
-    /// Drops challenges about blobs that the home has had deleted: they are not in its signed head of that number.
+    /// Drops challenges about blobs that the home has had deleted, which are those that its signed `head` lacks.
     pub fn reconcile(&mut self, number: u64, head: &Head) {
         self.challenges
             .retain(|Challenge { question, .. }| head.names(question.kind).contains(&question.name));
@@ -132,7 +137,9 @@ mod tests {
 
     fn full(count: u64) -> ChallengeStore {
         let mut store = ChallengeStore::default();
-        (0..count).for_each(|n| store.add(challenge(n), &mut rand::rng()));
+        for n in 0..count {
+            store.add(challenge(n), &mut rand::rng());
+        }
         store
     }
 
@@ -141,17 +148,20 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("challenges").join("mail-alice.json");
         let mut store = full(100);
+
         let mut asked = BTreeSet::new();
         while !store.is_empty() {
             let taken = store.take(&mut rand::rng());
-            assert!((1..=ASKED_MAX).contains(&taken.len()));
+            assert!((1..=BATCH_MAX).contains(&taken.len()));
             for challenge in taken {
                 assert!(asked.insert(challenge.question.name), "a challenge was taken twice");
             }
+
             store.write(&path).unwrap();
             assert_eq!(ChallengeStore::read(&path).unwrap(), store);
             store = ChallengeStore::read(&path).unwrap();
         }
+
         assert_eq!(asked.len(), 100);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }
@@ -161,9 +171,10 @@ mod tests {
         let many = 16 * CHALLENGES_MAX as u64;
         let store = full(many);
         assert_eq!(store.len(), CHALLENGES_MAX);
+
         let old: BTreeSet<_> = (0..many / 2).map(name).collect();
         let of_old = store.challenges.iter().filter(|c| old.contains(&c.question.name)).count();
-        // Half of them; the limits are more than eight standard deviations away.
+        // About half of them are old. The limits are more than eight standard deviations away.
         assert!((CHALLENGES_MAX / 4..=CHALLENGES_MAX * 3 / 4).contains(&of_old), "{of_old}");
     }
 
@@ -172,6 +183,7 @@ mod tests {
         let mut store = full(10);
         store.forget(&[(BlobKind::Data, name(3)), (BlobKind::Index, name(4))]);
         assert_eq!(store.len(), 9);
+
         let head = Head::of(0, (0..8).map(|n| (BlobKind::Data, name(n))));
         store.reconcile(77, &head);
         assert_eq!((store.len(), store.head()), (7, 77));
@@ -182,8 +194,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("it");
         assert!(ChallengeStore::read(&path).unwrap().is_empty());
+
         fs::write(&path, "{").unwrap();
         assert!(ChallengeStore::read(&path).unwrap().is_empty());
+
         let later = ChallengeStore { version: 9, ..full(1) };
         later.write(&path).unwrap();
         assert!(ChallengeStore::read(&path).unwrap().is_empty());

@@ -1,5 +1,6 @@
 //! The client of a friend's vault, for everything that restic does not do. It trusts nothing that the vault returns:
-//! lists are compared with what is known, heads must have the home's own signature, and every answer has a size limit.
+//! lists are compared with what is known, heads must have the home's own signature, and every response has a size
+//! limit.
 
 use super::blob::{BlobKind, BlobName};
 use super::capacity::Capacity;
@@ -33,13 +34,15 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The longest answer in bytes: a list of half a million names.
-const ANSWER_MAX: usize = 64 << 20;
+/// The longest response in bytes: a list of half a million names.
+const RESPONSE_MAX: usize = 64 << 20;
 /// The longest blob in bytes: twice the largest pack of restic.
 const BLOB_MAX: usize = 256 << 20;
+
 /// How long to wait for the vault's clock.
-const CLOCK_MAX: Duration = Duration::from_secs(15);
-/// Characters of an error text that are kept.
+const CLOCK_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How many characters of an error text are kept.
 const REASON_MAX: usize = 500;
 
 #[derive(Debug, thiserror::Error)]
@@ -57,10 +60,10 @@ pub enum VaultClientError {
     },
     #[error("can't read the vault's answer: {0}")]
     Nonsense(String),
-    /// This home's key did not sign it.
+    /// This home's key did not sign the head.
     #[error("the vault shows a head that is not signed by this home")]
     Forged(#[source] SignatureError),
-    /// This home signed it for another repository or vault.
+    /// This home signed the head for another repository or vault.
     #[error("the vault shows the head of another repository")]
     Misplaced,
 }
@@ -96,52 +99,53 @@ impl VaultClientError {
 
 #[derive(Debug)]
 pub struct VaultClient {
-    /// Aborted when it is dropped.
+    /// The task that drives the connection. It is aborted when the client is dropped.
     _connection: JoinSet<()>,
-    send: SendRequest<Full<Bytes>>,
+    sender: SendRequest<Full<Bytes>>,
     home: HomeName,
     vault: HomeName,
-    patience: Duration,
+    request_timeout: Duration,
     clock: Option<UnixMs>,
 }
 
 #[derive(Deserialize)]
-struct Listed {
+struct ListEntry {
     name: BlobName,
     #[serde(default)]
     size: u64,
 }
 
 impl VaultClient {
-    /// Starts HTTP on a connection to `vault` as `home`. Each answer may take as long as `patience`.
+    /// Starts HTTP on a connection to `vault` as `home`. Each response may take as long as `request_timeout`.
     pub async fn handshake<IO>(
         io: IO,
         home: HomeName,
         vault: HomeName,
-        patience: Duration,
+        request_timeout: Duration,
     ) -> Result<Self, VaultClientError>
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let (send, connection) = handshake(TokioIo::new(io)).await.map_err(VaultClientError::Broken)?;
+        let (sender, connection) = handshake(TokioIo::new(io)).await.map_err(VaultClientError::Broken)?;
         let _connection = JoinSet::from_iter([async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "the connection to a vault broke");
             }
         }]);
-        Ok(Self { _connection, send, home, vault, patience, clock: None })
+
+        Ok(Self { _connection, sender, home, vault, request_timeout, clock: None })
     }
 
     /// The clock of a vault that is reachable at a local address.
     pub async fn clock_at(at: SocketAddr, home: &HomeName, vault: &HomeName) -> Option<UnixMs> {
-        let stream = timeout(CLOCK_MAX, TcpStream::connect(at)).await.ok()?.ok()?;
-        let mut client = Self::handshake(stream, home.clone(), vault.clone(), CLOCK_MAX).await.ok()?;
-        // Any answer has the time in its header.
+        let stream = timeout(CLOCK_TIMEOUT, TcpStream::connect(at)).await.ok()?.ok()?;
+        let mut client = Self::handshake(stream, home.clone(), vault.clone(), CLOCK_TIMEOUT).await.ok()?;
+        // Any response has the time in its header.
         let _ = client.generation_claim().await;
         client.clock
     }
 
-    /// The vault's clock in its last answer, in full seconds.
+    /// The vault's clock in its last response, in whole seconds.
     pub fn clock(&self) -> Option<UnixMs> {
         self.clock
     }
@@ -156,14 +160,14 @@ impl VaultClient {
         Ok(Head::of(now, all))
     }
 
-    /// Lists a repository with sizes and locks. The locks come first: a backup that ends meanwhile shows by its lock or
-    /// by its snapshot.
+    /// Lists a repository with sizes and locks. The locks come first: a backup that ends meanwhile shows by its lock
+    /// or by its snapshot.
     pub async fn listing(&mut self, folder: &Folder) -> Result<Listing, VaultClientError> {
         let kinds = [BlobKind::Locks, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data, BlobKind::Keys];
         self.listing_of(folder, &kinds).await
     }
 
-    /// The same for some kinds of files.
+    /// Lists some kinds of files of a repository, with their sizes.
     pub async fn listing_of(
         &mut self,
         folder: &Folder,
@@ -179,7 +183,7 @@ impl VaultClient {
 
     /// Whether the repository has restic's config, which is in no head because it has no hash for a name.
     pub async fn has_config(&mut self, folder: &Folder) -> Result<bool, VaultClientError> {
-        match self.ask(Method::GET, &format!("{}config", repository_path(folder)), Vec::new()).await {
+        match self.request(Method::GET, &format!("{}config", repository_path(folder)), Vec::new()).await {
             Err(e) if e.is_not_found() => Ok(false),
             config => Ok(!config?.is_empty()),
         }
@@ -191,11 +195,13 @@ impl VaultClient {
         folder: &Folder,
         key: &HomeKey,
     ) -> Result<Option<(u64, Head)>, VaultClientError> {
-        let answer = match self.ask(Method::GET, &endpoint_path("head", folder), Vec::new()).await {
+        let response = match self.request(Method::GET, &endpoint_path("head", folder), Vec::new()).await {
             Err(VaultClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => return Ok(None),
-            answer => answer?,
+            response => response?,
         };
-        let statement = key.verify(&read::<SignedStatement>(&answer)?).map_err(VaultClientError::Forged)?;
+
+        let statement =
+            key.verify(&from_json::<SignedStatement>(&response)?).map_err(VaultClientError::Forged)?;
         let is_ours = statement.home == self.home && statement.vault == self.vault;
         match statement.says {
             StatementBody::Head(head) if is_ours && statement.folder == folder.as_str() => {
@@ -205,8 +211,9 @@ impl VaultClient {
         }
     }
 
-    /// Snapshots that exist but are not in the signed head: some of their files could not be read, or the home could
-    /// not confirm that they are complete. Empty if there is no head, or only one of another kit.
+    /// Returns the snapshots that exist but are not in the signed head: some of their files could not be read, or the
+    /// home could not confirm that they are complete. The set is empty if there is no head, or only one of another
+    /// kit.
     pub async fn unsigned_snapshots(
         &mut self,
         folder: &Folder,
@@ -224,7 +231,7 @@ impl VaultClient {
         self.names(&format!("{}{}/", repository_path(folder), BlobKind::Snapshots.as_str())).await
     }
 
-    /// Snapshots in the view of a past time, in s since the Unix epoch.
+    /// Returns the snapshots in the view of a past time, which is in seconds since the Unix epoch.
     pub async fn snapshots_as_of(
         &mut self,
         folder: &Folder,
@@ -238,18 +245,20 @@ impl VaultClient {
         Ok(self.entries(path).await?.into_iter().map(|entry| entry.name).collect())
     }
 
-    async fn entries(&mut self, path: &str) -> Result<Vec<Listed>, VaultClientError> {
-        read(&self.ask(Method::GET, path, Vec::new()).await?)
+    async fn entries(&mut self, path: &str) -> Result<Vec<ListEntry>, VaultClientError> {
+        from_json(&self.request(Method::GET, path, Vec::new()).await?)
     }
 
     pub(crate) async fn create(&mut self, folder: &Folder) -> Result<(), VaultClientError> {
-        self.ask(Method::POST, &format!("{}?create=true", repository_path(folder)), Vec::new())
-            .await
-            .map(drop)
+        let path = format!("{}?create=true", repository_path(folder));
+        self.request(Method::POST, &path, Vec::new()).await?;
+        Ok(())
     }
 
     pub(crate) async fn put_lock(&mut self, folder: &Folder, content: &[u8]) -> Result<(), VaultClientError> {
-        self.ask(Method::POST, &lock_path(folder, BlobName::of(content)), content.to_vec()).await.map(drop)
+        self.request(Method::POST, &lock_path(folder, BlobName::of(content)), content.to_vec())
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn remove_lock(
@@ -257,7 +266,7 @@ impl VaultClient {
         folder: &Folder,
         name: BlobName,
     ) -> Result<(), VaultClientError> {
-        self.ask(Method::DELETE, &lock_path(folder, name), Vec::new()).await.map(drop)
+        self.request(Method::DELETE, &lock_path(folder, name), Vec::new()).await.map(drop)
     }
 
     pub async fn send_head(
@@ -265,17 +274,19 @@ impl VaultClient {
         folder: &Folder,
         signed: &SignedStatement,
     ) -> Result<(), VaultClientError> {
-        self.ask(Method::POST, &endpoint_path("head", folder), json(signed)?).await.map(|_| ())
+        self.request(Method::POST, &endpoint_path("head", folder), to_json(signed)?).await.map(|_| ())
     }
 
     /// Sends a signed deletion list or cancellation.
     pub async fn announce(&mut self, signed: &SignedStatement) -> Result<(), VaultClientError> {
-        self.ask(Method::POST, &endpoint_path("deletions", &Folder::ROOT), json(signed)?).await.map(|_| ())
+        self.request(Method::POST, &endpoint_path("deletions", &Folder::ROOT), to_json(signed)?)
+            .await
+            .map(|_| ())
     }
 
     /// The space that this home has in the vault.
     pub async fn capacity(&mut self) -> Result<Capacity, VaultClientError> {
-        read(&self.ask(Method::GET, &endpoint_path("room", &Folder::ROOT), Vec::new()).await?)
+        from_json(&self.request(Method::GET, &endpoint_path("room", &Folder::ROOT), Vec::new()).await?)
     }
 
     /// Whether a blob matches its name, according to the vault.
@@ -285,35 +296,42 @@ impl VaultClient {
         kind: BlobKind,
         name: BlobName,
     ) -> Result<bool, VaultClientError> {
-        let asked = json(&VerifyRequest { kind, name })?;
-        let answer = self.ask(Method::POST, &endpoint_path("verify", folder), asked).await?;
-        Ok(read::<VerifyReply>(&answer)?.intact)
+        let body = to_json(&VerifyRequest { kind, name })?;
+        let response = self.request(Method::POST, &endpoint_path("verify", folder), body).await?;
+        Ok(from_json::<VerifyReply>(&response)?.intact)
     }
 
     /// The deletion lists that wait.
     pub async fn deletions(&mut self) -> Result<Vec<DeletionList>, VaultClientError> {
-        read(&self.ask(Method::GET, &endpoint_path("deletions", &Folder::ROOT), Vec::new()).await?)
+        from_json(&self.request(Method::GET, &endpoint_path("deletions", &Folder::ROOT), Vec::new()).await?)
     }
 
     /// The claim about this home's generation that the vault keeps.
     pub async fn generation_claim(&mut self) -> Result<Option<SignedStatement>, VaultClientError> {
-        match self.ask(Method::GET, &endpoint_path("generation", &Folder::ROOT), Vec::new()).await {
+        match self.request(Method::GET, &endpoint_path("generation", &Folder::ROOT), Vec::new()).await {
             Err(VaultClientError::Refused { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
-            answer => read(&answer?).map(Some),
+            response => from_json(&response?).map(Some),
         }
     }
 
     pub async fn send_generation_claim(&mut self, signed: &SignedStatement) -> Result<(), VaultClientError> {
-        self.ask(Method::POST, &endpoint_path("generation", &Folder::ROOT), json(signed)?).await.map(drop)
+        self.request(Method::POST, &endpoint_path("generation", &Folder::ROOT), to_json(signed)?)
+            .await
+            .map(drop)
     }
 
-    pub async fn announce_kit(&mut self, reply: &Announcement) -> Result<(), VaultClientError> {
-        self.ask(Method::POST, &endpoint_path("kit", &Folder::ROOT), json(reply)?).await.map(drop)
+    pub async fn announce_kit(&mut self, announcement: &Announcement) -> Result<(), VaultClientError> {
+        self.request(Method::POST, &endpoint_path("kit", &Folder::ROOT), to_json(announcement)?)
+            .await
+            .map(drop)
     }
 
-    /// Asks the friend to hold this home's mail. Refused with 403 if it has not agreed.
+    /// Requests that the friend hold this home's mail. The vault refuses with 403 if the friend has not agreed.
+    #[deprecated = "ask_to_hold=>request_hold"]
     pub async fn ask_to_hold(&mut self, request: &HoldRequest) -> Result<HoldOffer, VaultClientError> {
-        read(&self.ask(Method::POST, &endpoint_path("mail", &Folder::ROOT), json(request)?).await?)
+        from_json(
+            &self.request(Method::POST, &endpoint_path("mail", &Folder::ROOT), to_json(request)?).await?,
+        )
     }
 
     /// Sends a retention challenge. Any answer but the right one is a failed challenge; an error means that the vault
@@ -323,15 +341,15 @@ impl VaultClient {
         folder: &Folder,
         challenge: &Challenge,
     ) -> Result<Outcome, VaultClientError> {
-        let question = json(&challenge.question)?;
-        let reply = self.ask(Method::POST, &endpoint_path("challenge", folder), question).await;
-        match reply.and_then(|answer| read::<Answer>(&answer)) {
+        let question = to_json(&challenge.question)?;
+        let result = self.request(Method::POST, &endpoint_path("challenge", folder), question).await;
+        match result.and_then(|response| from_json::<Answer>(&response)) {
             Err(e) if !e.is_from_vault() => Err(e),
-            reply => Ok(challenge.check_answer(reply)),
+            result => Ok(challenge.check_answer(result)),
         }
     }
 
-    /// Reads a blob to its end; returns whether it matches its name. `patience` applies to each piece.
+    /// Reads a blob to its end, and returns whether it matches its name. The timeout applies to each chunk.
     pub async fn is_blob_intact(
         &mut self,
         folder: &Folder,
@@ -339,39 +357,50 @@ impl VaultClient {
         name: BlobName,
     ) -> Result<bool, VaultClientError> {
         let path = format!("{}{}/{name}", repository_path(folder), kind.as_str());
-        let patience = self.patience;
-        let silent = |_| VaultClientError::Silent(patience);
-        let answer = timeout(patience, self.send(Method::GET, &path, Vec::new())).await.map_err(silent)??;
-        let status = answer.status();
-        let mut body = answer.into_body();
+        let request_timeout = self.request_timeout;
+        let timed_out = |_| VaultClientError::Silent(request_timeout);
+        let response = timeout(request_timeout, self.send(Method::GET, &path, Vec::new()))
+            .await
+            .map_err(timed_out)??;
+        let status = response.status();
+        let mut body = response.into_body();
+
         if status != StatusCode::OK {
-            let body = timeout(patience, Limited::new(body, ANSWER_MAX).collect()).await.map_err(silent)?;
+            let body = timeout(request_timeout, Limited::new(body, RESPONSE_MAX).collect())
+                .await
+                .map_err(timed_out)?;
             let body = body.map_err(|e| VaultClientError::Nonsense(e.to_string()))?.to_bytes();
             return Err(refused(status, &body));
         }
-        let mut whole = Context::new(&SHA256);
-        let mut seen = 0;
-        while let Some(frame) = timeout(patience, body.frame()).await.map_err(silent)? {
-            let piece = frame.map_err(VaultClientError::Broken)?.into_data().unwrap_or_default();
-            whole.update(&piece);
-            seen += piece.len();
-            if seen > BLOB_MAX {
+
+        let mut hasher = Context::new(&SHA256);
+        let mut received = 0;
+        while let Some(frame) = timeout(request_timeout, body.frame()).await.map_err(timed_out)? {
+            let chunk = frame.map_err(VaultClientError::Broken)?.into_data().unwrap_or_default();
+            hasher.update(&chunk);
+            received += chunk.len();
+            if received > BLOB_MAX {
                 return Ok(false);
             }
         }
-        Ok(BlobName::digest(whole.finish()) == name)
+        Ok(BlobName::digest(hasher.finish()) == name)
     }
 
-    async fn ask(&mut self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, VaultClientError> {
-        let patience = self.patience;
+    async fn request(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Vec<u8>,
+    ) -> Result<Bytes, VaultClientError> {
+        let request_timeout = self.request_timeout;
         let exchange = async {
-            let answer = self.send(method, path, body).await?;
-            let status = answer.status();
-            let body = Limited::new(answer.into_body(), ANSWER_MAX).collect().await;
+            let response = self.send(method, path, body).await?;
+            let status = response.status();
+            let body = Limited::new(response.into_body(), RESPONSE_MAX).collect().await;
             let body = body.map_err(|e| VaultClientError::Nonsense(e.to_string()))?.to_bytes();
             if status == StatusCode::OK { Ok(body) } else { Err(refused(status, &body)) }
         };
-        timeout(patience, exchange).await.map_err(|_| VaultClientError::Silent(patience))?
+        timeout(request_timeout, exchange).await.map_err(|_| VaultClientError::Silent(request_timeout))?
     }
 
     async fn send(
@@ -387,16 +416,17 @@ impl VaultClient {
             .header(header::ACCEPT, V2)
             .body(Full::new(body.into()))
             .map_err(|e| VaultClientError::Nonsense(e.to_string()))?;
-        self.send.ready().await.map_err(VaultClientError::Broken)?;
-        let answer = self.send.send_request(request).await.map_err(VaultClientError::Broken)?;
-        self.clock = answer.headers().get(header::DATE).and_then(time).or(self.clock);
-        Ok(answer)
+
+        self.sender.ready().await.map_err(VaultClientError::Broken)?;
+        let response = self.sender.send_request(request).await.map_err(VaultClientError::Broken)?;
+        self.clock = response.headers().get(header::DATE).and_then(parse_date).or(self.clock);
+        Ok(response)
     }
 }
 
 /// Parses the time of an HTTP header.
-fn time(reply: &HeaderValue) -> Option<UnixMs> {
-    let time = jiff::fmt::rfc2822::parse(reply.to_str().ok()?).ok()?;
+fn parse_date(header: &HeaderValue) -> Option<UnixMs> {
+    let time = jiff::fmt::rfc2822::parse(header.to_str().ok()?).ok()?;
     u64::try_from(time.timestamp().as_millisecond()).ok()
 }
 
@@ -418,12 +448,12 @@ fn endpoint_path(verb: &str, folder: &Folder) -> String {
     if *folder == Folder::ROOT { format!("-/{verb}") } else { format!("-/{verb}/{folder}") }
 }
 
-fn json(value: &impl serde::Serialize) -> Result<Vec<u8>, VaultClientError> {
+fn to_json(value: &impl serde::Serialize) -> Result<Vec<u8>, VaultClientError> {
     serde_json::to_vec(value).map_err(|e| VaultClientError::Nonsense(e.to_string()))
 }
 
-fn read<T: DeserializeOwned>(answer: &[u8]) -> Result<T, VaultClientError> {
-    serde_json::from_slice(answer).map_err(|e| VaultClientError::Nonsense(e.to_string()))
+fn from_json<T: DeserializeOwned>(response: &[u8]) -> Result<T, VaultClientError> {
+    serde_json::from_slice(response).map_err(|e| VaultClientError::Nonsense(e.to_string()))
 }
 
 #[cfg(test)]
@@ -432,8 +462,8 @@ mod tests {
 
     #[test]
     fn the_clock_of_a_vault_is_parsed_from_http() {
-        let reply = |text| time(&HeaderValue::from_static(text));
-        assert_eq!(reply("Sat, 19 Dec 2026 19:05:30 GMT"), Some(1_797_707_130_000));
-        assert_eq!(reply("soon"), None);
+        let parse = |text| parse_date(&HeaderValue::from_static(text));
+        assert_eq!(parse("Sat, 19 Dec 2026 19:05:30 GMT"), Some(1_797_707_130_000));
+        assert_eq!(parse("soon"), None);
     }
 }

@@ -1,5 +1,5 @@
-//! What a vault sends: blobs, ranges of blobs, and lists. All in pieces, so that memory is bounded. A list that can't
-//! be completed breaks the connection, since the client would take it for a short one.
+//! What a vault sends: blobs, ranges of blobs, and lists. Everything goes in chunks, so that memory is bounded. A list
+//! that can't be completed breaks the connection, since the client would take it for a short one.
 
 use super::blob::{BlobKind, Item};
 use super::error::Refusal;
@@ -16,11 +16,11 @@ use std::sync::Arc;
 use thermidor_transport::pacer::pause;
 use tokio::sync::mpsc;
 
-/// Bytes of a blob that are read and sent at once. Each piece goes to another thread and back, so small ones would be
-/// slow.
-const PIECE: usize = 256 << 10;
-/// The same for lists.
-const LIST_PIECE: usize = 64 << 10;
+/// How many bytes of a blob are read and sent at once. Each chunk goes to another thread and back, so small chunks
+/// would be slow.
+const CHUNK_SIZE: usize = 256 << 10;
+/// How many bytes of a list are sent at once.
+const LIST_CHUNK_SIZE: usize = 64 << 10;
 
 /// Format of lists with sizes.
 pub(crate) const V2: &str = "application/vnd.x.restic.rest.v2";
@@ -39,12 +39,14 @@ pub(crate) enum ByteRange {
 }
 
 /// Parses `Range`. Anything but one range of bytes is ignored, as HTTP demands.
+#[deprecated = "wanted=>requested_range"]
 pub(crate) fn wanted(headers: &HeaderMap, size: u64) -> Result<ByteRange, Refusal> {
     let given = headers.get(header::RANGE).and_then(|v| v.to_str().ok());
     let Some((from, to)) = given.and_then(|v| v.strip_prefix("bytes=")).and_then(|v| v.split_once('-'))
     else {
         return Ok(ByteRange::All);
     };
+
     let number = |text: &str| text.trim().parse::<u64>().ok();
     match (number(from), number(to)) {
         (Some(from), _) if from >= size && (to.is_empty() || number(to).is_some()) => {
@@ -69,46 +71,54 @@ pub(super) async fn item(
     headers: &HeaderMap,
     head_only: bool,
 ) -> Result<ServerResponse, Refusal> {
-    let keeper = space.clone();
+    let reader = space.clone();
     let work = tokio::task::spawn_blocking(move || {
-        let (file, found) = keeper.disk.open_item(&item)?;
-        if keeper.shows(&item, found, view) { Ok((file, found)) } else { Err(Refusal::NotFound) }
+        let (file, info) = reader.disk.open_item(&item)?;
+        if reader.shows(&item, info, view) { Ok((file, info)) } else { Err(Refusal::NotFound) }
     });
-    let (file, found) = work.await.map_err(io::Error::other)??;
-    let reply = Response::builder()
+    let (file, info) = work.await.map_err(io::Error::other)??;
+
+    let response = Response::builder()
         .header(header::CONTENT_TYPE, "application/octet-stream")
         .header(header::ACCEPT_RANGES, "bytes");
     if head_only {
-        let reply = reply.header(header::CONTENT_LENGTH, found.size);
-        return reply.body(Body::default()).map_err(|e| Refusal::Io(io::Error::other(e)));
+        let response = response.header(header::CONTENT_LENGTH, info.size);
+        return response.body(Body::default()).map_err(|e| Refusal::Io(io::Error::other(e)));
     }
-    let (reply, from, to) = match wanted(headers, found.size)? {
-        ByteRange::All => (reply, 0, found.size),
+
+    let (response, from, to) = match wanted(headers, info.size)? {
+        ByteRange::All => (response, 0, info.size),
         ByteRange::Part(from, to) => {
-            let range = format!("bytes {from}-{}/{}", to - 1, found.size);
-            (reply.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, range), from, to)
+            let range = format!("bytes {from}-{}/{}", to - 1, info.size);
+            (response.status(StatusCode::PARTIAL_CONTENT).header(header::CONTENT_RANGE, range), from, to)
         }
     };
+
     let file = Arc::new(file);
-    let pieces = stream::try_unfold(from, move |at| {
+    let chunks = stream::try_unfold(from, move |at| {
         let file = file.clone();
         let space = space.clone();
         async move {
             if at >= to {
                 return Ok(None);
             }
-            let length = PIECE.min(usize::try_from(to - at).unwrap_or(PIECE));
-            let read = tokio::task::spawn_blocking(move || {
-                let mut piece = vec![0; length];
-                file.read_exact_at(&mut piece, at).map(|()| Bytes::from(piece))
-            });
-            let piece = read.await.map_err(io::Error::other)??;
+
+            let length = CHUNK_SIZE.min(usize::try_from(to - at).unwrap_or(CHUNK_SIZE));
+            let read = tokio::task::spawn_blocking(move || read_chunk(&file, at, length));
+            let chunk = read.await.map_err(io::Error::other)??;
             pause(space.download_delay(length)).await;
-            Ok::<_, io::Error>(Some((Frame::data(piece), at + length as u64)))
+            Ok::<_, io::Error>(Some((Frame::data(chunk), at + length as u64)))
         }
     });
-    let reply = reply.header(header::CONTENT_LENGTH, to - from);
-    reply.body(StreamBody::new(pieces).boxed_unsync()).map_err(|e| Refusal::Io(io::Error::other(e)))
+
+    let response = response.header(header::CONTENT_LENGTH, to - from);
+    response.body(StreamBody::new(chunks).boxed_unsync()).map_err(|e| Refusal::Io(io::Error::other(e)))
+}
+
+fn read_chunk(file: &std::fs::File, offset: u64, length: usize) -> io::Result<Bytes> {
+    let mut chunk = vec![0; length];
+    file.read_exact_at(&mut chunk, offset)?;
+    Ok(Bytes::from(chunk))
 }
 
 /// Sends the list of a kind in the requested format.
@@ -120,69 +130,73 @@ pub(super) async fn list(
     headers: &HeaderMap,
 ) -> Result<ServerResponse, Refusal> {
     let with_sizes = headers.get(header::ACCEPT).is_some_and(|accept| accept == V2);
-    let (to, mut pieces) = mpsc::channel::<io::Result<Bytes>>(2);
+    let (sender, mut chunks) = mpsc::channel::<io::Result<Bytes>>(2);
     tokio::task::spawn_blocking(move || {
-        let end = match write_list(&space, &folder, kind, view, with_sizes, &to) {
-            Ok(()) => return,
-            Err(error) => error,
-        };
-        tracing::warn!(friend = %space.friend, error = %end, "a list was interrupted");
-        // The client may have gone: then nobody needs the error.
-        let _ = to.blocking_send(Err(end));
+        if let Err(error) = write_list(&space, &folder, kind, view, with_sizes, &sender) {
+            tracing::warn!(friend = %space.friend, %error, "a list was interrupted");
+            // If the client has gone, nobody needs the error.
+            let _ = sender.blocking_send(Err(error));
+        }
     });
-    // An error before the first piece can still become an HTTP status.
+
+    // An error before the first chunk can still become an HTTP status.
     let first =
-        pieces.recv().await.ok_or_else(|| Refusal::Io(io::Error::other("the list ended early")))??;
-    let rest = stream::unfold(Some((first, pieces)), |state| async {
-        let (piece, mut pieces) = state?;
-        if piece.is_empty() {
-            // The end mark.
+        chunks.recv().await.ok_or_else(|| Refusal::Io(io::Error::other("the list ended early")))??;
+
+    let frames = stream::unfold(Some((first, chunks)), |state| async {
+        let (chunk, mut chunks) = state?;
+        if chunk.is_empty() {
+            // An empty chunk marks the end.
             return None;
         }
-        match pieces.recv().await {
-            Some(Ok(next)) => Some((Ok(Frame::data(piece)), Some((next, pieces)))),
+        match chunks.recv().await {
+            Some(Ok(next)) => Some((Ok(Frame::data(chunk)), Some((next, chunks)))),
             Some(Err(e)) => Some((Err(e), None)),
             None => Some((Err(io::Error::other("the list ended early")), None)),
         }
     });
+
     Response::builder()
         .header(header::CONTENT_TYPE, if with_sizes { V2 } else { V1 })
-        .body(StreamBody::new(rest).boxed_unsync())
+        .body(StreamBody::new(frames).boxed_unsync())
         .map_err(|e| Refusal::Io(io::Error::other(e)))
 }
 
-/// Writes a list in pieces; an empty piece marks its end.
+/// Writes a list in chunks. An empty chunk marks its end.
 fn write_list(
     space: &FriendSpace,
     folder: &Folder,
     kind: BlobKind,
     view: View,
     with_sizes: bool,
-    to: &mpsc::Sender<io::Result<Bytes>>,
+    sender: &mpsc::Sender<io::Result<Bytes>>,
 ) -> io::Result<()> {
-    let send = |piece: Vec<u8>| {
+    let send = |chunk: Vec<u8>| {
         let gone = |_| io::Error::new(io::ErrorKind::BrokenPipe, "the client closed the connection");
-        to.blocking_send(Ok(piece.into())).map_err(gone)
+        sender.blocking_send(Ok(chunk.into())).map_err(gone)
     };
-    let mut piece = vec![b'['];
+
+    let mut chunk = vec![b'['];
     let mut is_first = true;
-    space.disk.list(folder, kind, &mut |name, found| {
+    space.disk.list(folder, kind, &mut |name, info| {
         let item = Item { folder: folder.clone(), blob: Some((kind, name)) };
-        if !space.shows(&item, found, view) {
+        if !space.shows(&item, info, view) {
             return Ok(());
         }
+
         let comma = if is_first { "" } else { "," };
         is_first = false;
         let entry = if with_sizes {
-            format!("{comma}{{\"name\":\"{name}\",\"size\":{}}}", found.size)
+            format!("{comma}{{\"name\":\"{name}\",\"size\":{}}}", info.size)
         } else {
             format!("{comma}\"{name}\"")
         };
-        piece.extend_from_slice(entry.as_bytes());
-        if piece.len() >= LIST_PIECE { send(std::mem::take(&mut piece)) } else { Ok(()) }
+        chunk.extend_from_slice(entry.as_bytes());
+        if chunk.len() >= LIST_CHUNK_SIZE { send(std::mem::take(&mut chunk)) } else { Ok(()) }
     })?;
-    piece.push(b']');
-    send(piece)?;
+
+    chunk.push(b']');
+    send(chunk)?;
     send(Vec::new())
 }
 
@@ -192,23 +206,26 @@ mod tests {
 
     #[test]
     fn get_handler_ranges() {
-        let ask = |range: &str| {
+        let parse = |range: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::RANGE, range.parse().unwrap());
             wanted(&headers, 100).map_err(|e| e.status().as_u16())
         };
-        assert_eq!(ask("bytes=0-"), Ok(ByteRange::Part(0, 100)));
-        assert_eq!(ask("bytes=10-19"), Ok(ByteRange::Part(10, 20)));
-        assert_eq!(ask("bytes=10-1000"), Ok(ByteRange::Part(10, 100)));
-        assert_eq!(ask("bytes=99-99"), Ok(ByteRange::Part(99, 100)));
-        assert_eq!(ask("bytes=-10"), Ok(ByteRange::Part(90, 100)));
-        assert_eq!(ask("bytes=-1000"), Ok(ByteRange::Part(0, 100)));
+
+        assert_eq!(parse("bytes=0-"), Ok(ByteRange::Part(0, 100)));
+        assert_eq!(parse("bytes=10-19"), Ok(ByteRange::Part(10, 20)));
+        assert_eq!(parse("bytes=10-1000"), Ok(ByteRange::Part(10, 100)));
+        assert_eq!(parse("bytes=99-99"), Ok(ByteRange::Part(99, 100)));
+        assert_eq!(parse("bytes=-10"), Ok(ByteRange::Part(90, 100)));
+        assert_eq!(parse("bytes=-1000"), Ok(ByteRange::Part(0, 100)));
+
         for outside in ["bytes=100-", "bytes=100-200", "bytes=-0"] {
-            assert_eq!(ask(outside), Err(416), "{outside}");
+            assert_eq!(parse(outside), Err(416), "{outside}");
         }
         for none in ["bytes=20-10", "bytes=a-b", "bytes=1-2,4-5", "lines=1-2", "bytes=", "bytes=-"] {
-            assert_eq!(ask(none), Ok(ByteRange::All), "{none}");
+            assert_eq!(parse(none), Ok(ByteRange::All), "{none}");
         }
+
         assert_eq!(wanted(&HeaderMap::new(), 0).unwrap(), ByteRange::All);
         let last_byte = HeaderMap::from_iter([(header::RANGE, header::HeaderValue::from_static("bytes=-1"))]);
         assert_eq!(wanted(&last_byte, 0).unwrap(), ByteRange::All);

@@ -21,7 +21,7 @@ pub enum Refusal {
     /// A config that exists, or a blob whose name is taken by other content.
     #[error("it exists already with different content")]
     Exists,
-    /// Against what was agreed with the friend.
+    /// The request goes against what was agreed with the friend.
     #[error("{0}")]
     Forbidden(&'static str),
     #[error("the content does not match its name (SHA-256): nothing was stored")]
@@ -32,7 +32,7 @@ pub enum Refusal {
     /// The connection ended before the body did.
     #[error("the body is incomplete: nothing was stored")]
     Short,
-    /// Neither `Content-Length` nor `Transfer-Encoding`.
+    /// The request has neither `Content-Length` nor `Transfer-Encoding`.
     #[error("the request needs a Content-Length or chunked encoding")]
     Length,
     #[error("the body is too long")]
@@ -42,10 +42,10 @@ pub enum Refusal {
     Full(#[from] QuotaExceeded),
     #[error("the vault's disk is full")]
     DiskFull,
-    /// Outside the agreed hours; carries the seconds until they begin.
+    /// The request came outside the agreed hours. Carries the seconds until they begin.
     #[error("backups are accepted only at the agreed hours: try again in {0} s")]
     Hours(u64),
-    /// Carries the size in bytes.
+    /// Carries the file's size in bytes.
     #[error("the range is outside of the file's {0} bytes")]
     Range(u64),
     #[error(transparent)]
@@ -78,7 +78,7 @@ impl Refusal {
             Self::Full(_) | Self::DiskFull => StatusCode::INSUFFICIENT_STORAGE,
             Self::Hours(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Range(_) => StatusCode::RANGE_NOT_SATISFIABLE,
-            Self::NotTaken(why) => why.status(),
+            Self::NotTaken(error) => error.status(),
             Self::Io(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }

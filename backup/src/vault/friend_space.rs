@@ -22,15 +22,17 @@ use thermidor_model::name::HomeName;
 use thermidor_transport::pacer::Pacer;
 use tokio::sync::Semaphore;
 
-/// Uploads of one friend that are written at the same time; others wait.
+/// How many uploads of one friend are written at the same time. Others wait.
 const UPLOADS_MAX: usize = 16;
-/// Connections of one friend whom the transport has proved.
+/// The most connections of one friend whom the transport has proved.
 const CONNECTIONS_MAX: usize = 64;
+
 const FOLDERS_MAX: usize = 64;
-/// Three quarters of the locks that a friend may have.
+/// The files of rounds may take three quarters of the locks that a friend may have.
 const ROUND_FILES_MAX: usize = 384;
-/// Heads and lists of deletions that are sent to one friend at the same time; each is in memory as a whole.
+/// How many heads and lists of deletions are sent to one friend at the same time. Each is in memory as a whole.
 const RECORDS_SENT_MAX: usize = 4;
+
 /// restic replaces its lock every five minutes, and gives it up after thirty without success.
 const LOCK_LIFE_MS: u64 = 35 * 60_000;
 
@@ -47,16 +49,16 @@ pub struct AnnouncedKit {
 pub(super) struct SpaceState {
     pub books: Quota,
     pub waiting: PendingDeletions,
-    /// When the newest snapshot arrived, in ms since the Unix epoch; 0 is never.
+    /// When the newest snapshot arrived, in milliseconds since the Unix epoch, or 0 if none has.
     pub newest: u64,
     /// The new kit that the friend announced last.
     pub announced_kit: Option<AnnouncedKit>,
-    /// Its last request to hold its mail.
+    /// The friend's last request to hold its mail.
     pub hold_request: Option<HoldRequest>,
     /// Keys that every view of the past contains although they arrived later: those of the friend's present kit.
     /// Without them a home whose kit was replaced could not read the past.
     pub past_keys: BTreeSet<Item>,
-    /// The vault's uptime when each lock was first seen, in ms.
+    /// The vault's uptime when each lock was first seen, in milliseconds.
     pub locks_seen: BTreeMap<Item, u64>,
 }
 
@@ -75,8 +77,8 @@ pub(super) struct FriendSpace {
     pub statements: Arc<Semaphore>,
     pub records_sent: Arc<Semaphore>,
     pub connections: Semaphore,
-    up: Pacer,
-    down: Pacer,
+    upload_pacer: Pacer,
+    download_pacer: Pacer,
 }
 
 impl FriendSpace {
@@ -84,21 +86,23 @@ impl FriendSpace {
     pub fn open(root: PathBuf, friend: HomeName, terms: Terms, uptime: u64) -> io::Result<Self> {
         let disk = BlobStore::open(root)?;
         let mut state = SpaceState::default();
+
         for folder in disk.folders()? {
             for kind in BlobKind::ALL {
-                disk.list(&folder, kind, &mut |_, found| {
-                    state.books.count_existing(found.size, found.arrived, kind == BlobKind::Locks);
+                disk.list(&folder, kind, &mut |_, info| {
+                    state.books.count_existing(info.size, info.arrived, kind == BlobKind::Locks);
                     if kind == BlobKind::Snapshots {
-                        state.newest = state.newest.max(found.arrived);
+                        state.newest = state.newest.max(info.arrived);
                     }
                     Ok(())
                 })?;
             }
             state.past_keys.extend(super::statements::past_keys(&disk, &folder)?);
-            if let Some(found) = disk.file_info(&Item { folder, blob: None })? {
-                state.books.count_existing(found.size, found.arrived, false);
+            if let Some(info) = disk.file_info(&Item { folder, blob: None })? {
+                state.books.count_existing(info.size, info.arrived, false);
             }
         }
+
         state.waiting = PendingDeletions::load(&disk, &mut state.books, uptime)?;
         Ok(Self {
             friend,
@@ -111,8 +115,8 @@ impl FriendSpace {
             statements: Arc::new(Semaphore::new(1)),
             records_sent: Arc::new(Semaphore::new(RECORDS_SENT_MAX)),
             connections: Semaphore::new(CONNECTIONS_MAX),
-            up: Pacer::default(),
-            down: Pacer::default(),
+            upload_pacer: Pacer::default(),
+            download_pacer: Pacer::default(),
         })
     }
 
@@ -129,14 +133,14 @@ impl FriendSpace {
     }
 
     /// Whether a view contains a stored file.
-    pub fn shows(&self, item: &Item, found: FileInfo, view: View) -> bool {
+    pub fn shows(&self, item: &Item, info: FileInfo, view: View) -> bool {
         if view != View::Live && item.is_lock() {
             return false;
         }
         let state = self.state();
-        let hidden = state.waiting.since(item);
-        is_shown(found.arrived, hidden, view)
-            || state.past_keys.contains(item) && is_shown(found.arrived, hidden, View::Live)
+        let hidden_since = state.waiting.since(item);
+        is_shown(info.arrived, hidden_since, view)
+            || state.past_keys.contains(item) && is_shown(info.arrived, hidden_since, View::Live)
     }
 
     pub fn capacity(&self) -> Result<Capacity, Refusal> {
@@ -161,10 +165,11 @@ impl FriendSpace {
         }
 
         // restic stops at a key that an interrupted `init` has left.
-        if !folder.is_spread() && self.disk.file_info(&Item { folder: folder.clone(), blob: None })?.is_none()
-        {
+        let config = Item { folder: folder.clone(), blob: None };
+        if !folder.is_spread() && self.disk.file_info(&config)?.is_none() {
             self.remove_if_empty(folder)?;
         }
+
         let folders = self.backup_folders()?;
         if !folders.contains(folder) && folders.len() >= FOLDERS_MAX {
             return Err(Refusal::Forbidden(
@@ -191,29 +196,31 @@ impl FriendSpace {
         Ok(())
     }
 
-    /// Deletes a lock; anything else takes a signed list. A missing one is no error.
+    /// Deletes a lock. Anything else requires a signed list. A missing lock is no error.
     pub fn delete(&self, item: &Item) -> Result<(), Refusal> {
         if !item.is_lock() {
             return Err(Refusal::Forbidden("this vault is append-only: send a signed deletion list"));
         }
+
         let _turn = self.turn.lock();
-        let Some(found) = self.disk.file_info(item)? else { return Ok(()) };
+        let Some(info) = self.disk.file_info(item)? else { return Ok(()) };
         if self.state().waiting.since(item).is_none() && self.disk.remove(item)? {
-            self.state().books.removed(found.size, item.is_lock());
+            self.state().books.removed(info.size, item.is_lock());
         }
         Ok(())
     }
 
-    /// Removes the locks of clients that have died: those that an earlier call has seen long enough ago, by the vault's
-    /// uptime in ms. restic judges a lock's age by its own clock, so one from the future would block a repository until
-    /// that date.
+    /// Removes the locks of clients that have died: those that an earlier call has seen long enough ago, by the
+    /// vault's uptime in milliseconds. restic judges a lock's age by its own clock, so a lock from the future would
+    /// block a repository until that date.
     pub fn remove_stale_locks(&self, uptime: u64) -> Result<(), Refusal> {
         let before = std::mem::take(&mut self.state().locks_seen);
         if self.state().books.lock_files == 0 {
             return Ok(());
         }
+
         let mut seen = BTreeMap::new();
-        // A claim that expired could give a round a second winner.
+        // The files of rounds are skipped: a claim that expired could give a round a second winner.
         for folder in self.backup_folders()? {
             self.disk.list(&folder, BlobKind::Locks, &mut |name, _| {
                 let lock = Item { folder: folder.clone(), blob: Some((BlobKind::Locks, name)) };
@@ -222,18 +229,23 @@ impl FriendSpace {
                 Ok(())
             })?;
         }
+
         self.state().locks_seen = seen.clone();
-        let mut stale = seen.iter().filter(|(_, since)| uptime.saturating_sub(**since) >= LOCK_LIFE_MS);
-        stale.try_for_each(|(lock, _)| self.delete(lock))
+        for (lock, since) in &seen {
+            if uptime.saturating_sub(*since) >= LOCK_LIFE_MS {
+                self.delete(lock)?;
+            }
+        }
+        Ok(())
     }
 
     /// The files of a repository that the live view shows, with their sizes.
     pub fn live_blobs(&self, folder: &Folder) -> io::Result<Listing> {
         let mut listing = Listing::default();
         for kind in BlobKind::ALL {
-            self.disk.list(folder, kind, &mut |name, found| {
-                if self.shows(&Item { folder: folder.clone(), blob: Some((kind, name)) }, found, View::Live) {
-                    listing.sizes.insert((kind, name), found.size);
+            self.disk.list(folder, kind, &mut |name, info| {
+                if self.shows(&Item { folder: folder.clone(), blob: Some((kind, name)) }, info, View::Live) {
+                    listing.sizes.insert((kind, name), info.size);
                 }
                 Ok(())
             })?;
@@ -247,37 +259,42 @@ impl FriendSpace {
         if *folder == Folder::ROOT || !self.disk.has_repository(folder) {
             return Ok(());
         }
+
         let _nothing_arrives = self.arrivals.write();
         let config = self.disk.file_info(&Item { folder: folder.clone(), blob: None })?;
-        let mut sizes = Vec::from_iter(config.map(|found| found.size));
+        let mut sizes = Vec::from_iter(config.map(|info| info.size));
         let mut is_empty = true;
         for kind in BlobKind::ALL {
-            self.disk.list(folder, kind, &mut |name, found| {
+            self.disk.list(folder, kind, &mut |name, info| {
                 let item = Item { folder: folder.clone(), blob: Some((kind, name)) };
                 is_empty &= kind == BlobKind::Keys && self.state().waiting.since(&item).is_none();
-                sizes.push(found.size);
+                sizes.push(info.size);
                 Ok(())
             })?;
         }
         if !is_empty {
             return Ok(());
         }
+
         super::statements::remove_records(&self.disk, folder)?;
         self.disk.remove_repository(folder)?;
+
         let mut state = self.state();
         state.past_keys.retain(|item| item.folder != *folder);
-        sizes.into_iter().for_each(|size| state.books.removed(size, false));
+        for size in sizes {
+            state.books.removed(size, false);
+        }
         tracing::warn!(friend = %self.friend, %folder, "removed a repository");
         Ok(())
     }
 
     /// How long to wait after receiving bytes at a minute of the day.
     pub fn upload_delay(&self, bytes: usize, minute: u16) -> Duration {
-        self.up.delay(bytes, self.terms().hours.up_at(minute))
+        self.upload_pacer.delay(bytes, self.terms().hours.up_at(minute))
     }
 
     /// How long to wait before sending bytes.
     pub fn download_delay(&self, bytes: usize) -> Duration {
-        self.down.delay(bytes, self.terms().hours.down)
+        self.download_pacer.delay(bytes, self.terms().hours.down)
     }
 }

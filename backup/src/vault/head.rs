@@ -5,10 +5,10 @@ use super::blob::{BlobKind, BlobName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The files of a repository; of the snapshots only the complete ones.
+/// The files of a repository. Only complete snapshots are included.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// When the home looked, in ms since the Unix epoch.
+    /// When the home listed the files, in milliseconds since the Unix epoch.
     pub taken: u64,
     /// Names by kind, without locks.
     pub blobs: BTreeMap<BlobKind, BTreeSet<BlobName>>,
@@ -16,16 +16,16 @@ pub struct Head {
     pub spread: Option<SpreadHead>,
 }
 
-/// What the head of a spread backup says besides: all that one friend could otherwise lie about.
+/// The further content of a spread backup's head: everything that a single friend could otherwise lie about.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpreadHead {
-    /// The same at all friends, whereas each vault numbers its statements apart.
+    /// The head's number. It is the same at all friends, whereas each vault numbers its statements separately.
     pub number: u64,
     /// The lengths of the packs, in the order of their names. A share's size does not tell it exactly.
     pub pack_lengths: Vec<u64>,
     /// restic's config, which has no hash for a name.
     pub config: Vec<u8>,
-    /// In the first head only: restic's key. So a repository exists entirely or not at all.
+    /// restic's key, which only the first head has. So a repository exists entirely or not at all.
     pub first_key: Option<Vec<u8>>,
 }
 
@@ -40,7 +40,7 @@ pub enum Finding {
     HeadOlder {
         /// Number of the statement that the vault shows.
         shown: u64,
-        /// Number of the last one that was sent.
+        /// Number of the last statement that was sent.
         known: u64,
     },
     /// Two heads have the same number: somebody else signs with this home's key.
@@ -75,13 +75,16 @@ impl Head {
         self.names(BlobKind::Snapshots)
     }
 
-    /// What is missing from a newer listing.
+    /// Returns the files of this head that a newer listing lacks.
     pub fn compare(&self, listed: &Head) -> Vec<Finding> {
-        let missing = self.blobs.iter().map(|(&kind, known)| Finding::Missing {
-            kind,
-            names: known.difference(listed.names(kind)).copied().collect(),
-        });
-        missing.filter(|f| !matches!(f, Finding::Missing { names, .. } if names.is_empty())).collect()
+        let mut findings = Vec::new();
+        for (&kind, known) in &self.blobs {
+            let names: BTreeSet<_> = known.difference(listed.names(kind)).copied().collect();
+            if !names.is_empty() {
+                findings.push(Finding::Missing { kind, names });
+            }
+        }
+        findings
     }
 
     /// The head without the files that the home itself has announced for deletion.
@@ -108,9 +111,11 @@ mod tests {
         let all = [(BlobKind::Snapshots, name(1)), (BlobKind::Snapshots, name(2)), (BlobKind::Data, name(3))];
         let head = Head::of(0, all);
         assert_eq!(head.compare(&Head::of(9, all)), []);
+
         let more =
             Head::of(9, all.into_iter().chain([(BlobKind::Data, name(4)), (BlobKind::Locks, name(5))]));
         assert_eq!(head.compare(&more), []);
+
         let less = Head::of(9, [all[0], all[2]]);
         let names = [name(2)].into();
         assert_eq!(head.compare(&less), [Finding::Missing { kind: BlobKind::Snapshots, names }]);

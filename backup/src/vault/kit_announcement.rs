@@ -10,24 +10,24 @@ use thermidor_transport::TransportKey;
 /// The public keys of a kit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewKeys {
-    /// Verifies signatures.
+    /// The key that verifies the home's signatures.
     pub key: HomeKey,
-    /// Identifies the home in TLS.
+    /// The key that identifies the home in TLS.
     pub transport: TransportKey,
 }
 
 /// One statement with two signatures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
-    /// Signed with the kit that the friend knows.
+    /// The statement, signed with the kit that the friend knows.
     pub old: SignedStatement,
     /// The same statement, signed with the new kit.
     pub new: SignedStatement,
 }
 
 impl Announcement {
-    /// The announced keys, after the old signature over `statement` was verified; `None` if it is another kind of
-    /// statement. Refused unless the new key has signed the same statement.
+    /// Returns the announced keys, or `None` for another kind of statement. The caller has verified the old signature
+    /// over `statement`. Fails unless the new key has signed the same statement.
     pub fn new_keys(&self, statement: &Statement) -> Result<Option<NewKeys>, SignatureError> {
         let StatementBody::Kit { key, transport } = statement.says else { return Ok(None) };
         if self.new.statement != self.old.statement {

@@ -1,5 +1,5 @@
-//! The files of a repository with their sizes, and what a home derives from them for a deletion list: which part of it
-//! the vault accepts now, and the fingerprint that binds it to this content. Pure.
+//! The files of a repository with their sizes, and what a home derives from them for a deletion list: the part that
+//! the vault accepts now, and the fingerprint that binds the list to this content. Nothing here does I/O.
 
 use super::blob::{BlobKind, BlobName};
 use super::head::Head;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// The live view of a repository, including its locks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listing {
-    /// In bytes.
+    /// The size of each file, in bytes.
     pub sizes: BTreeMap<(BlobKind, BlobName), u64>,
 }
 
@@ -19,7 +19,10 @@ impl Listing {
     }
 
     pub fn sizes_of(&self, kind: BlobKind) -> impl Iterator<Item = (BlobName, u64)> + '_ {
-        self.sizes.iter().filter(move |((of, _), _)| *of == kind).map(|((_, name), size)| (*name, *size))
+        self.sizes
+            .iter()
+            .filter(move |((blob_kind, _), _)| *blob_kind == kind)
+            .map(|((_, name), size)| (*name, *size))
     }
 
     /// The bytes of all files but the locks.
@@ -45,13 +48,13 @@ impl Listing {
         blake3::hash(lines.concat().as_bytes()).to_hex().to_string()
     }
 
-    /// The part of `blobs` that one list of at most `bytes` can name. The repository stays consistent without it: no
-    /// index goes before the last snapshot in `blobs`, and no pack before the last index.
+    /// Returns the part of `blobs` that one list of at most `bytes` can name. The repository stays consistent without
+    /// that part: no index goes before the last snapshot in `blobs`, and no pack before the last index.
     pub fn first_part(&self, blobs: &[(BlobKind, BlobName)], mut bytes: u64) -> Vec<(BlobKind, BlobName)> {
         let mut part = Vec::new();
         for kind in [BlobKind::Keys, BlobKind::Snapshots, BlobKind::Index, BlobKind::Data] {
             let mut is_complete = true;
-            for blob in blobs.iter().filter(|(of, _)| *of == kind) {
+            for blob in blobs.iter().filter(|(blob_kind, _)| *blob_kind == kind) {
                 let Some(size) = self.sizes.get(blob) else { continue };
                 match bytes.checked_sub(*size) {
                     Some(rest) if part.len() < LIST_MAX => {
@@ -61,6 +64,7 @@ impl Listing {
                     _ => is_complete = false,
                 }
             }
+
             if !is_complete {
                 break;
             }

@@ -73,38 +73,39 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use write_timeout::WriteTimeout;
 
-/// Connections of callers without a space that are served at the same time; more wait.
+/// How many connections of callers without a space are served at the same time. More wait.
 const CONNECTIONS_MAX: usize = 256;
 /// Bytes of a request that a connection may buffer.
 const BUFFER_MAX: usize = 64 << 10;
 /// How long a connection may be idle. restic closes idle ones after 90 s.
-const IDLE: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Returns a time in ms.
+/// A function that returns a time in milliseconds.
 pub type Clock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
 #[derive(Clone)]
 pub struct VaultSettings {
     /// The home whose vault this is; the statements of friends name it, unless their [`Terms`] have another name.
     pub name: HomeName,
-    /// How long a client may send nothing of a body, or accept nothing of an answer.
+    /// How long a client may send nothing of a body, or accept nothing of a response.
+    #[deprecated = "silence=>io_timeout"]
     pub silence: Duration,
     pub clock: Clock,
-    /// A clock that nobody can set, in ms from any starting point.
+    /// A clock that nobody can set, in milliseconds from any starting point.
     pub uptime: Clock,
     /// Time zone of the agreed hours.
     pub zone: fn() -> TimeZone,
 }
 
 impl VaultSettings {
-    /// The system's clock, the home's time zone, and a minute of silence.
+    /// Returns settings with the system's clock, the home's time zone, and an I/O timeout of a minute.
     pub fn new(name: HomeName) -> Self {
-        let begun = Instant::now();
+        let started = Instant::now();
         Self {
             name,
             silence: Duration::from_secs(60),
             clock: Arc::new(unix_ms),
-            uptime: Arc::new(move || begun.elapsed().as_millis() as u64),
+            uptime: Arc::new(move || started.elapsed().as_millis() as u64),
             zone: thermidor_host::time_zone::get,
         }
     }
@@ -124,7 +125,7 @@ pub struct Usage {
     pub used: u64,
     pub quota: u64,
     pub waiting: u64,
-    /// When the newest snapshot arrived, in ms since the Unix epoch.
+    /// When the newest snapshot arrived, in milliseconds since the Unix epoch.
     pub newest: Option<u64>,
 }
 
@@ -133,7 +134,7 @@ struct Inner {
     settings: VaultSettings,
     spaces: RwLock<BTreeMap<HomeName, Arc<FriendSpace>>>,
     connections: Semaphore,
-    /// Released when the vault is dropped.
+    /// The lock on the vault's folder, which is released when the vault is dropped.
     _lock: File,
 }
 
@@ -146,12 +147,14 @@ impl Vault {
     pub fn open(root: &Path, settings: VaultSettings) -> Result<Self, OpenError> {
         let failed = |e| OpenError::Io(root.to_owned(), e);
         fs::create_dir_all(root.join("friends")).map_err(failed)?;
+
         let lock = File::create(root.join("lock")).map_err(failed)?;
         match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
             Err(rustix::io::Errno::WOULDBLOCK) => return Err(OpenError::Taken(root.to_owned())),
             Err(e) => return Err(failed(e.into())),
         }
+
         Ok(Self(Arc::new(Inner {
             root: root.to_owned(),
             settings,
@@ -169,6 +172,7 @@ impl Vault {
             space.set_terms(terms);
             return Ok(());
         }
+
         let root = self.0.root.join("friends").join(friend.as_str());
         let space = FriendSpace::open(root.clone(), friend.clone(), terms, self.uptime())
             .map_err(|e| OpenError::Io(root, e))?;
@@ -176,7 +180,7 @@ impl Vault {
         Ok(())
     }
 
-    /// How long bytes must wait that a gateway passes on for a friend. They count towards its `up` and `down`.
+    /// How long the bytes that a gateway passes on for a friend must wait. They count towards its `up` and `down`.
     pub(crate) fn gateway_delay(&self, friend: &HomeName, direction: Direction, bytes: usize) -> Duration {
         let Some(space) = self.space(friend.as_str()) else { return Duration::ZERO };
         match direction {
@@ -190,7 +194,7 @@ impl Vault {
         self.0.spaces.write().remove(friend);
     }
 
-    /// `None` if no space is lent to it.
+    /// Returns what a friend keeps here, or `None` if no space is lent to it.
     pub fn usage(&self, friend: &HomeName) -> Option<Usage> {
         let space = self.space(friend.as_str())?;
         let quota = space.terms().quota;
@@ -201,17 +205,17 @@ impl Vault {
 
     /// The deletion lists of a friend that are not carried out yet.
     pub fn deletions(&self, friend: &HomeName) -> Vec<DeletionList> {
-        self.space(friend.as_str())
-            .map_or(Vec::new(), |s| s.state().waiting.lists.values().cloned().collect())
+        let Some(space) = self.space(friend.as_str()) else { return Vec::new() };
+        space.state().waiting.lists.values().cloned().collect()
     }
 
     /// The keys of a new kit that a friend has announced, signed with the confirmed one. `None` if it has announced
     /// nothing since the vault's start, or if that kit is the confirmed one by now.
     pub fn announced_kit(&self, friend: &HomeName) -> Option<NewKeys> {
         let space = self.space(friend.as_str())?;
-        let known = space.terms().key;
+        let confirmed_key = space.terms().key;
         let announced = space.state().announced_kit;
-        announced.filter(|announced| Some(announced.by) == known).map(|announced| announced.new)
+        announced.filter(|announced| Some(announced.by) == confirmed_key).map(|announced| announced.new)
     }
 
     /// A friend's last request to hold its mail, since the vault's start.
@@ -223,11 +227,13 @@ impl Vault {
     pub fn generation_claim(&self, friend: &HomeName) -> Option<SignedStatement> {
         let record = self.space(friend.as_str())?.generation();
         match record {
-            Ok(record) => serde_json::from_slice(&record)
-                .map_err(
-                    |error| tracing::warn!(%friend, %error, "can't read the claim about the friend's generation"),
-                )
-                .ok(),
+            Ok(record) => match serde_json::from_slice(&record) {
+                Ok(claim) => Some(claim),
+                Err(error) => {
+                    tracing::warn!(%friend, %error, "can't read the claim about the friend's generation");
+                    None
+                }
+            },
             Err(error::Refusal::NotFound) => None,
             Err(error) => {
                 tracing::warn!(%friend, %error, "can't read the claim about the friend's generation");
@@ -236,13 +242,14 @@ impl Vault {
         }
     }
 
-    /// Removes stale locks and carries out the deletions that are due; returns by friend the lists that are done, or
-    /// the error. To be called every few minutes; blocks on the disk.
+    /// Removes stale locks and carries out the deletions that are due. Returns for each friend the lists that are
+    /// done, or the error. Call this every few minutes; it blocks on the disk.
     pub fn run_due_deletions(&self) -> Vec<(HomeName, io::Result<Vec<DeletionList>>)> {
         let spaces: Vec<_> = {
             let spaces = self.0.spaces.read();
             spaces.values().cloned().collect()
         };
+
         let uptime = self.uptime();
         for space in &spaces {
             if let Err(error) = space.remove_stale_locks(uptime) {
@@ -257,18 +264,20 @@ impl Vault {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        // Friends have connections of their own, so that many of one leave those of others free.
+        // Each friend has its own permits, so that its connections can't crowd out those of others.
         let known = self.space(caller.friend().as_str());
-        let places = known.as_ref().map_or(&self.0.connections, |space| &space.connections);
-        let Ok(_place) = places.acquire().await else { return };
+        let permits = known.as_ref().map_or(&self.0.connections, |space| &space.connections);
+        let Ok(_permit) = permits.acquire().await else { return };
+
         let service = service_fn(|request| {
-            let answer = server::answer(self.clone(), caller.clone(), request);
-            async { Ok::<_, Infallible>(answer.await) }
+            let response = server::handle(self.clone(), caller.clone(), request);
+            async { Ok::<_, Infallible>(response.await) }
         });
+
         let io = TokioIo::new(WriteTimeout::new(io, self.0.settings.silence));
         let served = http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(IDLE)
+            .header_read_timeout(IDLE_TIMEOUT)
             .max_buf_size(BUFFER_MAX)
             .half_close(true)
             .serve_connection(io, service)
@@ -288,7 +297,7 @@ impl Vault {
 
     /// Whether that space is still lent: a friend may be removed while it is sending.
     fn lends(&self, space: &Arc<FriendSpace>) -> bool {
-        self.space(space.friend.as_str()).is_some_and(|now| Arc::ptr_eq(&now, space))
+        self.space(space.friend.as_str()).is_some_and(|current| Arc::ptr_eq(&current, space))
     }
 
     fn now(&self) -> u64 {

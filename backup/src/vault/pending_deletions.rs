@@ -14,17 +14,17 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::time::Duration;
 
-/// Blobs that one list may name; a home with more sends several lists.
+/// How many blobs one list may name. A home with more sends several lists.
 pub const LIST_MAX: usize = 100_000;
 
-/// Lists of one friend that may wait, and the bytes of their statements together: they are kept on disk and in memory
-/// beside the quota. Enough for two weeks of daily lists in every folder, and for four lists of the greatest length.
+/// How many lists of one friend may wait. They are kept on disk and in memory beside the quota. This is enough for two
+/// weeks of daily lists in every folder.
 const LISTS_MAX: usize = 2048;
+/// The most bytes that the statements of those lists may have together: enough for four lists of the greatest length.
 const STATEMENTS_MAX: usize = 40 << 20;
 
-/// How often the waiting time is written to disk, in ms. A crash forgets at most this much; writing seldom spares the
-/// disk.
-const NOTED_EVERY: u64 = 3600 * 1000;
+/// How often the waiting time is written to disk. A crash forgets at most this much; writing seldom spares the disk.
+const SAVE_INTERVAL_MS: u64 = 3600 * 1000;
 
 /// What a list would delete.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,16 +37,13 @@ pub struct DeletionSize {
     pub snapshots_all: u64,
 }
 
-/// Whether the agreed limits allow a list.
-pub fn check_deletion_limits(
-    weight: DeletionSize,
-    books: &Quota,
-    terms: &Terms,
-) -> Result<(), StatementError> {
-    if weight.snapshots > 0 && weight.snapshots >= weight.snapshots_all {
+/// Fails unless the agreed limits allow a list of this size.
+pub fn check_deletion_limits(size: DeletionSize, books: &Quota, terms: &Terms) -> Result<(), StatementError> {
+    if size.snapshots > 0 && size.snapshots >= size.snapshots_all {
         return Err(StatementError::EverySnapshot);
     }
-    let wanted = books.waiting.saturating_add(weight.bytes);
+
+    let wanted = books.waiting.saturating_add(size.bytes);
     let all = books.used.saturating_add(books.waiting);
     if u128::from(wanted) * 100 > u128::from(all) * u128::from(terms.share_percent) {
         return Err(StatementError::Share { wanted, all, share: terms.share_percent });
@@ -64,12 +61,13 @@ pub struct DeletionList {
     pub version: u8,
     /// Number of the signed statement.
     pub number: u64,
-    /// When the vault accepted it, in ms since the Unix epoch.
+    /// When the vault accepted the list, in milliseconds since the Unix epoch.
     pub announced: u64,
-    /// How long it has waited while the vault was running, in ms. Changing the clock does not make this longer.
+    /// How long the list has waited while the vault was running, in milliseconds. Changing the clock does not make
+    /// this longer.
     pub waited: u64,
     pub folder: String,
-    /// What waits for deletion; the number is the size in bytes.
+    /// The blobs that wait for deletion, each with its size in bytes.
     pub blobs: Vec<(BlobKind, BlobName, u64)>,
     /// The statement as the home signed it.
     pub signed: SignedStatement,
@@ -89,6 +87,7 @@ impl DeletionList {
         u128::from(self.waited) >= keep.as_millis()
     }
 
+    #[deprecated = "record=>record_name"]
     pub(super) fn record(&self) -> String {
         format!("list-{:020}", self.number)
     }
@@ -117,47 +116,56 @@ pub(super) struct LastStatement {
 pub(super) struct PendingDeletions {
     pub lists: BTreeMap<u64, DeletionList>,
     pub last: LastStatement,
-    /// The uptime in ms up to which waiting was counted. `since` has the start for lists that were added later.
+    /// The uptime up to which waiting was counted, in milliseconds.
     pub counted: u64,
+    /// The uptime at which each list was added, for the lists that came after `counted`.
     pub since: BTreeMap<u64, u64>,
-    hidden: HashMap<Item, (u64, u64)>,
+    hidden: HashMap<Item, HiddenBy>,
+}
+
+/// The list that hides an item from the live view.
+#[derive(Debug)]
+struct HiddenBy {
+    list_number: u64,
+    /// When the list was accepted, in milliseconds since the Unix epoch.
+    announced: u64,
 }
 
 impl PendingDeletions {
     pub(super) const LAST: &str = "last";
 
-    /// Reads the lists from disk and corrects the books for them.
+    /// Reads the lists from disk and corrects the counts in `books` for them.
     pub fn load(disk: &BlobStore, books: &mut Quota, uptime: u64) -> io::Result<Self> {
         let mut waiting = Self { counted: uptime, ..Self::default() };
         if let Some(record) = disk.read_record(Self::LAST)? {
             waiting.last = serde_json::from_slice(&record)?;
         }
+
         for name in disk.records("list-")? {
             let Some(record) = disk.read_record(&name)? else { continue };
             let mut list: DeletionList = serde_json::from_slice(&record)?;
-            // An interrupted deletion has removed these already.
-            let gone: HashSet<_> = list
-                .items()
-                .filter_map(|(item, _)| match disk.file_info(&item) {
-                    Ok(None) => Some(Ok(item.blob)),
-                    Ok(Some(_)) => None,
-                    Err(e) => Some(Err(e)),
-                })
-                .collect::<io::Result<_>>()?;
+
+            // An interrupted deletion may have removed some of the blobs already.
+            let mut gone = HashSet::new();
+            for (item, _) in list.items() {
+                if disk.file_info(&item)?.is_none() {
+                    gone.insert(item.blob);
+                }
+            }
             list.blobs.retain(|(kind, name, _)| !gone.contains(&Some((*kind, *name))));
             waiting.add(list, books);
         }
         Ok(waiting)
     }
 
-    /// When an item was announced for deletion, in ms since the Unix epoch.
+    /// When an item was announced for deletion, in milliseconds since the Unix epoch.
     pub fn since(&self, item: &Item) -> Option<u64> {
-        self.hidden.get(item).map(|(since, _)| *since)
+        self.hidden.get(item).map(|hidden| hidden.announced)
     }
 
     /// The list that names an item.
     pub fn list_of(&self, item: &Item) -> Option<&DeletionList> {
-        self.hidden.get(item).and_then(|(_, number)| self.lists.get(number))
+        self.hidden.get(item).and_then(|hidden| self.lists.get(&hidden.list_number))
     }
 
     /// Whether a list with this statement may wait too.
@@ -170,7 +178,7 @@ impl PendingDeletions {
         books.latest = books.latest.max(list.announced);
         for (item, size) in list.items() {
             books.hide(size);
-            self.hidden.insert(item, (list.announced, list.number));
+            self.hidden.insert(item, HiddenBy { list_number: list.number, announced: list.announced });
         }
         self.lists.insert(list.number, list);
     }
@@ -184,24 +192,25 @@ impl PendingDeletions {
         }
     }
 
-    /// Counts the waiting up to an uptime in ms; returns the numbers of the lists that have completed another hour and
-    /// have to be written.
+    /// Counts the waiting up to an uptime in milliseconds. Returns the numbers of the lists that have completed
+    /// another hour and have to be written.
     pub fn advance(&mut self, uptime: u64) -> Vec<u64> {
         let before = std::mem::replace(&mut self.counted, uptime);
         let since = std::mem::take(&mut self.since);
-        let mut grown = Vec::new();
+
+        let mut to_save = Vec::new();
         for (number, list) in &mut self.lists {
-            let hours = list.waited / NOTED_EVERY;
-            let begun = since.get(number).copied().unwrap_or(before);
-            list.waited = list.waited.saturating_add(uptime.saturating_sub(begun));
-            if list.waited / NOTED_EVERY > hours {
-                grown.push(*number);
+            let hours = list.waited / SAVE_INTERVAL_MS;
+            let start = since.get(number).copied().unwrap_or(before);
+            list.waited = list.waited.saturating_add(uptime.saturating_sub(start));
+            if list.waited / SAVE_INTERVAL_MS > hours {
+                to_save.push(*number);
             }
         }
-        grown
+        to_save
     }
 
-    /// An item was deleted.
+    /// Records that an item was deleted.
     pub fn record_deleted(&mut self, item: &Item, size: u64, books: &mut Quota) {
         if self.hidden.remove(item).is_some() {
             books.end_wait(size);
@@ -227,6 +236,7 @@ mod tests {
             check_deletion_limits(of(301), &books(1000, 0), &terms),
             Err(StatementError::Share { wanted: 301, all: 1000, share: 30 })
         );
+
         // Several small lists can't exceed the share either.
         assert_eq!(
             check_deletion_limits(of(1), &books(700, 299), &terms),
@@ -240,10 +250,10 @@ mod tests {
     fn pending_deletions_are_limited_by_the_reserve() {
         let mut terms = Terms::new(10_000);
         terms.reserve = 100;
-        let weight = DeletionSize { bytes: 60, ..DeletionSize::default() };
-        assert_eq!(check_deletion_limits(weight, &books(1000, 40), &terms), Ok(()));
+        let size = DeletionSize { bytes: 60, ..DeletionSize::default() };
+        assert_eq!(check_deletion_limits(size, &books(1000, 40), &terms), Ok(()));
         assert_eq!(
-            check_deletion_limits(weight, &books(1000, 41), &terms),
+            check_deletion_limits(size, &books(1000, 41), &terms),
             Err(StatementError::Reserve { wanted: 101, reserve: 100 })
         );
     }

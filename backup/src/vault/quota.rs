@@ -1,5 +1,5 @@
-//! Counts a friend's bytes and files, and decides whether more may come. Both are counted while they arrive, so that many
-//! uploads together can't exceed the quota either. Pure: nothing here touches a disk.
+//! Counts a friend's bytes and files, and decides whether more may come. Both are counted while they arrive, so that
+//! many uploads together can't exceed the quota either. Nothing here touches a disk.
 
 use super::request_path::View;
 
@@ -20,7 +20,7 @@ pub enum QuotaExceeded {
     Locks,
 }
 
-/// The bytes and files of one friend. `coming` are reserved by uploads that are not finished.
+/// The bytes and files of one friend. `coming` and `locks_coming` are the bytes that unfinished uploads have reserved.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Quota {
     pub used: u64,
@@ -32,14 +32,15 @@ pub struct Quota {
     pub files: u64,
     pub lock_files: u64,
     pub waiting_files: u64,
-    /// The time of the latest arrival, in ms since the Unix epoch.
+    /// The time of the latest arrival, in milliseconds since the Unix epoch.
     pub latest: u64,
 }
 
 impl Quota {
     /// Counts a file that was found on disk.
     pub fn count_existing(&mut self, size: u64, arrived: u64, is_lock: bool) {
-        *if is_lock { &mut self.locks } else { &mut self.used } += size;
+        let used = if is_lock { &mut self.locks } else { &mut self.used };
+        *used += size;
         *self.file_count(is_lock) += 1;
         if !is_lock {
             self.latest = self.latest.max(arrived);
@@ -50,22 +51,26 @@ impl Quota {
         if is_lock { &mut self.lock_files } else { &mut self.files }
     }
 
-    /// How many more files may come. As many again as `files_max` may wait for deletion; more take from the rest.
+    /// How many more files may come. Up to `files_max` files may wait for deletion besides; any beyond that count as
+    /// stored.
     pub fn files_left(&self, files_max: u64) -> u64 {
         files_max.saturating_sub(self.files + self.waiting_files.saturating_sub(files_max))
     }
 
     /// Counts the file of an upload that begins.
     pub fn reserve_file(&mut self, is_lock: bool, files_max: u64) -> Result<(), QuotaExceeded> {
-        match is_lock {
-            true if self.lock_files >= LOCK_FILES_MAX => return Err(QuotaExceeded::Locks),
-            false if self.files_left(files_max) == 0 => return Err(QuotaExceeded::Files(files_max)),
-            _ => *self.file_count(is_lock) += 1,
+        if is_lock && self.lock_files >= LOCK_FILES_MAX {
+            return Err(QuotaExceeded::Locks);
         }
+        if !is_lock && self.files_left(files_max) == 0 {
+            return Err(QuotaExceeded::Files(files_max));
+        }
+
+        *self.file_count(is_lock) += 1;
         Ok(())
     }
 
-    /// A file that was counted is gone, or was never stored.
+    /// Stops counting a file that is gone, or was never stored.
     pub fn release_file(&mut self, is_lock: bool) {
         let count = self.file_count(is_lock);
         *count = count.saturating_sub(1);
@@ -80,6 +85,7 @@ impl Quota {
             self.locks_coming += bytes;
             return Ok(());
         }
+
         let wanted = self.used.saturating_add(self.coming).saturating_add(bytes);
         if wanted > quota {
             return Err(QuotaExceeded::Quota {
@@ -105,14 +111,15 @@ impl Quota {
         }
     }
 
-    /// A stored file was deleted.
+    /// Records that a stored file was deleted.
+    #[deprecated = "removed=>record_removal"]
     pub fn removed(&mut self, bytes: u64, is_lock: bool) {
         let used = if is_lock { &mut self.locks } else { &mut self.used };
         *used = used.saturating_sub(bytes);
         self.release_file(is_lock);
     }
 
-    /// A stored blob waits for deletion from now on.
+    /// Records that a stored blob waits for deletion from now on.
     pub fn hide(&mut self, bytes: u64) {
         self.used = self.used.saturating_sub(bytes);
         self.waiting += bytes;
@@ -120,29 +127,29 @@ impl Quota {
         self.waiting_files += 1;
     }
 
-    /// A blob's deletion was cancelled.
+    /// Records that a blob's deletion was cancelled.
     pub fn show(&mut self, bytes: u64) {
         self.end_wait(bytes);
         self.used += bytes;
         self.files += 1;
     }
 
-    /// A blob no longer waits for deletion.
+    /// Records that a blob no longer waits for deletion.
     pub fn end_wait(&mut self, bytes: u64) {
         self.waiting = self.waiting.saturating_sub(bytes);
         self.waiting_files = self.waiting_files.saturating_sub(1);
     }
 
-    /// The time to record for a new arrival. It is always later than the one before, whatever the clock does, so that a
-    /// view of the past exists between any two arrivals.
+    /// The time to record for a new arrival. It is always later than the one before, whatever the clock does, so that
+    /// a view of the past exists between any two arrivals.
     pub fn next_arrival_time(&mut self, now: u64) -> u64 {
         self.latest = now.max(self.latest.saturating_add(1));
         self.latest
     }
 }
 
-/// Whether a view contains a blob that arrived at `arrived` and was announced for deletion at `hidden`. All times in ms
-/// since the Unix epoch.
+/// Whether a view contains a blob that arrived at `arrived` and was announced for deletion at `hidden`. All times are
+/// in milliseconds since the Unix epoch.
 pub fn is_shown(arrived: u64, hidden: Option<u64>, view: View) -> bool {
     match view {
         View::Live => hidden.is_none(),
@@ -164,6 +171,7 @@ mod tests {
             books.reserve(1, false, 100),
             Err(QuotaExceeded::Quota { quota: 100, used: 40, coming: 61 })
         );
+
         books.end_reservation(30, false, false);
         assert_eq!(books.reserve(30, false, 100), Ok(()));
         books.end_reservation(30, false, true);
@@ -179,6 +187,7 @@ mod tests {
         assert!(books.reserve(1, false, 100).is_err());
         assert_eq!(books.reserve(LOCKS_MAX, true, 100), Ok(()));
         assert_eq!(books.reserve(1, true, 100), Err(QuotaExceeded::Locks));
+
         books.end_reservation(LOCKS_MAX, true, true);
         assert_eq!(books.reserve(1, true, 100), Err(QuotaExceeded::Locks));
         books.removed(LOCKS_MAX, true);
@@ -204,11 +213,15 @@ mod tests {
                 assert_eq!(books.reserve_file(false, 3), Ok(()));
             }
             assert_eq!(books.reserve_file(false, 3), Err(QuotaExceeded::Files(3)));
-            (0..3).for_each(|_| books.hide(0));
+            for _ in 0..3 {
+                books.hide(0);
+            }
         }
+
         assert_eq!(books.reserve_file(false, 3), Err(QuotaExceeded::Files(3)), "six are on the disk");
         books.end_wait(0);
         assert_eq!(books.reserve_file(false, 3), Ok(()));
+
         for _ in 0..LOCK_FILES_MAX {
             assert_eq!(books.reserve_file(true, 3), Ok(()));
         }

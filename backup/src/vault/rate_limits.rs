@@ -11,16 +11,15 @@ pub use thermidor_model::backup::Window;
 pub struct TransferLimits {
     /// Bytes per second that the vault accepts; `None` is unlimited.
     pub up: Option<u64>,
-    /// The same by spans of the day.
+    /// Further limits like `up`, each for a span of the day.
     pub up_by_hours: Vec<UploadLimit>,
     /// Bytes per second that the vault sends; `None` is unlimited.
     pub down: Option<u64>,
-    /// Windows of the day in which backups are accepted; none at all is the whole day.
+    /// The windows of the day in which backups are accepted. Without any, they are accepted all day.
     pub windows: Vec<Window>,
 }
 
-/// Minutes of a day.
-const DAY: u16 = 24 * 60;
+const MINUTES_PER_DAY: u16 = 24 * 60;
 
 impl TransferLimits {
     /// Bytes per second that the vault accepts at a minute of the day.
@@ -28,17 +27,18 @@ impl TransferLimits {
         self.up.into_iter().chain(UploadLimit::lowest(&self.up_by_hours, minute)).min()
     }
 
-    /// Whether backups are accepted at a minute of the day; the error is the number of minutes until they are.
+    /// Checks that backups are accepted at a minute of the day. The error is the number of minutes until they are.
+    #[deprecated = "open=>check_open"]
     pub fn open(&self, minute: u16) -> Result<(), u16> {
         if self.windows.is_empty() || self.windows.iter().any(|window| window.holds(minute)) {
             return Ok(());
         }
-        let until = |window: &Window| (window.from + DAY - minute) % DAY;
-        Err(self.windows.iter().map(until).min().unwrap_or(DAY))
+        let until = |window: &Window| (window.from + MINUTES_PER_DAY - minute) % MINUTES_PER_DAY;
+        Err(self.windows.iter().map(until).min().unwrap_or(MINUTES_PER_DAY))
     }
 }
 
-/// The minute of the day in which a Unix time in ms falls.
+/// The minute of the day in which a Unix time in milliseconds falls.
 pub(crate) fn minute_of_day(time: u64, zone: &TimeZone) -> u16 {
     let time = i64::try_from(time).unwrap_or(i64::MAX);
     let Ok(time) = Timestamp::from_millisecond(time) else { return 0 };
@@ -58,14 +58,16 @@ mod tests {
     #[test]
     fn backups_are_accepted_only_within_the_allowed_hours() {
         assert_eq!(hours(&[]).open(0), Ok(()));
+
         let night = hours(&[(22 * 60, 6 * 60)]);
         assert_eq!(night.open(22 * 60), Ok(()));
         assert_eq!(night.open(5 * 60 + 59), Ok(()));
         assert_eq!(night.open(6 * 60), Err(16 * 60));
         assert_eq!(night.open(21 * 60 + 59), Err(1));
+
         let two = hours(&[(60, 120), (600, 660)]);
         assert_eq!(two.open(119), Ok(()));
         assert_eq!(two.open(120), Err(480));
-        assert_eq!(two.open(700), Err(DAY - 640));
+        assert_eq!(two.open(700), Err(MINUTES_PER_DAY - 640));
     }
 }

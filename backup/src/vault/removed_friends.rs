@@ -11,7 +11,7 @@ use std::path::Path;
 use thermidor_host::durable_file::{entries_in, sync_dir};
 use thermidor_model::name::HomeName;
 
-/// Holds the folders that wait to be removed: FRIEND.NUMBER.
+/// The folder that holds the folders that wait to be removed, each named `FRIEND.NUMBER`.
 const GONE: &str = "gone";
 
 /// Why a home's data is not deleted.
@@ -27,25 +27,28 @@ impl Vault {
     /// Moves a home's folder out of the way, durably. From then on nobody can read it, and `purge` frees the space.
     /// Returns whether there was a folder; refused while space is lent to the home. Blocks on the disk.
     pub fn remove_friend_data(&self, friend: &HomeName) -> Result<bool, RemovalError> {
-        // Held, so that no space is lent to it meanwhile.
+        // The lock is held to the end, so that no space is lent to the home meanwhile.
         let spaces = self.0.spaces.write();
         if spaces.contains_key(friend) {
             return Err(RemovalError::Lent);
         }
+
         let friends = self.0.root.join("friends");
-        let kept = friends.join(friend.as_str());
-        if !is_there(&kept)? {
+        let source = friends.join(friend.as_str());
+        if !is_there(&source)? {
             return Ok(false);
         }
+
         let gone = self.0.root.join(GONE);
         make_dir(&gone)?;
         let mut number = 0u64;
-        let mut place = gone.join(format!("{friend}.{number}"));
-        while is_there(&place)? {
+        let mut target = gone.join(format!("{friend}.{number}"));
+        while is_there(&target)? {
             number += 1;
-            place = gone.join(format!("{friend}.{number}"));
+            target = gone.join(format!("{friend}.{number}"));
         }
-        fs::rename(&kept, &place)?;
+
+        fs::rename(&source, &target)?;
         sync_dir(&gone)?;
         sync_dir(&friends)?;
         Ok(true)
@@ -58,18 +61,20 @@ impl Vault {
         if !is_there(&gone)? {
             return Ok(true);
         }
-        let mut left = files;
+
+        let mut budget = files;
         for entry in fs::read_dir(&gone)? {
-            if !remove_some(&entry?.path(), &mut left)? {
+            if !remove_some(&entry?.path(), &mut budget)? {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    /// Bytes here of each home that is no longer a friend, also of those being deleted. Looks at every file.
+    /// Returns the bytes of each home that is no longer a friend, including data that is being deleted. Visits every
+    /// file.
     pub fn removed_data_sizes(&self) -> io::Result<BTreeMap<HomeName, u64>> {
-        let mut left = BTreeMap::new();
+        let mut sizes = BTreeMap::new();
         for folder in ["friends", GONE] {
             for entry in entries_in(&self.0.root.join(folder))? {
                 let name = entry.file_name();
@@ -77,10 +82,10 @@ impl Vault {
                 let Some(name) = name.filter(|name| folder == GONE || self.usage(name).is_none()) else {
                     continue;
                 };
-                *left.entry(name).or_default() += bytes_in(&entry.path())?;
+                *sizes.entry(name).or_default() += bytes_in(&entry.path())?;
             }
         }
-        Ok(left)
+        Ok(sizes)
     }
 }
 
@@ -91,21 +96,24 @@ fn remove_some(path: &Path, files: &mut usize) -> io::Result<bool> {
             return Ok(false);
         }
         *files -= 1;
-        return fs::remove_file(path).map(|()| true);
+        fs::remove_file(path)?;
+        return Ok(true);
     }
+
     for entry in fs::read_dir(path)? {
         if !remove_some(&entry?.path(), files)? {
             return Ok(false);
         }
     }
-    fs::remove_dir(path).map(|()| true)
+    fs::remove_dir(path)?;
+    Ok(true)
 }
 
 /// Bytes of all files below a path; files that vanish meanwhile count as 0.
 fn bytes_in(path: &Path) -> io::Result<u64> {
-    let Some(about) = metadata_if_there(path)? else { return Ok(0) };
-    if !about.is_dir() {
-        return Ok(about.len());
+    let Some(metadata) = metadata_if_there(path)? else { return Ok(0) };
+    if !metadata.is_dir() {
+        return Ok(metadata.len());
     }
     let mut bytes = 0;
     for entry in entries_in(path)? {
@@ -128,8 +136,8 @@ mod tests {
         Vault::open(root, VaultSettings::new(home("alice"))).unwrap()
     }
 
-    /// Seven files of three bytes each, as if bob had left them.
-    fn keep(vault: &Vault, root: &Path) -> PathBuf {
+    /// Creates seven files of three bytes each, as if bob had left them.
+    fn leave_data(vault: &Vault, root: &Path) -> PathBuf {
         vault.lend(&home("bob"), Terms::new(1 << 20)).unwrap();
         let data = fill(root);
         vault.close(&home("bob"));
@@ -145,7 +153,7 @@ mod tests {
         data
     }
 
-    fn left(vault: &Vault) -> Vec<(String, u64)> {
+    fn removed_sizes(vault: &Vault) -> Vec<(String, u64)> {
         vault
             .removed_data_sizes()
             .unwrap()
@@ -158,16 +166,19 @@ mod tests {
     fn data_of_a_removed_friend_is_counted_and_deleted_only_on_request() {
         let dir = tempfile::tempdir().unwrap();
         let vault = open(dir.path());
-        assert_eq!(left(&vault), []);
-        let data = keep(&vault, dir.path());
-        assert_eq!(left(&vault), [("bob".into(), 21)]);
+        assert_eq!(removed_sizes(&vault), []);
+
+        let data = leave_data(&vault, dir.path());
+        assert_eq!(removed_sizes(&vault), [("bob".into(), 21)]);
         assert!(vault.purge(100).unwrap() && data.join("00/3").exists(), "nobody has ordered the deletion");
+
         assert!(vault.remove_friend_data(&home("bob")).unwrap());
         assert!(!dir.path().join("friends/bob").exists());
-        assert_eq!(left(&vault), [("bob".into(), 21)], "it takes room until it is swept");
+        assert_eq!(removed_sizes(&vault), [("bob".into(), 21)], "it takes room until it is swept");
         assert!(!vault.remove_friend_data(&home("bob")).unwrap(), "there is nothing left");
+
         assert!(vault.purge(100).unwrap());
-        assert_eq!(left(&vault), []);
+        assert_eq!(removed_sizes(&vault), []);
     }
 
     #[test]
@@ -178,27 +189,32 @@ mod tests {
         let data = fill(dir.path());
         assert!(matches!(vault.remove_friend_data(&home("bob")), Err(RemovalError::Lent)));
         assert!(data.join("00/3").exists());
-        assert_eq!(left(&vault), []);
+        assert_eq!(removed_sizes(&vault), []);
     }
 
     #[test]
     fn an_interrupted_deletion_of_friend_data_is_finished_later() {
-        // A crash after every possible number of files.
+        // The process crashes after every possible number of files.
         for files in 0..=7 {
             let dir = tempfile::tempdir().unwrap();
             let vault = open(dir.path());
-            keep(&vault, dir.path());
+            leave_data(&vault, dir.path());
+
             assert!(vault.remove_friend_data(&home("bob")).unwrap());
             assert_eq!(vault.purge(files).unwrap(), files == 7, "{files}");
-            assert_eq!(left(&vault).iter().map(|(_, bytes)| bytes).sum::<u64>(), 21 - 3 * files as u64);
+            assert_eq!(
+                removed_sizes(&vault).iter().map(|(_, bytes)| bytes).sum::<u64>(),
+                21 - 3 * files as u64
+            );
             drop(vault);
+
             let vault = open(dir.path());
             // The same home has come back and is removed again.
-            keep(&vault, dir.path());
+            leave_data(&vault, dir.path());
             assert!(vault.purge(100).unwrap());
-            assert_eq!(left(&vault), [("bob".into(), 21)], "what is new is not touched");
+            assert_eq!(removed_sizes(&vault), [("bob".into(), 21)], "what is new is not touched");
             assert!(vault.remove_friend_data(&home("bob")).unwrap() && vault.purge(100).unwrap());
-            assert_eq!(left(&vault), []);
+            assert_eq!(removed_sizes(&vault), []);
         }
     }
 
@@ -207,23 +223,25 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let vault = open(dir.path());
         for _ in 0..2 {
-            keep(&vault, dir.path());
+            leave_data(&vault, dir.path());
             assert!(vault.remove_friend_data(&home("bob")).unwrap());
         }
-        assert_eq!(left(&vault), [("bob".into(), 42)]);
+
+        assert_eq!(removed_sizes(&vault), [("bob".into(), 42)]);
         assert!(vault.purge(100).unwrap());
-        assert_eq!(left(&vault), []);
+        assert_eq!(removed_sizes(&vault), []);
     }
 
     #[test]
     fn a_link_is_removed_and_not_followed() {
         let dir = tempfile::tempdir().unwrap();
         let vault = open(dir.path());
-        let data = keep(&vault, dir.path());
+        let data = leave_data(&vault, dir.path());
         let elsewhere = dir.path().join("elsewhere");
         fs::create_dir(&elsewhere).unwrap();
         fs::write(elsewhere.join("mine"), "x").unwrap();
         std::os::unix::fs::symlink(&elsewhere, data.join("link")).unwrap();
+
         assert!(vault.remove_friend_data(&home("bob")).unwrap() && vault.purge(100).unwrap());
         assert!(elsewhere.join("mine").exists());
     }

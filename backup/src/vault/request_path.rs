@@ -18,11 +18,12 @@ impl Folder {
     /// The repository at the top.
     pub const ROOT: Folder = Folder(None);
 
-    /// A folder's name has 1 to 40 characters of a-z, 0-9 and `-`, begins with a letter, and is no word of the
-    /// protocol. That of a spread backup ends in `.spread` besides.
+    /// Returns `None` unless the name has 1 to 40 characters of a-z, 0-9 and `-`, begins with a letter, and is not
+    /// reserved by the protocol. The name of a spread backup also ends in `.spread`.
     pub fn new(name: &str) -> Option<Self> {
-        let shaped = HomeName::new(name.strip_suffix(FOLDER_SUFFIX).unwrap_or(name)).is_ok();
-        (name == ROUNDS || shaped && !NOT_FOLDERS.contains(&name)).then(|| Self(Some(name.to_owned())))
+        let is_well_formed = HomeName::new(name.strip_suffix(FOLDER_SUFFIX).unwrap_or(name)).is_ok();
+        let is_valid = name == ROUNDS || (is_well_formed && !NOT_FOLDERS.contains(&name));
+        is_valid.then(|| Self(Some(name.to_owned())))
     }
 
     pub(crate) fn rounds() -> Self {
@@ -33,12 +34,12 @@ impl Folder {
         self.as_str() == ROUNDS
     }
 
-    /// Whether it holds shares in the place of packs.
+    /// Whether the repository holds shares instead of packs.
     pub fn is_spread(&self) -> bool {
         self.as_str().ends_with(FOLDER_SUFFIX)
     }
 
-    /// Empty for the repository at the top.
+    /// The folder's name, which is empty for the repository at the top.
     pub fn as_str(&self) -> &str {
         self.0.as_deref().unwrap_or("")
     }
@@ -53,7 +54,7 @@ impl fmt::Display for Folder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum View {
     Live,
-    /// As it was at a time, in ms since the Unix epoch; read-only.
+    /// The repository as it was at a time, in milliseconds since the Unix epoch. This view is read-only.
     AsOf(u64),
 }
 
@@ -98,27 +99,28 @@ pub fn friend_of(path: &str) -> Option<&str> {
     path.strip_prefix('/')?.split('/').next()
 }
 
-/// `None` is a path that does not exist.
+/// Parses a request's path. Returns `None` if the protocol has no such path.
+#[deprecated = "read=>parse"]
 pub fn read(path: &str) -> Option<RequestPath> {
     let parts: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
     match &parts[1..] {
         ["-", "as-of", time, rest @ ..] => {
-            let (folder, place) = within(rest)?;
-            Some(RequestPath::Restic(folder, View::AsOf(moment(time)?), place))
+            let (folder, resource) = parse_restic_path(rest)?;
+            Some(RequestPath::Restic(folder, View::AsOf(parse_time(time)?), resource))
         }
-        ["-", verb] | ["-", verb, ""] => Some(RequestPath::Own(verb_of(verb)?, Folder::ROOT)),
+        ["-", verb] | ["-", verb, ""] => Some(RequestPath::Own(parse_endpoint(verb)?, Folder::ROOT)),
         ["-", verb, folder] | ["-", verb, folder, ""] => {
-            Some(RequestPath::Own(verb_of(verb)?, Folder::new(folder)?))
+            Some(RequestPath::Own(parse_endpoint(verb)?, Folder::new(folder)?))
         }
         rest => {
-            let (folder, place) = within(rest)?;
-            Some(RequestPath::Restic(folder, View::Live, place))
+            let (folder, resource) = parse_restic_path(rest)?;
+            Some(RequestPath::Restic(folder, View::Live, resource))
         }
     }
 }
 
-fn verb_of(word: &str) -> Option<Endpoint> {
-    match word {
+fn parse_endpoint(verb: &str) -> Option<Endpoint> {
+    match verb {
         "deletions" => Some(Endpoint::Deletions),
         "head" => Some(Endpoint::Head),
         "challenge" => Some(Endpoint::Challenge),
@@ -131,27 +133,27 @@ fn verb_of(word: &str) -> Option<Endpoint> {
     }
 }
 
-/// Parses a time: seconds since the Unix epoch, or RFC 3339. Returns ms since the Unix epoch.
-fn moment(text: &str) -> Option<u64> {
+/// Parses a time, given as seconds since the Unix epoch or in RFC 3339. Returns milliseconds since the Unix epoch.
+fn parse_time(text: &str) -> Option<u64> {
     if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
-        // The whole second, so that what arrived within it is included.
+        // The second's end is taken, so that what arrived within it is included.
         return text.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(999);
     }
     let time: jiff::Timestamp = text.parse().ok()?;
     u64::try_from(time.as_millisecond()).ok()
 }
 
-fn within(parts: &[&str]) -> Option<(Folder, Resource)> {
-    let is_word = |part: &str| part == "config" || BlobKind::of(part).is_some();
+fn parse_restic_path(parts: &[&str]) -> Option<(Folder, Resource)> {
+    let is_reserved = |part: &str| part == "config" || BlobKind::of(part).is_some();
     match parts {
         [] | [""] => Some((Folder::ROOT, Resource::Whole)),
-        [first, ..] if is_word(first) => Some((Folder::ROOT, place(parts)?)),
+        [first, ..] if is_reserved(first) => Some((Folder::ROOT, parse_resource(parts)?)),
         [folder] | [folder, ""] => Some((Folder::new(folder)?, Resource::Whole)),
-        [folder, rest @ ..] => Some((Folder::new(folder)?, place(rest)?)),
+        [folder, rest @ ..] => Some((Folder::new(folder)?, parse_resource(rest)?)),
     }
 }
 
-fn place(parts: &[&str]) -> Option<Resource> {
+fn parse_resource(parts: &[&str]) -> Option<Resource> {
     match parts {
         ["config"] => Some(Resource::Config),
         [kind] | [kind, ""] => Some(Resource::List(BlobKind::of(kind)?)),
@@ -166,12 +168,12 @@ mod tests {
 
     const NAME: &str = "c3ab8ff13720e8ad9047dd39466b3c8974e592c2fa383d4a3960714caef0c4f2";
 
-    fn at(folder: &str, place: Resource) -> Option<RequestPath> {
+    fn at(folder: &str, resource: Resource) -> Option<RequestPath> {
         let folder = if folder.is_empty() { Folder::ROOT } else { Folder::new(folder).unwrap() };
-        Some(RequestPath::Restic(folder, View::Live, place))
+        Some(RequestPath::Restic(folder, View::Live, resource))
     }
 
-    /// Friends run different versions.
+    /// Friends run different versions, so a released path must not change.
     #[test]
     fn the_released_paths_stay() {
         for path in ["deletions", "head", "challenge", "generation", "kit", "room"] {
@@ -236,6 +238,7 @@ mod tests {
         for path in odd {
             assert_eq!(read(path), None, "{path}");
         }
+
         let upper = NAME.to_uppercase();
         for name in [&NAME[1..], &format!("{NAME}0"), &upper, &format!("{}g", &NAME[1..])] {
             assert_eq!(read(&format!("/alice/data/{name}")), None, "{name}");

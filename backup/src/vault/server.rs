@@ -1,4 +1,4 @@
-//! HTTP requests and answers. The caller is checked before anything else.
+//! Handles the vault's HTTP requests. The caller is checked before anything else.
 
 use super::blob::Item;
 use super::download::{Body, ServerResponse};
@@ -9,8 +9,8 @@ use super::request_path::{Endpoint, Folder, RequestPath, Resource, View};
 use super::upload::Upload;
 use super::{Caller, Vault, authentication, download, request_path};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full as Whole, Limited};
-use hyper::body::{Body as _, Incoming as Sent};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Body as _, Incoming};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode, header};
 use serde::de::DeserializeOwned;
 use std::error::Error;
@@ -21,32 +21,35 @@ use thermidor_transport::pacer::pause;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Pieces of an upload that wait to be written.
-const PIECES_MAX: usize = 4;
-/// How much of a refused body is read, in bytes, so that the client gets to the answer.
+/// How many chunks of an upload may wait to be written.
+const QUEUED_CHUNKS_MAX: usize = 4;
+/// How much of a refused body is read, in bytes, so that the client gets to the response.
 const DRAIN_MAX: usize = 64 << 20;
-/// Bytes of a signed statement: enough for `LIST_MAX` names.
+/// The longest signed statement, in bytes: enough for `LIST_MAX` names.
 const STATEMENT_MAX: usize = 16 << 20;
 
-/// Bytes of a claim about a generation, which is sent along with a refusal.
-const WORD_MAX: usize = 2048;
+/// The longest claim about a generation or announcement of a kit, in bytes. A claim is sent along with a refusal.
+const CLAIM_MAX: usize = 2048;
 
-/// Bytes of a request to hold mail.
+/// The longest request to hold mail, in bytes.
 const HOLD_REQUEST_MAX: usize = 256 << 10;
+
 const HOLDS_NO_MAIL: &str = "this home has not agreed to hold your mail";
 const BLOB_METHODS: &str = "HEAD, GET, POST, DELETE";
 
-pub(super) async fn answer(vault: Vault, caller: Caller, request: Request<Sent>) -> ServerResponse {
+pub(super) async fn handle(vault: Vault, caller: Caller, request: Request<Incoming>) -> ServerResponse {
     let (parts, mut body) = request.into_parts();
     let path = parts.uri.path().to_owned();
-    let done = match authentication::authenticate(&vault, &caller, &path) {
-        Ok(space) => answer_request(&vault, space, &caller, &parts, &mut body).await,
+    let result = match authentication::authenticate(&vault, &caller, &path) {
+        Ok(space) => handle_request(&vault, space, &caller, &parts, &mut body).await,
         Err(refusal) => Err(refusal),
     };
-    let refusal = match done {
-        Ok(reply) => return reply,
+
+    let refusal = match result {
+        Ok(response) => return response,
         Err(refusal) => refusal,
     };
+
     let status = refusal.status();
     let cause = refusal.source().map(|cause| format!(": {cause}")).unwrap_or_default();
     if status.is_server_error() {
@@ -54,19 +57,21 @@ pub(super) async fn answer(vault: Vault, caller: Caller, request: Request<Sent>)
     } else {
         tracing::debug!(method = %parts.method, path, "{refusal}");
     }
-    // The body of an unknown client is not read, nor that of one that waits for `100 Continue`.
-    let waits = parts.headers.contains_key(header::EXPECT);
-    if !waits && !matches!(refusal, Refusal::Unknown | Refusal::Silent | Refusal::Short) {
+
+    // The body is not read if the client is unknown or waits for `100 Continue`.
+    let expects_continue = parts.headers.contains_key(header::EXPECT);
+    if !expects_continue && !matches!(refusal, Refusal::Unknown | Refusal::Silent | Refusal::Short) {
         drain(&vault, &mut body).await;
     }
-    refused(&refusal, status, parts.method == Method::HEAD)
+    refusal_response(&refusal, status, parts.method == Method::HEAD)
 }
 
-fn refused(refusal: &Refusal, status: StatusCode, head_only: bool) -> ServerResponse {
+fn refusal_response(refusal: &Refusal, status: StatusCode, head_only: bool) -> ServerResponse {
     let text = format!("{refusal}\n");
-    let mut reply = Response::new(if head_only { Body::default() } else { whole(text.into()) });
-    *reply.status_mut() = status;
-    let headers = reply.headers_mut();
+    let mut response = Response::new(if head_only { Body::default() } else { full_body(text.into()) });
+    *response.status_mut() = status;
+
+    let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, header::HeaderValue::from_static("text/plain; charset=utf-8"));
     match refusal {
         Refusal::Unknown => {
@@ -86,52 +91,57 @@ fn refused(refusal: &Refusal, status: StatusCode, head_only: bool) -> ServerResp
         }
         _ => {}
     }
-    reply
+    response
 }
 
-async fn drain(vault: &Vault, body: &mut Sent) {
-    let mut left = DRAIN_MAX;
+async fn drain(vault: &Vault, body: &mut Incoming) {
+    let mut remaining = DRAIN_MAX;
     while let Ok(Some(Ok(frame))) = timeout(vault.settings().silence, body.frame()).await {
-        match left.checked_sub(frame.data_ref().map_or(0, Bytes::len)) {
-            Some(rest) => left = rest,
+        match remaining.checked_sub(frame.data_ref().map_or(0, Bytes::len)) {
+            Some(rest) => remaining = rest,
             None => return,
         }
     }
 }
 
-fn whole(content: Bytes) -> Body {
-    Whole::new(content).map_err(|never| match never {}).boxed_unsync()
+fn full_body(content: Bytes) -> Body {
+    Full::new(content).map_err(|never| match never {}).boxed_unsync()
 }
 
 fn ok(content: Vec<u8>) -> Result<ServerResponse, Refusal> {
-    Ok(Response::new(whole(content.into())))
+    Ok(Response::new(full_body(content.into())))
 }
 
-async fn answer_request(
+fn ok_json(value: &impl serde::Serialize) -> Result<ServerResponse, Refusal> {
+    ok(serde_json::to_vec(value).map_err(io::Error::from)?)
+}
+
+async fn handle_request(
     vault: &Vault,
     space: Arc<FriendSpace>,
     caller: &Caller,
     parts: &hyper::http::request::Parts,
-    body: &mut Sent,
+    body: &mut Incoming,
 ) -> Result<ServerResponse, Refusal> {
-    let (folder, view, place) = match request_path::read(parts.uri.path()).ok_or(Refusal::NotFound)? {
+    let (folder, view, resource) = match request_path::read(parts.uri.path()).ok_or(Refusal::NotFound)? {
         // A read-only client gets the present like the past: without locks, and without storing its own.
-        RequestPath::Restic(folder, View::Live, place) if caller.is_read_only() => {
-            (folder, View::AsOf(u64::MAX), place)
+        RequestPath::Restic(folder, View::Live, resource) if caller.is_read_only() => {
+            (folder, View::AsOf(u64::MAX), resource)
         }
-        RequestPath::Restic(folder, view, place) => (folder, view, place),
+        RequestPath::Restic(folder, view, resource) => (folder, view, resource),
         RequestPath::Own(
             Endpoint::Deletions | Endpoint::Head | Endpoint::Generation | Endpoint::Kit | Endpoint::Mail,
             _,
         ) if caller.is_read_only() && parts.method != Method::GET => {
-            return Err(Refusal::Forbidden(PAST));
+            return Err(Refusal::Forbidden(READ_ONLY));
         }
-        RequestPath::Own(verb, folder) => {
-            return answer_endpoint(vault, space, verb, folder, parts, body).await;
+        RequestPath::Own(endpoint, folder) => {
+            return handle_endpoint(vault, space, endpoint, folder, parts, body).await;
         }
     };
+
     let method = &parts.method;
-    let item = match place {
+    let item = match resource {
         Resource::Whole if method == Method::POST => {
             return create(space, folder, view, parts.uri.query().unwrap_or_default()).await;
         }
@@ -143,18 +153,22 @@ async fn answer_request(
         Resource::Config => Item { folder, blob: None },
         Resource::Blob(kind, name) => Item { folder, blob: Some((kind, name)) },
     };
+
     match *method {
         Method::GET => download::item(space, item, view, &parts.headers, false).await,
         Method::HEAD => download::item(space, item, view, &parts.headers, true).await,
         Method::POST => receive(vault, space, item, view, &parts.headers, body).await,
-        Method::DELETE if view == View::Live => blocking(move || space.delete(&item)).await.and(ok(vec![])),
+        Method::DELETE if view == View::Live => {
+            blocking(move || space.delete(&item)).await?;
+            ok(vec![])
+        }
         Method::DELETE if item.is_lock() => ok(vec![]),
-        Method::DELETE => Err(Refusal::Forbidden(PAST)),
+        Method::DELETE => Err(Refusal::Forbidden(READ_ONLY)),
         _ => Err(Refusal::Method(BLOB_METHODS)),
     }
 }
 
-const PAST: &str =
+const READ_ONLY: &str =
     "this is read-only: a view of the past, or the data of a recovered home that is not confirmed yet";
 
 async fn create(
@@ -167,9 +181,11 @@ async fn create(
         return Err(Refusal::Bad("expected `?create=true`"));
     }
     if view != View::Live {
-        return Err(Refusal::Forbidden(PAST));
+        return Err(Refusal::Forbidden(READ_ONLY));
     }
-    blocking(move || space.create(&folder)).await.and(ok(vec![]))
+
+    blocking(move || space.create(&folder)).await?;
+    ok(vec![])
 }
 
 /// Runs work that waits for the disk outside of the async threads.
@@ -179,143 +195,148 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|e| Refusal::Io(io::Error::other(e)))?
 }
 
-/// Receives an upload. A thread hashes and writes its pieces; a final `None` tells it that the body is complete.
+/// Receives an upload. A thread hashes and writes its chunks; a final `None` tells it that the body is complete.
 async fn receive(
     vault: &Vault,
     space: Arc<FriendSpace>,
     item: Item,
     view: View,
     headers: &HeaderMap,
-    body: &mut Sent,
+    body: &mut Incoming,
 ) -> Result<ServerResponse, Refusal> {
     let length = body.size_hint().exact();
     if !headers.contains_key(header::CONTENT_LENGTH) && !headers.contains_key(header::TRANSFER_ENCODING) {
         return Err(Refusal::Length);
     }
     if view != View::Live && !item.is_lock() {
-        return Err(Refusal::Forbidden(PAST));
+        return Err(Refusal::Forbidden(READ_ONLY));
     }
     if !item.is_lock() {
         let minutes = space.terms().hours.open(vault.minute());
         minutes.map_err(|minutes| Refusal::Hours(u64::from(minutes) * 60))?;
     }
+
     let pacer = space.clone();
-    let _place = pacer.uploads.acquire().await.map_err(|e| Refusal::Io(io::Error::other(e)))?;
-    let (to, mut pieces) = mpsc::channel::<Option<Bytes>>(PIECES_MAX);
+    let _permit = pacer.uploads.acquire().await.map_err(|e| Refusal::Io(io::Error::other(e)))?;
+
+    let (sender, mut chunks) = mpsc::channel::<Option<Bytes>>(QUEUED_CHUNKS_MAX);
     let serving = vault.clone();
     let keeper = space.clone();
     let (begun, ready) = oneshot::channel();
     let work = tokio::task::spawn_blocking(move || {
-        let mut incoming = match view {
+        let mut upload = match view {
             View::Live => Upload::begin(space, item, length)?,
             View::AsOf(_) => Upload::discarding(space, item),
         };
-        // This sends `100 Continue` to a client that waits for it. One that has gone is noticed at the next piece.
+        // This sends `100 Continue` to a client that waits for it. A client that has gone is noticed at the next
+        // chunk.
         let _ = begun.send(());
-        while let Some(piece) = pieces.blocking_recv() {
-            match piece {
-                Some(piece) => incoming.write(&piece)?,
+        while let Some(chunk) = chunks.blocking_recv() {
+            match chunk {
+                Some(chunk) => upload.write(&chunk)?,
                 None if !serving.lends(&keeper) => return Err(Refusal::Unknown),
-                None => return incoming.finish(serving.now()),
+                None => return upload.finish(serving.now()),
             }
         }
         Err(Refusal::Short)
     });
-    let came = match ready.await {
-        Ok(()) => pass_on(vault, &pacer, body, &to).await,
-        // The writer has the reason.
+
+    let received = match ready.await {
+        Ok(()) => forward_body(vault, &pacer, body, &sender).await,
+        // The writer has ended early, and returns the reason.
         Err(_) => Ok(()),
     };
-    drop(to);
+    drop(sender);
+
     // The writer's error comes first: a full disk ends the reading too.
     let written = work.await.map_err(|e| Refusal::Io(io::Error::other(e)))?;
-    match (written, came) {
-        (Err(Refusal::Short), Err(why)) | (Ok(()), Err(why)) => Err(why),
-        (written, _) => written.and(ok(vec![])),
+    match (written, received) {
+        (Err(Refusal::Short), Err(error)) | (Ok(()), Err(error)) => Err(error),
+        (Err(error), _) => Err(error),
+        (Ok(()), Ok(())) => ok(vec![]),
     }
 }
 
-/// Sends the pieces of a body to the writer. Returns without an error when the writer has ended, since it has the
-/// reason.
-async fn pass_on(
+/// Sends the chunks of a body to the writer. If the writer has ended, this returns without an error, since the writer
+/// has the reason.
+async fn forward_body(
     vault: &Vault,
     space: &FriendSpace,
-    body: &mut Sent,
-    to: &mpsc::Sender<Option<Bytes>>,
+    body: &mut Incoming,
+    sender: &mpsc::Sender<Option<Bytes>>,
 ) -> Result<(), Refusal> {
     loop {
         let frame = timeout(vault.settings().silence, body.frame()).await.map_err(|_| Refusal::Silent)?;
         let Some(frame) = frame else { break };
-        let Ok(piece) = frame.map_err(|_| Refusal::Short)?.into_data() else { continue };
-        pause(space.upload_delay(piece.len(), vault.minute())).await;
-        if to.send(Some(piece)).await.is_err() {
+        let Ok(chunk) = frame.map_err(|_| Refusal::Short)?.into_data() else { continue };
+        pause(space.upload_delay(chunk.len(), vault.minute())).await;
+        if sender.send(Some(chunk)).await.is_err() {
             return Ok(());
         }
     }
+
     // If the writer has ended, it has the reason.
-    let _ = to.send(None).await;
+    let _ = sender.send(None).await;
     Ok(())
 }
 
-/// Requests beyond restic's protocol.
-async fn answer_endpoint(
+/// Handles the requests beyond restic's protocol.
+async fn handle_endpoint(
     vault: &Vault,
     space: Arc<FriendSpace>,
-    verb: Endpoint,
+    endpoint: Endpoint,
     folder: Folder,
     parts: &hyper::http::request::Parts,
-    body: &mut Sent,
+    body: &mut Incoming,
 ) -> Result<ServerResponse, Refusal> {
     let method = &parts.method;
-    let name = space.terms().vault_name.clone().unwrap_or_else(|| vault.settings().name.clone());
+    let vault_name = space.terms().vault_name.clone().unwrap_or_else(|| vault.settings().name.clone());
     let now = vault.now();
     let uptime = vault.uptime();
-    match (verb, method) {
+
+    match (endpoint, method) {
         (Endpoint::Deletions, &Method::GET) => send_record(space, FriendSpace::announced).await,
         (Endpoint::Head, &Method::GET) => send_record(space, move |space| space.head(&folder)).await,
         (Endpoint::Deletions, &Method::POST) => {
             let accept =
-                move |space: &FriendSpace, signed| space.accept_deletions(signed, &name, now, uptime);
+                move |space: &FriendSpace, signed| space.accept_deletions(signed, &vault_name, now, uptime);
             receive_statement(vault, space, body, accept).await
         }
         (Endpoint::Head, &Method::POST) => {
-            let accept = move |space: &FriendSpace, signed| space.accept_head(signed, &folder, &name);
+            let accept = move |space: &FriendSpace, signed| space.accept_head(signed, &folder, &vault_name);
             receive_statement(vault, space, body, accept).await
         }
         (Endpoint::Generation, &Method::GET) if folder == Folder::ROOT => {
             blocking(move || space.generation()).await.and_then(ok)
         }
         (Endpoint::Generation, &Method::POST) if folder == Folder::ROOT => {
-            let signed: super::SignedStatement = read(vault, body, WORD_MAX).await?;
-            blocking(move || space.accept_generation_claim(&signed, &name)).await.and(ok(vec![]))
+            let signed: super::SignedStatement = read_json(vault, body, CLAIM_MAX).await?;
+            blocking(move || space.accept_generation_claim(&signed, &vault_name)).await?;
+            ok(vec![])
         }
         (Endpoint::Generation, &Method::GET | &Method::POST) => Err(Refusal::NotFound),
         (Endpoint::Kit, &Method::POST) if folder == Folder::ROOT => {
-            let announcement: Announcement = read(vault, body, WORD_MAX).await?;
-            blocking(move || space.accept_new_kit(&announcement, &name)).await.and(ok(vec![]))
+            let announcement: Announcement = read_json(vault, body, CLAIM_MAX).await?;
+            blocking(move || space.accept_new_kit(&announcement, &vault_name)).await?;
+            ok(vec![])
         }
         (Endpoint::Kit, &Method::POST) => Err(Refusal::NotFound),
         (Endpoint::Challenge, &Method::POST) => {
-            let question = read(vault, body, 4096).await?;
-            let answer = blocking(move || space.answer(&folder, &question)).await?;
-            ok(serde_json::to_vec(&answer).map_err(io::Error::from)?)
+            let request = read_json(vault, body, 4096).await?;
+            ok_json(&blocking(move || space.answer(&folder, &request)).await?)
         }
         (Endpoint::Verify, &Method::POST) => {
-            let asked = read(vault, body, 4096).await?;
-            let reply = blocking(move || space.verify_blob(&folder, asked)).await?;
-            ok(serde_json::to_vec(&reply).map_err(io::Error::from)?)
+            let request = read_json(vault, body, 4096).await?;
+            ok_json(&blocking(move || space.verify_blob(&folder, request)).await?)
         }
         (Endpoint::Mail, &Method::POST) => {
             let offer = space.terms().hold_offer.clone().ok_or(Refusal::Forbidden(HOLDS_NO_MAIL))?;
-            let request: HoldRequest = read(vault, body, HOLD_REQUEST_MAX).await?;
-            request.check().map_err(|why| Refusal::Bad(why.as_str()))?;
+            let request: HoldRequest = read_json(vault, body, HOLD_REQUEST_MAX).await?;
+            request.check().map_err(|error| Refusal::Bad(error.as_str()))?;
             space.state().hold_request = Some(request);
-            ok(serde_json::to_vec(&offer).map_err(io::Error::from)?)
+            ok_json(&offer)
         }
-        (Endpoint::Capacity, &Method::GET) => {
-            let room = blocking(move || space.capacity()).await?;
-            ok(serde_json::to_vec(&room).map_err(io::Error::from)?)
-        }
+        (Endpoint::Capacity, &Method::GET) => ok_json(&blocking(move || space.capacity()).await?),
         (Endpoint::Capacity, _) => Err(Refusal::Method("GET")),
         (Endpoint::Kit | Endpoint::Challenge | Endpoint::Verify | Endpoint::Mail, _) => {
             Err(Refusal::Method("POST"))
@@ -324,27 +345,34 @@ async fn answer_endpoint(
     }
 }
 
-async fn wait_for_place(places: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Refusal> {
-    places.clone().acquire_owned().await.map_err(|e| Refusal::Io(io::Error::other(e)))
+async fn acquire_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Refusal> {
+    permits.clone().acquire_owned().await.map_err(|e| Refusal::Io(io::Error::other(e)))
 }
 
 /// Reads a long statement and has it accepted, once the friend's previous one is done.
 async fn receive_statement(
     vault: &Vault,
     space: Arc<FriendSpace>,
-    body: &mut Sent,
+    body: &mut Incoming,
     accept: impl FnOnce(&FriendSpace, super::SignedStatement) -> Result<(), Refusal> + Send + 'static,
 ) -> Result<ServerResponse, Refusal> {
-    let place = wait_for_place(&space.statements).await?;
-    let signed = read(vault, body, STATEMENT_MAX).await?;
-    // The work goes on if the client leaves, so the place goes with it.
-    blocking(move || accept(&space, signed).map(|()| drop(place))).await.and(ok(vec![]))
+    let permit = acquire_permit(&space.statements).await?;
+    let signed = read_json(vault, body, STATEMENT_MAX).await?;
+
+    // The work goes on if the client leaves, so it takes the permit with it.
+    blocking(move || {
+        let accepted = accept(&space, signed);
+        drop(permit);
+        accepted
+    })
+    .await?;
+    ok(vec![])
 }
 
-/// A long answer, which keeps its place until it has been sent.
+/// A long response, which keeps its permit until it has been sent.
 struct RecordInMemory {
     content: Vec<u8>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl AsRef<[u8]> for RecordInMemory {
@@ -357,14 +385,18 @@ async fn send_record(
     space: Arc<FriendSpace>,
     load: impl FnOnce(&FriendSpace) -> Result<Vec<u8>, Refusal> + Send + 'static,
 ) -> Result<ServerResponse, Refusal> {
-    let _place = wait_for_place(&space.records_sent).await?;
-    let record = blocking(move || Ok(RecordInMemory { content: load(&space)?, _place })).await?;
-    Ok(Response::new(whole(Bytes::from_owner(record))))
+    let _permit = acquire_permit(&space.records_sent).await?;
+    let record = blocking(move || Ok(RecordInMemory { content: load(&space)?, _permit })).await?;
+    Ok(Response::new(full_body(Bytes::from_owner(record))))
 }
 
-async fn read<T: DeserializeOwned>(vault: &Vault, body: &mut Sent, max: usize) -> Result<T, Refusal> {
-    let whole = timeout(vault.settings().silence, Limited::new(body, max).collect()).await;
-    let content = whole.map_err(|_| Refusal::Silent)?.map_err(|_| Refusal::TooLong)?.to_bytes();
+async fn read_json<T: DeserializeOwned>(
+    vault: &Vault,
+    body: &mut Incoming,
+    max: usize,
+) -> Result<T, Refusal> {
+    let collected = timeout(vault.settings().silence, Limited::new(body, max).collect()).await;
+    let content = collected.map_err(|_| Refusal::Silent)?.map_err(|_| Refusal::TooLong)?.to_bytes();
     serde_json::from_slice(&content)
         .map_err(|_| Refusal::Bad("the body is not the JSON that this URL expects"))
 }

@@ -41,21 +41,21 @@ pub struct Statement {
     /// Format of this record.
     pub version: u8,
     pub home: HomeName,
-    /// The vault it is for: one friend can't replay it to another.
+    /// The vault that the statement is for, so that one friend can't replay it to another.
     pub vault: HomeName,
     pub generation: u64,
-    /// Rises with every statement to this vault, so that nobody can replay an old one.
+    /// The number rises with every statement to this vault, so that nobody can replay an old one.
     pub number: u64,
     /// Folder of the repository, empty for the one at the top.
     pub folder: String,
     pub says: StatementBody,
-    /// Only for a deletion list.
+    /// Only a deletion list has a scope.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scope: Option<DeletionScope>,
 }
 
 impl Statement {
-    /// A statement about the home itself, and so about no repository.
+    /// Returns a statement about the home itself, and so about no repository.
     pub(crate) fn about_home(
         between: &HomeAndVault,
         generation: u64,
@@ -72,7 +72,7 @@ impl Statement {
 pub struct DeletionScope {
     /// The fingerprint of the listing that the list was computed from. Whatever came later may need its blobs.
     pub listing: String,
-    /// The home gives the repository up: its last snapshot may go, and the repository itself once it is empty.
+    /// Whether the home gives the repository up: its last snapshot may go, and the repository itself once it is empty.
     #[serde(default)]
     pub abandons: bool,
 }
@@ -91,7 +91,7 @@ pub enum StatementBody {
     Head(Head),
     /// The generation in this statement is the only one: a home of an earlier generation is superseded.
     Mine {
-        /// When it began, in ms since the Unix epoch; 0 is unknown.
+        /// When the generation began, in milliseconds since the Unix epoch, or 0 if that is unknown.
         since: u64,
     },
     /// The home has a new recovery kit: from now on it uses these keys.
@@ -101,7 +101,7 @@ pub enum StatementBody {
 /// Why a signed statement is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
-    /// Another key signed it, or the text was changed.
+    /// Another key signed the statement, or its text was changed.
     #[error("the signature does not match this home's key and this text")]
     Signature,
     #[error("the statement can't be read: {0}")]
@@ -129,7 +129,7 @@ impl Signer {
     pub fn sign(&self, statement: &Statement) -> Result<SignedStatement, SignatureError> {
         let statement =
             serde_json::to_string(statement).map_err(|e| SignatureError::Unreadable(e.to_string()))?;
-        let signature = BASE64_STANDARD.encode(self.0.sign(&covered(&statement)));
+        let signature = BASE64_STANDARD.encode(self.0.sign(&signed_bytes(&statement)));
         Ok(SignedStatement { statement, signature })
     }
 }
@@ -139,8 +139,9 @@ impl HomeKey {
     pub fn verify(&self, signed: &SignedStatement) -> Result<Statement, SignatureError> {
         let signature = BASE64_STANDARD.decode(&signed.signature).map_err(|_| SignatureError::Signature)?;
         UnparsedPublicKey::new(&ED25519, self.0)
-            .verify(&covered(&signed.statement), &signature)
+            .verify(&signed_bytes(&signed.statement), &signature)
             .map_err(|_| SignatureError::Signature)?;
+
         let statement: Statement =
             serde_json::from_str(&signed.statement).map_err(|e| SignatureError::Unreadable(e.to_string()))?;
         match statement.version {
@@ -150,7 +151,7 @@ impl HomeKey {
     }
 }
 
-fn covered(statement: &str) -> Vec<u8> {
+fn signed_bytes(statement: &str) -> Vec<u8> {
     [DOMAIN, statement.as_bytes()].concat()
 }
 
@@ -171,14 +172,18 @@ mod tests {
             says: StatementBody::Delete(vec![(BlobKind::Data, BlobName::of(b"x"))]),
             scope: None,
         };
+
         let signed = signer.sign(&statement).unwrap();
         assert_eq!(signer.public().verify(&signed), Ok(statement.clone()));
+
         let other = Signer::from_seed(&[8; 32]).unwrap().public();
         assert_eq!(other.verify(&signed), Err(SignatureError::Signature));
+
         let mut changed = signed.clone();
         changed.statement = changed.statement.replace("\"number\":9", "\"number\":8");
         assert_ne!(changed.statement, signed.statement);
         assert_eq!(signer.public().verify(&changed), Err(SignatureError::Signature));
+
         let newer = signer.sign(&Statement { version: 2, ..statement }).unwrap();
         assert_eq!(signer.public().verify(&newer), Err(SignatureError::Version(2)));
         assert!(!format!("{signer:?}").contains("07, 07"));

@@ -1,11 +1,13 @@
 //! What a vault and restic have to know about spread repositories, whose packs are stored as shares.
 
-/// The length of a share's header, bytes.
+/// The length of a share's header, in bytes.
+#[deprecated = "HEADER=>HEADER_BYTES"]
 pub const HEADER: usize = 64;
-/// The part of the header before its hash.
+/// The length of the header's fields, which come before its hash, in bytes.
+#[deprecated = "FIELDS=>FIELDS_BYTES"]
 pub const FIELDS: usize = 32;
 
-/// Packs that are sent at the same time. Each is in memory with its shares.
+/// How many packs are sent at the same time. Each is in memory with its shares.
 pub const PACKS_AT_ONCE: usize = 2;
-/// Packs that are fetched at the same time. One more, so that the lines are busy while another is handed on.
+/// How many packs are fetched at the same time. The extra one keeps the connections busy while a pack is handed on.
 pub const READS_AT_ONCE: usize = PACKS_AT_ONCE + 1;

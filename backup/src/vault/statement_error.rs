@@ -11,24 +11,24 @@ pub enum StatementError {
     /// The signature or the form is wrong.
     #[error(transparent)]
     NotBelieved(#[from] SignatureError),
-    /// It names another home or another vault.
+    /// The statement names another home or another vault.
     #[error("this statement is from `{home}` to `{vault}`")]
     Elsewhere { home: String, vault: String },
-    /// It is from another generation of the home than the confirmed one.
+    /// The statement is from another generation of the home than the confirmed one.
     #[error("another copy of the home is confirmed here: the friend must confirm this one's recovery")]
     Generation {
         given: u64,
         /// The confirmed generation.
         believed: u64,
     },
-    /// It repeats an earlier statement, or a later one was accepted already.
+    /// The statement repeats an earlier one, or a later one was accepted already.
     #[error("statement {given} is not after the last one, {last}")]
     Stale {
         given: u64,
         /// Number of the last accepted statement.
         last: u64,
     },
-    /// For example a head that was sent to the URL of the deletions.
+    /// The statement was sent to the wrong URL, such as a head to that of the deletions.
     #[error("this kind of statement is not accepted at this URL")]
     Misplaced,
     /// The folder does not exist, or nothing that the list names does.
@@ -38,7 +38,7 @@ pub enum StatementError {
     TooMany,
     #[error("a deletion list can't name locks: delete them directly")]
     Locks,
-    /// A backup has begun since, and may need what the list names.
+    /// A backup has begun since the list was computed, and may need what it names.
     #[error("the repository has changed since the list was computed")]
     Changed,
     #[error("too many deletion lists wait already")]
@@ -65,8 +65,8 @@ pub enum StatementError {
 impl StatementError {
     /// Reads the number of the last accepted statement from the text of a `Stale` refusal. Homes of all versions parse
     /// this text, so it must not change.
-    pub(crate) fn last_number_in(words: &str) -> Option<u64> {
-        words.split_once(" is not after the last one, ")?.1.trim().parse().ok()
+    pub(crate) fn last_number_in(text: &str) -> Option<u64> {
+        text.split_once(" is not after the last one, ")?.1.trim().parse().ok()
     }
 
     pub(crate) fn status(&self) -> StatusCode {

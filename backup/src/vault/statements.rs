@@ -17,12 +17,13 @@ use std::collections::BTreeSet;
 use std::io;
 use thermidor_model::name::HomeName;
 
-/// Bytes of a head, which is stored beside the quota: that many for each stored file, and that many more.
+/// A head is stored beside the quota, so its length is limited to this many bytes for each stored file, plus
+/// `HEAD_BYTES_BASE`.
 const HEAD_BYTES_PER_FILE: u64 = 80;
-const HEAD_BYTES_LEAST: u64 = 16 << 10;
+const HEAD_BYTES_BASE: u64 = 16 << 10;
 
 impl FriendSpace {
-    /// Accepts a deletion list or a cancellation. `now` is ms since the Unix epoch, `uptime` is in ms.
+    /// Accepts a deletion list or a cancellation. `now` is a Unix time; it and `uptime` are in milliseconds.
     pub fn accept_deletions(
         &self,
         signed: SignedStatement,
@@ -34,16 +35,20 @@ impl FriendSpace {
         let statement = self.verify(&signed, vault)?;
         let folder = folder_of(&statement)?;
         let last = self.check_number(&signed, &statement)?;
+
         match &statement.says {
             StatementBody::Delete(named) => {
-                if self.state().waiting.lists.contains_key(&statement.number) {
-                    return Ok(()); // a retry
+                let is_retry = self.state().waiting.lists.contains_key(&statement.number);
+                if is_retry {
+                    return Ok(());
                 }
-                // Until the blobs are hidden: a backup that begins meanwhile must not find them.
+
+                // The lock is held until the blobs are hidden: a backup that begins meanwhile must not find them.
                 let _nothing_arrives = self.arrivals.write();
-                let list = self.list(&statement, &folder, named, signed, now)?;
+                let list = self.build_list(&statement, &folder, named, signed, now)?;
                 self.save_last(last)?;
-                self.disk.write_record(&list.record(), &json(&list)?)?;
+                self.disk.write_record(&list.record(), &to_json(&list)?)?;
+
                 let blobs = list.blobs.len();
                 let bytes = list.bytes();
                 let number = list.number;
@@ -87,21 +92,24 @@ impl FriendSpace {
         if !self.disk.has_repository(folder) {
             return Err(Refusal::NotFound);
         }
+
         let books = self.state().books.clone();
-        let longest = HEAD_BYTES_LEAST + (books.files + books.waiting_files) * HEAD_BYTES_PER_FILE;
+        let longest = HEAD_BYTES_BASE + (books.files + books.waiting_files) * HEAD_BYTES_PER_FILE;
         if signed.statement.len() as u64 > longest {
             return Err(StatementError::HeadTooLong.into());
         }
+
         let last = self.check_number(&signed, &statement)?;
         self.save_last(last)?;
+        // The first head of a new kit makes its keys visible in every view of the past.
         if self.is_by_another_kit(folder)? {
             let keys = head.blobs.get(&BlobKind::Keys).cloned().unwrap_or_default();
-            self.disk.write_record(&past_keys_record(folder), &json(&keys)?)?;
+            self.disk.write_record(&past_keys_record(folder), &to_json(&keys)?)?;
             let mut state = self.state();
             state.past_keys.retain(|item| item.folder != *folder);
             state.past_keys.extend(keys_of(folder, keys));
         }
-        Ok(self.disk.write_record(&head_record(folder), &json(&signed)?)?)
+        Ok(self.disk.write_record(&head_record(folder), &to_json(&signed)?)?)
     }
 
     /// Whether the last stored head was signed with an earlier kit than the one that is confirmed now.
@@ -124,21 +132,22 @@ impl FriendSpace {
         if !matches!(statement.says, StatementBody::Mine { .. }) || folder_of(&statement)? != Folder::ROOT {
             return Err(StatementError::Misplaced.into());
         }
-        Ok(self.disk.write_record(GENERATION, &json(signed)?)?)
+        Ok(self.disk.write_record(GENERATION_RECORD, &to_json(signed)?)?)
     }
 
-    /// That claim, if there is one.
+    /// Returns the stored claim about the generation.
     pub fn generation(&self) -> Result<Vec<u8>, Refusal> {
-        self.disk.read_record(GENERATION)?.ok_or(Refusal::NotFound)
+        self.disk.read_record(GENERATION_RECORD)?.ok_or(Refusal::NotFound)
     }
 
-    /// Accepts the announcement that the home's kit was replaced. It is a claim until a person here has confirmed it,
-    /// and kept in memory only, since the home repeats it.
+    /// Accepts the announcement that the home's kit was replaced. The announcement is only a claim until a person here
+    /// has confirmed it. It is kept in memory only, since the home repeats it.
     pub fn accept_new_kit(&self, announcement: &Announcement, vault: &HomeName) -> Result<(), Refusal> {
         let statement = self.verify(&announcement.old, vault)?;
         if folder_of(&statement)? != Folder::ROOT {
             return Err(StatementError::Misplaced.into());
         }
+
         let new = announcement
             .new_keys(&statement)
             .map_err(StatementError::from)?
@@ -149,8 +158,9 @@ impl FriendSpace {
     }
 
     /// All deletion lists that wait, as JSON.
+    #[deprecated = "announced=>deletion_lists_json"]
     pub fn announced(&self) -> Result<Vec<u8>, Refusal> {
-        Ok(json(&self.state().waiting.lists.values().collect::<Vec<_>>())?)
+        Ok(to_json(&self.state().waiting.lists.values().collect::<Vec<_>>())?)
     }
 
     /// Cancels the deletion of a blob that was sent again.
@@ -158,17 +168,22 @@ impl FriendSpace {
         if self.state().waiting.since(item).is_none() {
             return Ok(());
         }
+
         let _turn = self.turn.lock();
         let Some(mut list) = self.state().waiting.list_of(item).cloned() else { return Ok(()) };
-        // It may have been deleted since it was compared.
+
+        // The blob may have been deleted since it was compared.
         let size = self.disk.file_info(item)?.ok_or(Refusal::NotFound)?.size;
+        // The blob must fit into the quota again. That is tried on copies, which reserve nothing.
         let allowed = self.terms().allowance(item.kind());
         let mut state = self.state();
         state.books.clone().reserve(size, false, allowed.bytes)?;
         state.books.clone().reserve_file(false, allowed.files)?;
         drop(state);
+
+        // The list is replaced by one without this blob.
         list.blobs.retain(|(kind, name, _)| item.blob != Some((*kind, *name)));
-        self.disk.write_record(&list.record(), &json(&list)?)?;
+        self.disk.write_record(&list.record(), &to_json(&list)?)?;
         state = self.state();
         let state = &mut *state;
         state.waiting.cancel(list.number, &mut state.books);
@@ -176,16 +191,19 @@ impl FriendSpace {
         Ok(())
     }
 
-    /// Counts the waiting up to an uptime in ms and carries out what is due; returns the lists that are done.
+    /// Counts the waiting up to an uptime in milliseconds and carries out what is due. Returns the lists that are
+    /// done.
     pub fn run_due_deletions(&self, uptime: u64) -> io::Result<Vec<DeletionList>> {
         let _turn = self.turn.lock();
         let keep = self.terms().keep;
-        let grown = self.state().waiting.advance(uptime);
+
+        let to_save = self.state().waiting.advance(uptime);
         let (due, waiting): (Vec<DeletionList>, Vec<DeletionList>) =
             self.state().waiting.lists.values().cloned().partition(|list| list.is_due(keep));
-        for list in waiting.iter().filter(|list| grown.contains(&list.number)) {
-            self.disk.write_record(&list.record(), &json(list)?)?;
+        for list in waiting.iter().filter(|list| to_save.contains(&list.number)) {
+            self.disk.write_record(&list.record(), &to_json(list)?)?;
         }
+
         for list in &due {
             for (item, size) in list.items() {
                 self.disk.remove(&item)?;
@@ -193,7 +211,10 @@ impl FriendSpace {
                 let state = &mut *state;
                 state.waiting.record_deleted(&item, size, &mut state.books);
             }
-            if let Some(folder) = list.repository().filter(|_| list.abandons) {
+
+            if let Some(folder) = list.repository()
+                && list.abandons
+            {
                 self.remove_if_empty(&folder)?;
             }
             self.disk.remove_record(&list.record())?;
@@ -203,13 +224,13 @@ impl FriendSpace {
         Ok(due)
     }
 
-    /// Whether a key remains in the repository after those blobs are deleted.
+    /// Whether a key remains in the repository after the blobs in `gone` are deleted.
     fn keeps_a_key(&self, folder: &Folder, gone: &[(BlobKind, BlobName, u64)]) -> io::Result<bool> {
         let mut remains = false;
         self.disk.list(folder, BlobKind::Keys, &mut |name, _| {
             let item = Item { folder: folder.clone(), blob: Some((BlobKind::Keys, name)) };
-            let goes = gone.iter().any(|(kind, blob, _)| *kind == BlobKind::Keys && *blob == name);
-            remains |= !goes && self.state().waiting.since(&item).is_none();
+            let is_deleted = gone.iter().any(|(kind, blob, _)| *kind == BlobKind::Keys && *blob == name);
+            remains |= !is_deleted && self.state().waiting.since(&item).is_none();
             Ok(())
         })?;
         Ok(remains)
@@ -218,6 +239,7 @@ impl FriendSpace {
     fn verify(&self, signed: &SignedStatement, vault: &HomeName) -> Result<Statement, StatementError> {
         let terms = self.terms();
         let statement = terms.key.ok_or(StatementError::NoKey)?.verify(signed)?;
+
         if statement.home != self.friend || statement.vault != *vault {
             let home = statement.home.to_string();
             let vault = statement.vault.to_string();
@@ -232,7 +254,7 @@ impl FriendSpace {
         Ok(statement)
     }
 
-    /// Accepts a new statement, or a retry of the last one, whose answer may have been lost.
+    /// Accepts a new statement, or a retry of the last one, whose response may have been lost.
     fn check_number(
         &self,
         signed: &SignedStatement,
@@ -248,12 +270,13 @@ impl FriendSpace {
     }
 
     fn save_last(&self, last: LastStatement) -> Result<(), Refusal> {
-        self.disk.write_record(PendingDeletions::LAST, &json(&last)?)?;
+        self.disk.write_record(PendingDeletions::LAST, &to_json(&last)?)?;
         self.state().waiting.last = last;
         Ok(())
     }
 
-    fn list(
+    /// Checks a deletion statement against the repository and the agreed limits, and returns the list that is to wait.
+    fn build_list(
         &self,
         statement: &Statement,
         folder: &Folder,
@@ -275,34 +298,39 @@ impl FriendSpace {
         {
             return Err(StatementError::Changed.into());
         }
+
         let abandons = statement.scope.as_ref().is_some_and(|scope| scope.abandons);
         let named: BTreeSet<_> = named.iter().copied().collect();
-        let mut weight = DeletionSize::default();
+        // Blobs that are missing, or that wait already, are left out.
+        let mut size = DeletionSize::default();
         let mut blobs = Vec::new();
         for (kind, name) in named {
             let item = Item { folder: folder.clone(), blob: Some((kind, name)) };
-            let Some(found) = self.disk.file_info(&item)? else { continue };
+            let Some(info) = self.disk.file_info(&item)? else { continue };
             if self.state().waiting.since(&item).is_some() {
                 continue;
             }
-            weight.bytes += found.size;
-            weight.snapshots += u64::from(kind == BlobKind::Snapshots && !abandons);
-            blobs.push((kind, name, found.size));
+            size.bytes += info.size;
+            size.snapshots += u64::from(kind == BlobKind::Snapshots && !abandons);
+            blobs.push((kind, name, info.size));
         }
         if blobs.is_empty() {
             return Err(StatementError::Nothing.into());
         }
-        self.disk.list(folder, BlobKind::Snapshots, &mut |name, found| {
+
+        // The list must leave a snapshot and a key.
+        self.disk.list(folder, BlobKind::Snapshots, &mut |name, info| {
             let item = Item { folder: folder.clone(), blob: Some((BlobKind::Snapshots, name)) };
             let hidden = self.state().waiting.since(&item);
-            weight.snapshots_all += u64::from(is_shown(found.arrived, hidden, View::Live));
+            size.snapshots_all += u64::from(is_shown(info.arrived, hidden, View::Live));
             Ok(())
         })?;
         if blobs.iter().any(|(kind, _, _)| *kind == BlobKind::Keys) && !self.keeps_a_key(folder, &blobs)? {
             return Err(StatementError::EveryKey.into());
         }
+
         let mut state = self.state();
-        check_deletion_limits(weight, &state.books, &self.terms())?;
+        check_deletion_limits(size, &state.books, &self.terms())?;
         let announced = state.books.next_arrival_time(now);
         let folder = folder.as_str().to_owned();
         let version = DeletionList::VERSION;
@@ -318,8 +346,8 @@ fn folder_of(statement: &Statement) -> Result<Folder, StatementError> {
     Folder::new(&statement.folder).ok_or(StatementError::Misplaced)
 }
 
-/// Record of the claim about the generation.
-const GENERATION: &str = "generation";
+/// The name of the record that holds the claim about the generation.
+const GENERATION_RECORD: &str = "generation";
 
 fn head_record(folder: &Folder) -> String {
     format!("head-{folder}")
@@ -337,8 +365,11 @@ pub(super) fn remove_records(disk: &BlobStore, folder: &Folder) -> io::Result<()
 
 /// The keys of a folder that every view of the past contains although they arrived later.
 pub(super) fn past_keys(disk: &BlobStore, folder: &Folder) -> io::Result<impl Iterator<Item = Item> + use<>> {
-    let kept = disk.read_record(&past_keys_record(folder))?;
-    let keys = kept.map_or(Ok(BTreeSet::new()), |kept| serde_json::from_slice(&kept))?;
+    let record = disk.read_record(&past_keys_record(folder))?;
+    let keys = match record {
+        Some(record) => serde_json::from_slice(&record)?,
+        None => BTreeSet::new(),
+    };
     Ok(keys_of(folder, keys))
 }
 
@@ -347,6 +378,6 @@ fn keys_of(folder: &Folder, keys: BTreeSet<BlobName>) -> impl Iterator<Item = It
     keys.into_iter().map(move |name| Item { folder: folder.clone(), blob: Some((BlobKind::Keys, name)) })
 }
 
-fn json(value: &impl serde::Serialize) -> io::Result<Vec<u8>> {
+fn to_json(value: &impl serde::Serialize) -> io::Result<Vec<u8>> {
     Ok(serde_json::to_vec(value)?)
 }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use thermidor_model::mail::holding::HoldOffer;
 use thermidor_model::name::HomeName;
 
-/// A friend may keep one file for each that many bytes of its quota: the oldest volumes have no more inodes than that.
+/// A friend may keep one file per this many bytes of its quota: the oldest volumes have no more inodes than that.
 const BYTES_PER_FILE: u64 = 64 << 10;
-/// Files that even the smallest quota allows.
-const FILES_LEAST: u64 = 1024;
-/// Indexes may exceed the quota by this part of it: restic has to write new ones before anything can be deleted.
-const INDEX_MARGIN_PART: u64 = 32;
+/// How many files even the smallest quota allows.
+const FILE_QUOTA_MIN: u64 = 1024;
+/// Indexes may exceed the quota by a 32nd of it: restic has to write new ones before anything can be deleted.
+const INDEX_MARGIN_DIVISOR: u64 = 32;
 
 /// What a friend may keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,9 +23,9 @@ pub(super) struct Allowance {
 
 #[derive(Debug, Clone)]
 pub struct Terms {
-    /// Verifies the deletion lists and heads of the friend's home; without it the home can send neither.
+    /// The key that verifies the deletion lists and heads of the friend's home. Without it the home can send neither.
     pub key: Option<HomeKey>,
-    /// The name that the friend has for this vault, and gives in its statements; `None`: the vault's own.
+    /// The name that the friend has for this vault and gives in its statements, or `None` if it uses the vault's own.
     pub vault_name: Option<HomeName>,
     /// The confirmed generation of the friend's home; statements of any other are refused.
     pub generation: u64,
@@ -38,12 +38,12 @@ pub struct Terms {
     /// The share of all kept bytes that may wait for deletion at once, in percent.
     pub share_percent: u8,
     pub hours: TransferLimits,
-    /// The answer to its request to hold its mail; `None` refuses that.
+    /// The response to the friend's request to hold its mail. With `None`, the request is refused.
     pub hold_offer: Option<HoldOffer>,
 }
 
 impl Terms {
-    /// Deletion after two weeks and of at most half at once, at any hour, without a speed limit.
+    /// Returns terms that delete after two weeks and at most half at once, and accept uploads at any hour and speed.
     pub fn new(quota: u64) -> Self {
         Self {
             key: None,
@@ -60,13 +60,13 @@ impl Terms {
 
     /// Files that may be kept, without those that wait for deletion.
     pub fn files_max(&self) -> u64 {
-        (self.quota / BYTES_PER_FILE).max(FILES_LEAST)
+        (self.quota / BYTES_PER_FILE).max(FILE_QUOTA_MIN)
     }
 
-    /// The limits for an upload of that kind; `None` is a config.
+    /// The limits for an upload of a kind, where `None` stands for a config.
     pub(super) fn allowance(&self, kind: Option<BlobKind>) -> Allowance {
         let with_margin = |limit: u64| match kind {
-            Some(BlobKind::Index) => limit.saturating_add(limit / INDEX_MARGIN_PART),
+            Some(BlobKind::Index) => limit.saturating_add(limit / INDEX_MARGIN_DIVISOR),
             _ => limit,
         };
         Allowance { bytes: with_margin(self.quota), files: with_margin(self.files_max()) }

@@ -18,12 +18,12 @@ enum UploadDestination {
     Disk(TemporaryFile),
     /// A blob of that name exists: the upload is only hashed, to compare.
     Comparison,
-    /// Accepted and forgotten: the locks of a client that reads the past.
+    /// The upload is accepted and forgotten. This is for the locks of a client that reads the past.
     Nowhere,
 }
 
-/// What is known about a file of the upload's name. Only those of a spread backup are read: a share is not determined
-/// by its name, and a damaged file is repaired by sending it again.
+/// What is known about an existing file of the upload's name. Only the files of a spread backup are read: a share is
+/// not determined by its name, and a damaged file is repaired by sending it again.
 enum Existing {
     Unread,
     Intact(Box<ContentCheck>),
@@ -31,14 +31,16 @@ enum Existing {
 }
 
 impl Existing {
-    fn of(space: &FriendSpace, item: &Item, found: Option<FileInfo>) -> Result<Self, Refusal> {
-        let Some(found) = found.filter(|_| item.folder.is_spread() && !item.is_lock()) else {
+    fn of(space: &FriendSpace, item: &Item, info: Option<FileInfo>) -> Result<Self, Refusal> {
+        let Some(info) = info else { return Ok(Self::Unread) };
+        if !item.folder.is_spread() || item.is_lock() {
             return Ok(Self::Unread);
-        };
+        }
+
         match space.checked(item) {
             Ok(check) if check.is_right() => Ok(Self::Intact(Box::new(check))),
             Err(error) if !is_damage(&error) => Err(error.into()),
-            _ => Ok(Self::Damaged(found)),
+            _ => Ok(Self::Damaged(info)),
         }
     }
 }
@@ -46,12 +48,12 @@ impl Existing {
 pub(super) struct Upload {
     space: Arc<FriendSpace>,
     item: Item,
-    to: UploadDestination,
+    destination: UploadDestination,
     check: ContentCheck,
     existing: Existing,
     size: u64,
     reserved: u64,
-    /// Whether its file is counted, but not stored yet.
+    /// Whether the upload's file is counted, but not stored yet.
     has_reserved_file: bool,
 }
 
@@ -61,9 +63,10 @@ impl Upload {
         if !space.disk.has_repository(&item.folder) {
             return Err(Refusal::NotFound);
         }
-        let found = space.disk.file_info(&item)?;
-        let existing = Existing::of(&space, &item, found)?;
-        let to = match found {
+
+        let info = space.disk.file_info(&item)?;
+        let existing = Existing::of(&space, &item, info)?;
+        let destination = match info {
             Some(_) if item.blob.is_none() => return Err(Refusal::Exists),
             Some(_) if !matches!(existing, Existing::Damaged(_)) => UploadDestination::Comparison,
             _ => {
@@ -77,9 +80,10 @@ impl Upload {
                 UploadDestination::Disk(temporary)
             }
         };
-        let has_reserved_file = matches!(to, UploadDestination::Disk(_));
+
+        let has_reserved_file = matches!(destination, UploadDestination::Disk(_));
         let check = ContentCheck::of(&item);
-        Ok(Self { space, item, to, check, existing, size: 0, reserved: 0, has_reserved_file })
+        Ok(Self { space, item, destination, check, existing, size: 0, reserved: 0, has_reserved_file })
     }
 
     /// Starts an upload that is verified and forgotten.
@@ -89,7 +93,7 @@ impl Upload {
             existing: Existing::Unread,
             space,
             item,
-            to: UploadDestination::Nowhere,
+            destination: UploadDestination::Nowhere,
             size: 0,
             reserved: 0,
             has_reserved_file: false,
@@ -102,7 +106,8 @@ impl Upload {
         if self.item.blob.is_none() && self.size > CONFIG_MAX {
             return Err(Refusal::TooLong);
         }
-        if let UploadDestination::Disk(temporary) = &mut self.to {
+
+        if let UploadDestination::Disk(temporary) = &mut self.destination {
             let quota = self.space.terms().allowance(self.item.kind()).bytes;
             self.space.state().books.reserve(bytes.len() as u64, self.item.is_lock(), quota)?;
             self.reserved += bytes.len() as u64;
@@ -114,36 +119,45 @@ impl Upload {
     /// Ends the upload. The blob is durable when this returns without an error.
     pub fn finish(mut self, now: u64) -> Result<(), Refusal> {
         let is_right = self.check.is_right()
-            && !matches!(&self.existing, Existing::Intact(there) if there.hash() != self.check.hash());
-        match std::mem::replace(&mut self.to, UploadDestination::Nowhere) {
+            && !matches!(&self.existing, Existing::Intact(stored) if stored.hash() != self.check.hash());
+
+        match std::mem::replace(&mut self.destination, UploadDestination::Nowhere) {
             UploadDestination::Comparison if !is_right => Err(Refusal::Exists),
             _ if !is_right => Err(Refusal::WrongHash),
             UploadDestination::Nowhere => Ok(()),
             UploadDestination::Comparison => self.confirm_existing(),
-            UploadDestination::Disk(temporary) => {
-                let arrived = match self.existing {
-                    // Views of the past keep the file.
-                    Existing::Damaged(found) => self.remove_damaged().map(|()| found.arrived)?,
-                    _ => self.space.state().books.next_arrival_time(now),
-                };
-                let is_stored = {
-                    let _arriving = self.space.arrivals.read();
-                    self.space.disk.persist(temporary, &self.item, arrived)?
-                };
-                if is_stored {
-                    self.end_reservation(true);
-                    if matches!(self.item.blob, Some((BlobKind::Snapshots, _))) {
-                        let mut state = self.space.state();
-                        state.newest = state.newest.max(arrived);
-                    }
-                    Ok(())
-                } else if self.item.blob.is_none() {
-                    Err(Refusal::Exists)
-                } else {
-                    // Another upload of the same bytes was faster.
-                    self.confirm_existing()
-                }
+            UploadDestination::Disk(temporary) => self.store(temporary, now),
+        }
+    }
+
+    /// Gives the verified upload its final name, and counts it as stored.
+    fn store(&mut self, temporary: TemporaryFile, now: u64) -> Result<(), Refusal> {
+        let arrived = match self.existing {
+            // A repaired file keeps its time of arrival, so that views of the past keep the file.
+            Existing::Damaged(info) => {
+                self.remove_damaged()?;
+                info.arrived
             }
+            _ => self.space.state().books.next_arrival_time(now),
+        };
+
+        let is_stored = {
+            let _arriving = self.space.arrivals.read();
+            self.space.disk.persist(temporary, &self.item, arrived)?
+        };
+
+        if is_stored {
+            self.end_reservation(true);
+            if matches!(self.item.blob, Some((BlobKind::Snapshots, _))) {
+                let mut state = self.space.state();
+                state.newest = state.newest.max(arrived);
+            }
+            Ok(())
+        } else if self.item.blob.is_none() {
+            Err(Refusal::Exists)
+        } else {
+            // Another upload of the same bytes was faster.
+            self.confirm_existing()
         }
     }
 
@@ -151,15 +165,15 @@ impl Upload {
     fn remove_damaged(&self) -> Result<(), Refusal> {
         self.space.cancel_deletion(&self.item)?;
         let _turn = self.space.turn.lock();
-        let found = self.space.disk.file_info(&self.item)?;
-        if let Existing::Damaged(found) = Existing::of(&self.space, &self.item, found)? {
+        let info = self.space.disk.file_info(&self.item)?;
+        if let Existing::Damaged(info) = Existing::of(&self.space, &self.item, info)? {
             self.space.disk.remove(&self.item)?;
-            self.space.state().books.removed(found.size, false);
+            self.space.state().books.removed(info.size, false);
         }
         Ok(())
     }
 
-    /// The blob exists already. If it waits for deletion, the deletion is cancelled.
+    /// Makes the existing blob durable, and cancels its deletion if it waits for one.
     fn confirm_existing(&self) -> Result<(), Refusal> {
         self.space.disk.sync_item(&self.item)?;
         self.space.cancel_deletion(&self.item)

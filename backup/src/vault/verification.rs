@@ -23,29 +23,32 @@ pub(crate) struct VerifyReply {
 }
 
 impl FriendSpace {
-    /// A blob that is missing or can't be read is not intact.
-    pub fn verify_blob(&self, folder: &Folder, asked: VerifyRequest) -> Result<VerifyReply, Refusal> {
-        let item = Item { folder: folder.clone(), blob: Some((asked.kind, asked.name)) };
+    /// Compares a blob with its name. A blob that is missing or can't be read is not intact.
+    pub fn verify_blob(&self, folder: &Folder, request: VerifyRequest) -> Result<VerifyReply, Refusal> {
+        let item = Item { folder: folder.clone(), blob: Some((request.kind, request.name)) };
         match self.checked(&item) {
             Ok(check) => Ok(VerifyReply { intact: check.is_right() }),
             Err(error) if is_damage(&error) => {
-                tracing::warn!(friend = %self.friend, %folder, name = %asked.name, %error, "can't read a blob");
+                tracing::warn!(friend = %self.friend, %folder, name = %request.name, %error, "can't read a blob");
                 Ok(VerifyReply { intact: false })
             }
             Err(error) => Err(error.into()),
         }
     }
 
+    #[deprecated = "checked=>check_content"]
     pub fn checked(&self, item: &Item) -> io::Result<ContentCheck> {
         let (mut file, _) = self.disk.open_item(item)?;
         let mut check = ContentCheck::of(item);
-        let mut piece = vec![0; 64 << 10];
+
+        let mut chunk = vec![0; 64 << 10];
         loop {
-            match file.read(&mut piece)? {
+            match file.read(&mut chunk)? {
                 0 => break,
-                length => check.update(&piece[..length]),
+                length => check.update(&chunk[..length]),
             }
         }
+
         // A whole repository is read this way, and should not push everything else out of the page cache.
         fadvise(&file, 0, None, Advice::DontNeed)?;
         Ok(check)
@@ -95,7 +98,7 @@ impl ContentCheck {
         self.hash.update(bytes);
     }
 
-    /// Equal for equal files.
+    /// Returns a hash that is equal for equal files.
     pub fn hash(&self) -> BlobName {
         BlobName::digest(self.hash.clone().finish())
     }

@@ -11,23 +11,24 @@ use tokio::time::Sleep;
 #[derive(Debug)]
 pub(super) struct WriteTimeout<IO> {
     io: IO,
-    limit: Duration,
-    waiting: Option<Pin<Box<Sleep>>>,
+    timeout: Duration,
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl<IO> WriteTimeout<IO> {
-    pub fn new(io: IO, limit: Duration) -> Self {
-        Self { io, limit, waiting: None }
+    pub fn new(io: IO, timeout: Duration) -> Self {
+        Self { io, timeout, deadline: None }
     }
 
-    fn bound<T>(&mut self, polled: Poll<io::Result<T>>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+    fn with_timeout<T>(&mut self, polled: Poll<io::Result<T>>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         if polled.is_ready() {
-            self.waiting = None;
+            self.deadline = None;
             return polled;
         }
-        let limit = self.limit;
-        let waiting = self.waiting.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
-        waiting.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+
+        let timeout = self.timeout;
+        let deadline = self.deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
+        deadline.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
@@ -44,17 +45,17 @@ impl<IO: AsyncRead + Unpin> AsyncRead for WriteTimeout<IO> {
 impl<IO: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<IO> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.io).poll_write(cx, buf);
-        self.bound(polled, cx)
+        self.with_timeout(polled, cx)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.io).poll_flush(cx);
-        self.bound(polled, cx)
+        self.with_timeout(polled, cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.io).poll_shutdown(cx);
-        self.bound(polled, cx)
+        self.with_timeout(polled, cx)
     }
 
     fn poll_write_vectored(
@@ -63,7 +64,7 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for WriteTimeout<IO> {
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.io).poll_write_vectored(cx, bufs);
-        self.bound(polled, cx)
+        self.with_timeout(polled, cx)
     }
 
     fn is_write_vectored(&self) -> bool {

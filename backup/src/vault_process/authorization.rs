@@ -1,4 +1,4 @@
-//! Decides who a caller is and what it may do, by its key and its generation. Pure.
+//! Decides who a caller is and what it may do, by its key and its generation. Nothing here does I/O.
 
 use super::config::VaultConfig;
 use crate::vault::Caller;
@@ -13,7 +13,8 @@ pub struct Access {
     pub friend: HomeName,
     /// The generation of the friend that a person here has confirmed.
     pub believed: u64,
-    /// The friend shows a higher generation than the confirmed one: until a person confirms it, it may only read.
+    /// Whether the friend may only read, because it shows a higher generation than the confirmed one, or
+    /// `RECOVERING_GENERATION`.
     pub read_only: bool,
 }
 
@@ -24,7 +25,7 @@ impl Access {
     }
 }
 
-/// Why a home may not use the vault. It is sent the text.
+/// Why a home may not use the vault. The error's text is sent to that home.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AccessRefusal {
     #[error("this is {0}'s own vault: it works, and only friends may use it")]
@@ -35,7 +36,7 @@ pub enum AccessRefusal {
     Outlived { confirmed: u64, claimed: u64 },
 }
 
-/// Finds the friend with that key.
+/// Finds the friend with this key, and decides what it may do.
 pub fn authorize(config: &VaultConfig, key: TransportKey, generation: u64) -> Result<Access, AccessRefusal> {
     let Some((friend, agreed)) = config.friend_with(key) else {
         if config.transport().is_some_and(|own| own.public() == key) {
@@ -43,17 +44,20 @@ pub fn authorize(config: &VaultConfig, key: TransportKey, generation: u64) -> Re
         }
         return Err(AccessRefusal::Stranger(config.home.clone()));
     };
+
     // A home that is being recovered from its kit does not know its generation before it has read its backups.
-    let unknown = generation == RECOVERING_GENERATION;
-    if generation < agreed.generation && !unknown {
+    let is_recovering = generation == RECOVERING_GENERATION;
+    if generation < agreed.generation && !is_recovering {
         return Err(AccessRefusal::Outlived { confirmed: agreed.generation, claimed: generation });
     }
+
     let friend = friend.clone();
     let believed = agreed.generation;
-    Ok(Access { friend, believed, read_only: generation > believed || unknown })
+    Ok(Access { friend, believed, read_only: generation > believed || is_recovering })
 }
 
-/// The friend, if it shows an earlier generation than the confirmed one: it is sent the claim of the later one.
+/// Returns the friend if it shows an earlier generation than the confirmed one. Such a friend is sent the claim of the
+/// later generation.
 pub fn friend_of_earlier_generation(
     config: &VaultConfig,
     key: TransportKey,
@@ -90,20 +94,23 @@ mod tests {
         };
         let name = |name: &str| HomeName::new(name).unwrap();
         let config = VaultConfig::new(name("alice"), 1, &own, [(name("bob"), agreed)].into());
-        let judged = |read_only| Ok(Access { friend: name("bob"), believed: 3, read_only });
-        assert_eq!(authorize(&config, bob, 3), judged(false));
-        assert_eq!(authorize(&config, bob, 4), judged(true));
+
+        let access = |read_only| Ok(Access { friend: name("bob"), believed: 3, read_only });
+        assert_eq!(authorize(&config, bob, 3), access(false));
+        assert_eq!(authorize(&config, bob, 4), access(true));
         assert_eq!(
-            judged(true),
+            access(true),
             authorize(&config, bob, RECOVERING_GENERATION),
             "it does not know its generation before it has read its backups"
         );
+
         let low = authorize(&config, bob, 2).unwrap_err().to_string();
         assert!(low.contains("recovered or rescued elsewhere"), "{low}");
         assert_eq!(friend_of_earlier_generation(&config, bob, 2), Some(name("bob")));
         for (key, generation) in [(bob, 3), (bob, 4), (bob, RECOVERING_GENERATION), (other, 1)] {
             assert_eq!(friend_of_earlier_generation(&config, key, generation), None);
         }
+
         assert_eq!(
             authorize(&config, other, 3).unwrap_err().to_string(),
             "alice lends no space to this home (or no longer does): pair the homes again"

@@ -1,5 +1,5 @@
-//! The configuration that the daemon writes for the vault: this home, its friends, and what was agreed with each. One
-//! file that only root can read, replaced by a rename.
+//! The configuration that the daemon writes for the vault: this home, its friends, and what was agreed with each. It
+//! is one file that only root can read, and is replaced by a rename.
 
 use crate::vault::{HomeKey, Terms, TransferLimits, Window};
 use base64::Engine;
@@ -19,15 +19,16 @@ use thermidor_transport::{TransportKey, TransportKeyPair};
 use zeroize::Zeroizing;
 
 const FILE: &str = "vault.json";
+
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct VaultConfig {
     /// Format of this record.
     pub version: u8,
     pub home: HomeName,
     pub generation: u64,
-    /// Seed of the transport key, base64. Secret.
+    /// The secret seed of the transport key, in base64.
     seed: String,
-    /// Seed of the previous kit's key, as long as a friend expects that one. Secret.
+    /// The secret seed of the previous kit's key, as long as a friend expects that key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     seed_before: Option<String>,
     /// The homes that are lent space.
@@ -35,10 +36,10 @@ pub struct VaultConfig {
     /// Homes whose data is to be deleted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub gone: BTreeSet<HomeName>,
-    /// For the friends whose mail this home has agreed to hold.
+    /// The offers for the friends whose mail this home has agreed to hold.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hold_offers: BTreeMap<HomeName, HoldOffer>,
-    /// The homes whose gateway this one is. Only those among `friends` count.
+    /// The homes for which this home is a gateway. Only those among `friends` count.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passes: BTreeMap<HomeName, Passage>,
 }
@@ -57,25 +58,25 @@ impl std::fmt::Debug for VaultConfig {
 /// A friend and its terms.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FriendConfig {
-    /// The key of its TLS certificate.
+    /// The key of the friend's TLS certificate.
     pub transport: TransportKey,
-    /// The key it signs with.
+    /// The key that the friend signs with.
     pub key: HomeKey,
     /// The generation that a person here has confirmed.
     pub generation: u64,
     pub quota: u64,
-    /// How long a blob stays after its deletion was announced, in s.
+    /// How long a blob stays after its deletion was announced.
     pub keep_s: u64,
     /// Bytes per second that the vault accepts; `None` is unlimited.
     pub up: Option<u64>,
-    /// The same by spans of the day.
+    /// Further limits like `up`, each for a span of the day.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub up_by_hours: Vec<UploadLimit>,
     /// Bytes per second that the vault sends; `None` is unlimited.
     pub down: Option<u64>,
-    /// When it may send: from and to, in minutes of the day; empty is always.
+    /// When the friend may send, as start and end in minutes of the day. Without any window it may always send.
     pub windows: Vec<(u16, u16)>,
-    /// What it calls this home, if not by its own name.
+    /// What the friend calls this home, if not by the home's own name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls_us: Option<HomeName>,
 }
@@ -151,7 +152,7 @@ impl VaultConfig {
         self.passes.iter().filter_map(terms).collect()
     }
 
-    /// Whether a friend knows this home by that name, and this home passes nothing on to another one of that name.
+    /// Whether a friend knows this home by `name`, and this home is not the gateway of another home of that name.
     pub(super) fn is_called(&self, name: &str) -> bool {
         self.friends.keys().any(|friend| self.name_at(friend).as_str() == name)
             && !self.passes.keys().any(|passed| passed.as_str() == name)
@@ -166,12 +167,13 @@ impl VaultConfig {
         self.friends.get(friend).and_then(|agreed| agreed.calls_us.as_ref()).unwrap_or(&self.home)
     }
 
-    /// `None` if the seed is invalid.
+    /// Returns this home's transport key, or `None` if the seed is invalid.
     pub fn transport(&self) -> Option<TransportKeyPair> {
         TransportKeyPair::from_base64(&self.seed)
     }
 
-    /// All keys that friends may expect; the first is shown to callers that ask for none. `None` if a seed is invalid.
+    /// Returns all keys that friends may expect, or `None` if a seed is invalid. The first key is shown to callers
+    /// that name none.
     pub(super) fn transports(&self) -> Option<Vec<TransportKeyPair>> {
         self.seed_before.iter().chain([&self.seed]).map(|seed| TransportKeyPair::from_base64(seed)).collect()
     }
@@ -184,7 +186,7 @@ impl VaultConfig {
     }
 }
 
-/// Hash of the last file that was read, to notice changes.
+/// Notices changes of the configuration, by the hash of the last file that was read.
 #[derive(Default)]
 pub(super) struct ConfigWatcher(Option<blake3::Hash>);
 
@@ -194,10 +196,12 @@ impl ConfigWatcher {
         let path = folder.join(FILE);
         let text = read_if_there(&path).map_err(|e| ConfigError::Io(path.clone(), e))?;
         let Some(text) = text.map(Zeroizing::new) else { return Ok(None) };
+
         let hash = blake3::hash(&text);
         if self.0.replace(hash) == Some(hash) {
             return Ok(None);
         }
+
         let config: VaultConfig =
             serde_json::from_slice(&text).map_err(|e| ConfigError::Unreadable(path.clone(), e))?;
         match config.version {
@@ -235,25 +239,29 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let key = TransportKeyPair::from_seed(Zeroizing::new([7; 32])).unwrap();
         let mut config = VaultConfig::new(HomeName::new("alice").unwrap(), 1, &key, BTreeMap::new());
-        let mut seen = ConfigWatcher::default();
-        assert_eq!(seen.read_if_changed(dir.path()).unwrap(), None);
+        let mut watcher = ConfigWatcher::default();
+
+        assert_eq!(watcher.read_if_changed(dir.path()).unwrap(), None);
         assert!(config.write(dir.path()).unwrap());
         assert!(!config.write(dir.path()).unwrap());
-        assert_eq!(seen.read_if_changed(dir.path()).unwrap().as_ref(), Some(&config));
-        assert_eq!(seen.read_if_changed(dir.path()).unwrap(), None);
+        assert_eq!(watcher.read_if_changed(dir.path()).unwrap().as_ref(), Some(&config));
+        assert_eq!(watcher.read_if_changed(dir.path()).unwrap(), None);
         assert_eq!(config.transport().unwrap().public(), key.public());
         let mode = fs::metadata(dir.path().join(FILE)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
+
         config.generation = 2;
         assert!(config.write(dir.path()).unwrap());
-        assert_eq!(seen.read_if_changed(dir.path()).unwrap().unwrap().generation, 2);
+        assert_eq!(watcher.read_if_changed(dir.path()).unwrap().unwrap().generation, 2);
+
         let config = config.with_removed_homes([HomeName::new("bob").unwrap()].into());
         assert!(config.write(dir.path()).unwrap());
-        assert_eq!(seen.read_if_changed(dir.path()).unwrap(), Some(config.clone()));
+        assert_eq!(watcher.read_if_changed(dir.path()).unwrap(), Some(config.clone()));
+
         // An invalid file is reported once, and the previous configuration stays.
         fs::write(dir.path().join(FILE), "{").unwrap();
-        assert!(matches!(seen.read_if_changed(dir.path()), Err(ConfigError::Unreadable(..))));
-        assert_eq!(seen.read_if_changed(dir.path()).unwrap(), None);
+        assert!(matches!(watcher.read_if_changed(dir.path()), Err(ConfigError::Unreadable(..))));
+        assert_eq!(watcher.read_if_changed(dir.path()).unwrap(), None);
         assert!(!format!("{config:?}").contains(&config.seed[..]), "{config:?}");
     }
 }

@@ -1,10 +1,10 @@
-//! The vault's listeners: for friends, for the clients of closed homes, and for the daemon's questions; and the way to
-//! the daemon for homes that pair or ask for work.
+//! The vault's listeners: for friends, for the clients of closed homes, and for the daemon's status requests. Homes
+//! that pair or request work are forwarded to the daemon.
 
 use super::authorization::{Access, authorize, friend_of_earlier_generation};
 use super::purge::RemovedData;
 use super::status::{AnnouncedStatus, FriendStatus, Status};
-use super::{ActiveConfig, PAIRING_SOCKET, PATIENCE, WORK_SOCKET};
+use super::{ActiveConfig, HANDSHAKE_TIMEOUT, PAIRING_SOCKET, WORK_SOCKET};
 use crate::vault::{DeletionList, SignedStatement, Vault};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -27,33 +27,36 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 
-/// Connections of all callers at the same time, with the idle lines of closed homes; more wait in the kernel's queue.
-/// Unfinished handshakes take a quarter of them at most.
+/// The most connections of all callers at the same time, including the idle lines of closed homes. More wait in the
+/// kernel's queue. Unfinished handshakes take a quarter of them at most.
 const CONNECTIONS_MAX: usize = 1024;
-/// Connections of one friend at the same time, with those that wait to be served; more are closed.
+/// The most connections of one friend at the same time, including those that wait to be served. More are closed.
 const FRIEND_CONNECTIONS_MAX: u32 = 128;
-/// Pairings at the same time; more are refused.
+/// The most pairings at the same time. More are refused.
 const GUESTS_MAX: usize = 4;
+
 /// How long a pairing may take: two people wait for it.
-const PAIRING_MAX: Duration = Duration::from_secs(120);
+const PAIRING_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a caller may take to receive the greeting, and the daemon to receive the status.
-const FIRST_MAX: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What is known of a friend's connections since the start.
 #[derive(Debug, Clone, Default)]
 struct ConnectionStats {
-    last: u64,
-    now: u32,
+    /// When the friend was last connected, in milliseconds since the Unix epoch.
+    last_seen: Option<u64>,
+    open: u32,
+    /// The highest generation that the friend has shown.
     generation: u64,
 }
 
 pub(super) struct Listeners {
     vault: Vault,
     gateway: Arc<Gateway>,
-    present: watch::Receiver<Option<Arc<ActiveConfig>>>,
+    active: watch::Receiver<Option<Arc<ActiveConfig>>>,
     run: PathBuf,
-    visits: Mutex<BTreeMap<HomeName, ConnectionStats>>,
-    left: RemovedData,
+    connections: Mutex<BTreeMap<HomeName, ConnectionStats>>,
+    removed_data: RemovedData,
     guests: Semaphore,
     handshakes: UnfinishedHandshakes,
 }
@@ -63,10 +66,10 @@ struct ConnectionGuard<'a>(&'a Listeners, HomeName);
 
 impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
-        let mut visits = self.0.visits.lock();
-        let visit = visits.entry(self.1.clone()).or_default();
-        visit.now = visit.now.saturating_sub(1);
-        visit.last = unix_ms();
+        let mut connections = self.0.connections.lock();
+        let stats = connections.entry(self.1.clone()).or_default();
+        stats.open = stats.open.saturating_sub(1);
+        stats.last_seen = Some(unix_ms());
     }
 }
 
@@ -80,17 +83,17 @@ impl Listeners {
     pub(super) fn new(
         vault: Vault,
         gateway: Arc<Gateway>,
-        present: watch::Receiver<Option<Arc<ActiveConfig>>>,
-        left: RemovedData,
+        active: watch::Receiver<Option<Arc<ActiveConfig>>>,
+        removed_data: RemovedData,
         run: PathBuf,
     ) -> Self {
         let guests = Semaphore::new(GUESTS_MAX);
         let handshakes = UnfinishedHandshakes::default();
-        Self { vault, gateway, present, run, visits: Mutex::default(), left, guests, handshakes }
+        Self { vault, gateway, active, run, connections: Mutex::default(), removed_data, guests, handshakes }
     }
 
     fn active_config(&self) -> Option<Arc<ActiveConfig>> {
-        self.present.borrow().clone()
+        self.active.borrow().clone()
     }
 
     /// Accepts and serves connections. Dropping it closes all of them.
@@ -106,7 +109,7 @@ impl Listeners {
         .await;
     }
 
-    /// The same for the clients of the ports that are passed on to closed homes.
+    /// Accepts the clients of the ports that are passed on to closed homes, and hands them to the gateway.
     pub(super) async fn serve_passed(self: Arc<Self>, listener: TcpListener) {
         serve_connections(listener, CONNECTIONS_MAX, move |stream, _| {
             let gateway = self.gateway.clone();
@@ -121,22 +124,27 @@ impl Listeners {
 
     async fn receive(&self, stream: TcpStream) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         const CROWDED: &str = "too many newer handshakes are under way";
-        let Some(present) = self.active_config() else { return Ok(()) };
-        let asked =
-            self.handshakes.run(timeout(PATIENCE, peek_server_name(&stream))).await.ok_or(CROWDED)???;
+        let Some(active) = self.active_config() else { return Ok(()) };
+
+        let server_name = self
+            .handshakes
+            .run(timeout(HANDSHAKE_TIMEOUT, peek_server_name(&stream)))
+            .await
+            .ok_or(CROWDED)???;
         // A caller that this home's own gateway has passed on still asks for it by name.
-        let is_own = home_asked_for(&asked).is_some_and(|name| present.config.is_called(name));
-        let kept = if is_own { Some(stream) } else { self.gateway.pass_caller(&asked, stream)? };
+        let is_own = home_asked_for(&server_name).is_some_and(|name| active.config.is_called(name));
+        let kept = if is_own { Some(stream) } else { self.gateway.pass_caller(&server_name, stream)? };
         let Some(stream) = kept else { return Ok(()) };
-        match self.handshakes.run(present.acceptor.accept(stream)).await.ok_or(CROWDED)?? {
+
+        match self.handshakes.run(active.acceptor.accept(stream)).await.ok_or(CROWDED)?? {
             AcceptedConnection::Friend { key, generation, mut stream } => {
                 let access = self.authorize(key, generation);
-                self.note_generation(key, generation);
+                self.record_generation(key, generation);
                 match access {
                     Ok(access) => self.serve_friend(access, key, generation, stream).await?,
-                    Err(why) => {
-                        let word = self.later_generation_claim(key, generation).await;
-                        timeout(FIRST_MAX, refuse(&mut stream, &why, word.as_ref())).await??;
+                    Err(reason) => {
+                        let claim = self.later_generation_claim(key, generation).await;
+                        timeout(SEND_TIMEOUT, refuse(&mut stream, &reason, claim.as_ref())).await??;
                     }
                 }
             }
@@ -146,8 +154,8 @@ impl Listeners {
     }
 
     fn authorize(&self, key: TransportKey, generation: u64) -> Result<Access, String> {
-        match self.present.borrow().as_ref() {
-            Some(present) => authorize(&present.config, key, generation).map_err(|e| e.to_string()),
+        match self.active.borrow().as_ref() {
+            Some(active) => authorize(&active.config, key, generation).map_err(|e| e.to_string()),
             None => Err("the vault is still starting: try again".into()),
         }
     }
@@ -163,12 +171,12 @@ impl Listeners {
         })
     }
 
-    fn note_generation(&self, key: TransportKey, generation: u64) {
-        let Some(present) = self.active_config() else { return };
-        if let Some((friend, _)) = present.config.friend_with(key) {
-            let mut visits = self.visits.lock();
-            let visit = visits.entry(friend.clone()).or_default();
-            visit.generation = visit.generation.max(generation);
+    fn record_generation(&self, key: TransportKey, generation: u64) {
+        let Some(active) = self.active_config() else { return };
+        if let Some((friend, _)) = active.config.friend_with(key) {
+            let mut connections = self.connections.lock();
+            let stats = connections.entry(friend.clone()).or_default();
+            stats.generation = stats.generation.max(generation);
         }
     }
 
@@ -180,41 +188,39 @@ impl Listeners {
         generation: u64,
         mut io: Box<TlsStream<TcpStream>>,
     ) -> io::Result<()> {
-        let [wants_work, wants_line] = [WORK, GATEWAY].map(|it| io.get_ref().1.alpn_protocol() == Some(it));
+        let protocol = io.get_ref().1.alpn_protocol();
+        let wants_work = protocol == Some(WORK);
+        let wants_line = protocol == Some(GATEWAY);
+
         // A home that was recovered may be a thief's, until a person has confirmed it.
         if (wants_work || wants_line) && access.read_only {
             let refused = refuse(&mut io, "its recovery is not confirmed here yet", None);
-            return timeout(FIRST_MAX, refused).await.map_err(io::Error::other)?;
+            return timeout(SEND_TIMEOUT, refused).await.map_err(io::Error::other)?;
         }
-        let mut present = self.present.clone();
-        let home = present.borrow().as_ref().map(|present| present.config.name_at(&access.friend).clone());
+
+        let mut active = self.active.clone();
+        let home = active.borrow().as_ref().map(|active| active.config.name_at(&access.friend).clone());
         let Some(vault) = home else { return Ok(()) };
         let friend = access.friend.clone();
-        let first =
+        let greeting =
             Welcome { vault, home: friend.clone(), generation: access.believed, read_only: access.read_only };
+
         if wants_line {
             let Some(passed) = self.gateway.home_with(key, generation) else {
-                let why = format!("{friend} is not under passes: in the settings of its vault");
-                return timeout(FIRST_MAX, refuse(&mut io, &why, None)).await?;
+                let reason = format!("{friend} is not under passes: in the settings of its vault");
+                return timeout(SEND_TIMEOUT, refuse(&mut io, &reason, None)).await?;
             };
-            self.visits.lock().entry(friend).or_default().last = unix_ms();
-            timeout(FIRST_MAX, welcome(&mut io, first)).await??;
+            self.connections.lock().entry(friend).or_default().last_seen = Some(unix_ms());
+            timeout(SEND_TIMEOUT, welcome(&mut io, greeting)).await??;
             return self.gateway.serve_line(&passed, io).await;
         }
-        {
-            let mut visits = self.visits.lock();
-            let visit = visits.entry(friend.clone()).or_default();
-            if visit.now >= FRIEND_CONNECTIONS_MAX {
-                return Err(io::Error::other(format!("{friend} has too many connections")));
-            }
-            visit.now += 1;
-            visit.last = unix_ms();
-        }
-        let _visiting = ConnectionGuard(self, friend.clone());
-        timeout(FIRST_MAX, welcome(&mut io, first)).await.map_err(io::Error::other)??;
+
+        let _counted = self.count_connection(&friend)?;
+        timeout(SEND_TIMEOUT, welcome(&mut io, greeting)).await.map_err(io::Error::other)??;
         let caller = access.caller();
-        let otherwise = present.wait_for(|present| {
-            let now = present.as_ref().map(|present| authorize(&present.config, key, generation));
+
+        let access_changed = active.wait_for(|active| {
+            let now = active.as_ref().map(|active| authorize(&active.config, key, generation));
             now != Some(Ok(access.clone()))
         });
         let served = async {
@@ -227,19 +233,33 @@ impl Listeners {
             copy_bidirectional(&mut io, &mut daemon).await.map(drop)
         };
         tokio::select! {
+
             served = served => served?,
-            _ = otherwise => tracing::info!(%friend, "closing this friend's connection: its terms have changed"),
+            _ = access_changed => tracing::info!(%friend, "closing this friend's connection: its terms have changed"),
         }
         Ok(())
     }
 
+    /// Counts a further connection of a friend, or fails if it has too many.
+    fn count_connection(&self, friend: &HomeName) -> io::Result<ConnectionGuard<'_>> {
+        let mut connections = self.connections.lock();
+        let stats = connections.entry(friend.clone()).or_default();
+        if stats.open >= FRIEND_CONNECTIONS_MAX {
+            return Err(io::Error::other(format!("{friend} has too many connections")));
+        }
+
+        stats.open += 1;
+        stats.last_seen = Some(unix_ms());
+        Ok(ConnectionGuard(self, friend.clone()))
+    }
+
     /// Passes the connection of a pairing home on to the daemon, which knows the code.
     async fn forward_to_daemon(&self, mut guest: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-        let Ok(_place) = self.guests.try_acquire() else {
+        let Ok(_permit) = self.guests.try_acquire() else {
             return Err(io::Error::other("too many pairings at the same time"));
         };
         let mut daemon = UnixStream::connect(self.run.join(PAIRING_SOCKET)).await?;
-        let paired = timeout(PAIRING_MAX, copy_bidirectional(&mut guest, &mut daemon)).await;
+        let paired = timeout(PAIRING_TIMEOUT, copy_bidirectional(&mut guest, &mut daemon)).await;
         paired.map_err(io::Error::other)?.map(drop)
     }
 
@@ -248,7 +268,7 @@ impl Listeners {
         loop {
             match listener.accept().await {
                 Ok((stream, _)) => {
-                    let sent = timeout(FIRST_MAX, self.send_status(stream)).await;
+                    let sent = timeout(SEND_TIMEOUT, self.send_status(stream)).await;
                     if let Ok(Err(error)) = sent {
                         tracing::debug!(%error, "the connection for the status was closed early");
                     }
@@ -269,35 +289,45 @@ impl Listeners {
     }
 
     fn status(&self) -> Status {
-        let present = self.active_config();
-        let names = present.iter().flat_map(|present| present.config.friends.keys().cloned());
-        let friends = names.map(|name| {
-            let mut status = FriendStatus::default();
-            if let Some(usage) = self.vault.usage(&name) {
-                status.used = usage.used;
-                status.quota = usage.quota;
-                status.waiting = usage.waiting;
-                status.newest = usage.newest;
-            }
-            status.kit_said = self.vault.announced_kit(&name);
-            status.hold_request = self.vault.hold_request(&name);
-            status.announced = self.vault.deletions(&name).iter().map(announced).collect();
-            if let Some(visits) = self.visits.lock().get(&name) {
-                status.last_seen = (visits.last > 0).then_some(visits.last);
-                status.connections = visits.now;
-                status.generation_heard = visits.generation;
-            }
-            (name, status)
-        });
+        let active = self.active_config();
+        let names = active.iter().flat_map(|active| active.config.friends.keys().cloned());
+        let mut left = self.removed_data.sizes();
+        let mut friends = BTreeMap::new();
+        for name in names {
+            let status = self.friend_status(&name);
+            friends.insert(name, status);
+        }
+
         // A home that has become a friend again since the count is listed among the friends.
-        let mut left = self.left.sizes();
-        let friends: BTreeMap<_, _> = friends.collect();
-        left.iter_mut().for_each(|left| left.retain(|name, _| !friends.contains_key(name)));
+        if let Some(left) = &mut left {
+            left.retain(|name, _| !friends.contains_key(name));
+        }
         Status { version: Status::VERSION, friends, left }
+    }
+
+    fn friend_status(&self, name: &HomeName) -> FriendStatus {
+        let mut status = FriendStatus::default();
+        if let Some(usage) = self.vault.usage(name) {
+            status.used = usage.used;
+            status.quota = usage.quota;
+            status.waiting = usage.waiting;
+            status.newest = usage.newest;
+        }
+
+        status.kit_said = self.vault.announced_kit(name);
+        status.hold_request = self.vault.hold_request(name);
+        status.announced = self.vault.deletions(name).iter().map(announced_status).collect();
+
+        if let Some(stats) = self.connections.lock().get(name) {
+            status.last_seen = stats.last_seen;
+            status.connections = stats.open;
+            status.generation_heard = stats.generation;
+        }
+        status
     }
 }
 
-fn announced(list: &DeletionList) -> AnnouncedStatus {
+fn announced_status(list: &DeletionList) -> AnnouncedStatus {
     AnnouncedStatus {
         number: list.number,
         folder: list.folder.clone(),

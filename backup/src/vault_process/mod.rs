@@ -20,7 +20,7 @@ use purge::RemovedData;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_gateway::Gateway;
@@ -33,28 +33,28 @@ use tokio::sync::watch;
 
 /// Socket in the run folder at which the daemon accepts connections for pairing.
 pub const PAIRING_SOCKET: &str = "pairing.sock";
-/// Where the daemon takes friends that work on its jobs. The first line of a connection is the name of the friend.
+/// Socket at which the daemon accepts friends that work on its jobs. A connection's first line is the friend's name.
 pub const WORK_SOCKET: &str = "work.sock";
 /// Socket in the run folder at which this process reports its status.
 pub const STATUS_SOCKET: &str = "vault.sock";
 
 /// How often the configuration is checked for changes.
-const LOOK: Duration = Duration::from_secs(1);
+const CONFIG_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often due deletions are carried out.
-const TEND: Duration = Duration::from_secs(180);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(180);
 /// How long a caller may take for the handshake.
-const PATIENCE: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Paths and address of the process.
 #[derive(Debug, Clone)]
 pub struct ProcessPaths {
-    /// Written by the daemon, read-only here.
+    /// The folder of the configuration, which the daemon writes and this process only reads.
     pub config: PathBuf,
     pub data: PathBuf,
     pub run: PathBuf,
     /// Address for friends.
     pub listen: SocketAddr,
-    /// Address for the clients of closed homes; `None`: no ports are passed on.
+    /// Address for the clients of closed homes, or `None` if no ports are passed on.
     pub passed: Option<SocketAddr>,
 }
 
@@ -95,80 +95,103 @@ enum ActivateConfigError {
     Key,
 }
 
-/// Runs until `ending` completes.
-pub async fn run(places: ProcessPaths, ending: impl Future<Output = ()>) -> Result<(), ProcessError> {
-    tokio::pin!(ending);
-    let listening = |what: String| move |e| ProcessError::Listen(what, e);
-    let status = listeners::bind(&places.run.join(STATUS_SOCKET))
-        .map_err(listening(places.run.join(STATUS_SOCKET).display().to_string()))?;
-    let mut seen = ConfigWatcher::default();
+/// Runs until `shutdown` completes.
+pub async fn run(paths: ProcessPaths, shutdown: impl Future<Output = ()>) -> Result<(), ProcessError> {
+    tokio::pin!(shutdown);
+    let listen_error = |what: String| move |e| ProcessError::Listen(what, e);
+    let status = listeners::bind(&paths.run.join(STATUS_SOCKET))
+        .map_err(listen_error(paths.run.join(STATUS_SOCKET).display().to_string()))?;
+
+    let mut watcher = ConfigWatcher::default();
     // The vault's statements contain the home's name, so it can't be opened without a configuration.
-    let first = loop {
-        match seen.read_if_changed(&places.config) {
-            Ok(Some(config)) => break config,
-            Ok(None) => {}
-            Err(error) => tracing::warn!("{}", chain(&error)),
-        }
-        tokio::select! {
-            () = &mut ending => return Ok(()),
-            () = tokio::time::sleep(LOOK) => {}
-        }
+    let Some(first) = wait_for_config(&mut watcher, &paths.config, &mut shutdown).await else {
+        return Ok(());
     };
-    thermidor_host::time_zone::load(&places.config);
+
+    thermidor_host::time_zone::load(&paths.config);
     let settings = VaultSettings::new(first.home.clone());
-    let listener = TcpListener::bind(places.listen).await.map_err(listening(places.listen.to_string()))?;
-    let passed = match places.passed {
-        Some(at) => Some(TcpListener::bind(at).await.map_err(listening(at.to_string()))?),
+    let listener = TcpListener::bind(paths.listen).await.map_err(listen_error(paths.listen.to_string()))?;
+    let passed = match paths.passed {
+        Some(at) => Some(TcpListener::bind(at).await.map_err(listen_error(at.to_string()))?),
         None => None,
     };
-    let vault = Vault::open(&places.data, settings)?;
+
+    let vault = Vault::open(&paths.data, settings)?;
     let rate_limit = {
         let vault = vault.clone();
         move |friend: &_, direction, bytes| vault.gateway_delay(friend, direction, bytes)
     };
-    let gateway = Arc::new(Gateway::new(&places.data, rate_limit));
+    let gateway = Arc::new(Gateway::new(&paths.data, rate_limit));
     let pins = Pins::default();
-    let (present, watching) = watch::channel(None);
-    let left = RemovedData::default();
-    let listeners =
-        Arc::new(Listeners::new(vault.clone(), gateway.clone(), watching, left.clone(), places.run.clone()));
-    apply_config(&vault, &gateway, &pins, &present, first).await;
-    left.request_purge();
-    tracing::info!(at = %places.listen, "the vault accepts connections");
-    let mut tending = tokio::time::interval(TEND);
-    let mut looking = tokio::time::interval(LOOK);
+    let (active, active_receiver) = watch::channel(None);
+    let removed_data = RemovedData::default();
+    let listeners = Arc::new(Listeners::new(
+        vault.clone(),
+        gateway.clone(),
+        active_receiver,
+        removed_data.clone(),
+        paths.run.clone(),
+    ));
+
+    apply_config(&vault, &gateway, &pins, &active, first).await;
+    removed_data.request_purge();
+    tracing::info!(at = %paths.listen, "the vault accepts connections");
+
+    let mut maintenance = tokio::time::interval(MAINTENANCE_INTERVAL);
+    let mut config_poll = tokio::time::interval(CONFIG_POLL_INTERVAL);
     let serving = listeners.clone().serve(listener);
-    let telling = listeners.clone().serve_status(status);
-    let leaving = left.clone().run(vault.clone());
+    let serving_status = listeners.clone().serve_status(status);
+    let purging = removed_data.clone().run(vault.clone());
     let passing = OptionFuture::from(passed.map(|passed| listeners.clone().serve_passed(passed)));
-    tokio::pin!(serving, telling, leaving, passing);
+    tokio::pin!(serving, serving_status, purging, passing);
+
     loop {
         tokio::select! {
-            () = &mut ending => break,
+            () = &mut shutdown => break,
             () = &mut serving => {}
             Some(()) = &mut passing => {}
-            () = &mut telling => {}
-            () = &mut leaving => {}
-            _ = looking.tick() => match seen.read_if_changed(&places.config) {
+            () = &mut serving_status => {}
+            () = &mut purging => {}
+            _ = config_poll.tick() => match watcher.read_if_changed(&paths.config) {
                 Ok(Some(config)) => {
-                    apply_config(&vault, &gateway, &pins, &present, config).await;
-                    left.request_purge();
+                    apply_config(&vault, &gateway, &pins, &active, config).await;
+                    removed_data.request_purge();
                 }
                 Ok(None) => {}
                 Err(error) => tracing::warn!("the new configuration is ignored: {}", chain(&error)),
             },
-            _ = tending.tick() => {
-                thermidor_host::time_zone::load(&places.config);
+            _ = maintenance.tick() => {
+                thermidor_host::time_zone::load(&paths.config);
                 run_due_deletions(&vault).await;
-                let gone = present.borrow().as_ref().map(|it| it.config.gone.clone()).unwrap_or_default();
+                let gone = active.borrow().as_ref().map(|current| current.config.gone.clone()).unwrap_or_default();
                 if remove_friend_data(&vault, gone).await {
-                    left.request_purge();
+                    removed_data.request_purge();
                 }
             }
         }
     }
     tracing::info!("the vault has stopped");
     Ok(())
+}
+
+/// Waits for a valid configuration in `folder`. Returns `None` if `shutdown` completes first.
+async fn wait_for_config(
+    watcher: &mut ConfigWatcher,
+    folder: &Path,
+    mut shutdown: impl Future<Output = ()> + Unpin,
+) -> Option<VaultConfig> {
+    loop {
+        match watcher.read_if_changed(folder) {
+            Ok(Some(config)) => return Some(config),
+            Ok(None) => {}
+            Err(error) => tracing::warn!("{}", chain(&error)),
+        }
+
+        tokio::select! {
+            () = &mut shutdown => return None,
+            () = tokio::time::sleep(CONFIG_POLL_INTERVAL) => {}
+        }
+    }
 }
 
 async fn run_due_deletions(vault: &Vault) {
@@ -183,34 +206,37 @@ async fn run_due_deletions(vault: &Vault) {
 }
 
 /// Applies a configuration: lends space to its friends and accepts their keys. Connections of friends that are no
-/// longer in it are closed by `Listeners`, which watches `present`.
+/// longer in it are closed by `Listeners`, which watches `active`.
 async fn apply_config(
     vault: &Vault,
     gateway: &Gateway,
     pins: &Pins,
-    present: &watch::Sender<Option<Arc<ActiveConfig>>>,
+    active: &watch::Sender<Option<Arc<ActiveConfig>>>,
     config: VaultConfig,
 ) {
     let acceptor = match acceptor(&config, pins) {
         Ok(acceptor) => acceptor,
         Err(error) => return tracing::error!("the configuration is ignored: {}", chain(&error)),
     };
+
     // The home's own daemon connects too, to test the vault. It gets a refusal that proves that the vault works.
     let own = config.transport().map(|key| key.public());
     pins.set(config.friends.values().map(|friend| friend.transport).chain(own).collect());
+
     let before: Vec<HomeName> = {
-        let before = present.borrow();
+        let before = active.borrow();
         before.iter().flat_map(|before| before.config.friends.keys().cloned()).collect()
     };
     for gone in before.iter().filter(|friend| !config.friends.contains_key(*friend)) {
         vault.close(gone);
         tracing::info!(friend = %gone, "this home is no longer lent any space");
     }
+
     for (friend, agreed) in &config.friends {
         let terms = Terms { hold_offer: config.hold_offers.get(friend).cloned(), ..agreed.terms() };
         let vault = vault.clone();
         let name = friend.clone();
-        // Blocks on the disk while it counts what is there.
+        // `lend` blocks on the disk while it counts what is there.
         let lent = tokio::task::spawn_blocking(move || vault.lend(&name, terms)).await;
         match lent {
             Ok(Ok(())) if !before.contains(friend) => tracing::info!(%friend, "this home is lent space"),
@@ -219,16 +245,17 @@ async fn apply_config(
             Err(error) => tracing::error!(%friend, %error, "can't open this friend's space"),
         }
     }
+
     gateway.set_terms(config.passed_terms());
     let gone = config.gone.clone();
-    present.send_replace(Some(Arc::new(ActiveConfig { config, acceptor })));
+    active.send_replace(Some(Arc::new(ActiveConfig { config, acceptor })));
     tracing::info!("the vault uses its new configuration");
     remove_friend_data(vault, gone).await;
 }
 
 /// Moves the folders of removed homes out of the way. Returns whether there is anything to delete or to try again.
 async fn remove_friend_data(vault: &Vault, gone: BTreeSet<HomeName>) -> bool {
-    let mut any = false;
+    let mut has_work = false;
     for friend in gone {
         let vault = vault.clone();
         let name = friend.clone();
@@ -238,14 +265,14 @@ async fn remove_friend_data(vault: &Vault, gone: BTreeSet<HomeName>) -> bool {
             Ok(Err(error)) => tracing::error!(%friend, "can't delete this home's data: {}", chain(&error)),
             Err(error) => tracing::error!(%friend, %error, "can't delete this home's data"),
         }
-        any = true;
+        has_work = true;
     }
-    any
+    has_work
 }
 
 fn acceptor(config: &VaultConfig, pins: &Pins) -> Result<Acceptor, ActivateConfigError> {
     let keys = config.transports().ok_or(ActivateConfigError::Key)?;
     let own =
         keys.iter().map(|key| OwnCertificate::new(key, config.generation)).collect::<Result<Vec<_>, _>>()?;
-    Ok(Acceptor::new(&own, pins.clone(), PATIENCE)?)
+    Ok(Acceptor::new(&own, pins.clone(), HANDSHAKE_TIMEOUT)?)
 }

@@ -9,10 +9,10 @@ use thermidor_model::name::HomeName;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
-/// Files that are deleted in one step. The process can end only between steps.
-const STEP: usize = 500;
-/// When a failed deletion is tried again.
-const AGAIN: Duration = Duration::from_secs(60);
+/// How many files are deleted in one step. The process can end only between steps.
+const FILES_PER_STEP: usize = 500;
+/// How long to wait before a failed deletion is tried again.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The last count, and a notification for `run`. Clones share both.
 #[derive(Clone, Default)]
@@ -22,7 +22,7 @@ pub(super) struct RemovedData {
 }
 
 impl RemovedData {
-    /// Bytes by home; `None` until they are counted.
+    /// Returns the bytes of each removed home, or `None` until they are counted.
     pub fn sizes(&self) -> Option<BTreeMap<HomeName, u64>> {
         self.counted.lock().clone()
     }
@@ -32,15 +32,15 @@ impl RemovedData {
         self.changed.notify_one();
     }
 
-    /// Deletes and counts after each `request_purge`. Dropped, it ends after the present step.
+    /// Deletes and counts after each `request_purge`. If the future is dropped, the work ends after the present step.
     pub async fn run(self, vault: Vault) {
         loop {
             self.changed.notified().await;
             self.count(&vault).await;
             while !self.sweep(&vault).await {
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
-            if self.sizes().is_none_or(|left| !left.is_empty()) {
+            if self.sizes().is_none_or(|sizes| !sizes.is_empty()) {
                 self.count(&vault).await;
             }
         }
@@ -49,8 +49,8 @@ impl RemovedData {
     /// Returns whether everything is deleted; if not, an error was logged.
     async fn sweep(&self, vault: &Vault) -> bool {
         loop {
-            let step = vault.clone();
-            match spawn_blocking(move || step.purge(STEP)).await {
+            let vault = vault.clone();
+            match spawn_blocking(move || vault.purge(FILES_PER_STEP)).await {
                 Ok(Ok(true)) => return true,
                 Ok(Ok(false)) => {}
                 Ok(Err(error)) => {
@@ -68,7 +68,7 @@ impl RemovedData {
     async fn count(&self, vault: &Vault) {
         let vault = vault.clone();
         match spawn_blocking(move || vault.removed_data_sizes()).await {
-            Ok(Ok(left)) => *self.counted.lock() = Some(left),
+            Ok(Ok(sizes)) => *self.counted.lock() = Some(sizes),
             Ok(Err(error)) => tracing::warn!(%error, "can't count the data of removed friends"),
             Err(error) => tracing::error!(%error, "can't count the data of removed friends"),
         }

@@ -12,8 +12,8 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-/// The longest answer that is read, in bytes.
-const ANSWER_MAX: u64 = 4 << 20;
+/// The longest response that is read, in bytes.
+const RESPONSE_MAX: u64 = 4 << 20;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
@@ -30,16 +30,20 @@ pub struct FriendStatus {
     pub used: u64,
     pub quota: u64,
     pub waiting: u64,
-    /// When its newest snapshot arrived, in ms since the Unix epoch.
+    /// When the friend's newest snapshot arrived, in milliseconds since the Unix epoch.
     pub newest: Option<u64>,
     pub announced: Vec<AnnouncedStatus>,
-    /// When it was last connected, in ms since the Unix epoch; `None` if it was not since the vault's start.
+    /// When the friend was last connected, in milliseconds since the Unix epoch, or `None` if not since the vault's
+    /// start.
     pub last_seen: Option<u64>,
     /// Open connections.
     pub connections: u32,
-    /// The highest generation that it has shown with its key since the vault's start; 0 if it has shown none.
+    /// The highest generation that the friend has shown with its key since the vault's start, or 0 if it has shown
+    /// none.
+    #[deprecated = "generation_heard=>highest_generation"]
     pub generation_heard: u64,
-    /// The keys of a new kit that it has announced, signed with the confirmed one.
+    /// The keys of a new kit that the friend has announced, signed with the confirmed kit.
+    #[deprecated = "kit_said=>announced_kit"]
     pub kit_said: Option<NewKeys>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_request: Option<HoldRequest>,
@@ -50,7 +54,7 @@ pub struct FriendStatus {
 pub struct AnnouncedStatus {
     pub number: u64,
     pub folder: String,
-    /// In ms since the Unix epoch.
+    /// When the vault accepted the list, in milliseconds since the Unix epoch.
     pub announced: u64,
     pub blobs: usize,
     pub bytes: u64,
@@ -69,16 +73,18 @@ pub enum StatusError {
 impl Status {
     pub const VERSION: u8 = 1;
 
-    /// Asks the vault that uses this run folder; waits at most `patience`.
-    pub async fn ask(run: &Path, patience: Duration) -> Result<Self, StatusError> {
+    /// Requests the status of the vault that uses this run folder, and waits at most `time_limit`.
+    #[deprecated = "ask=>fetch"]
+    pub async fn ask(run: &Path, time_limit: Duration) -> Result<Self, StatusError> {
         let path = run.join(super::STATUS_SOCKET);
-        let ask = async {
+        let request = async {
             let stream = UnixStream::connect(&path).await?;
             let mut text = Vec::new();
-            stream.take(ANSWER_MAX).read_to_end(&mut text).await?;
+            stream.take(RESPONSE_MAX).read_to_end(&mut text).await?;
             Ok(text)
         };
-        let text = timeout(patience, ask).await.map_err(|_| StatusError::Silent(patience))?;
+
+        let text = timeout(time_limit, request).await.map_err(|_| StatusError::Silent(time_limit))?;
         let text = text.map_err(|e| StatusError::Io(path, e))?;
         serde_json::from_slice(&text).map_err(StatusError::Unreadable)
     }

@@ -24,12 +24,12 @@ pub(crate) fn parts_of_kept_databases(volumes: &Path, patterns: &[String]) -> io
     while let Some((folder, patterns)) = pending.pop() {
         let mut tree = &root;
         let is_volume = folder.iter().count() == 1;
-        let found = CopySide::read(&mut tree, &folder).and_then(|side| {
+        let scanned = CopySide::read(&mut tree, &folder).and_then(|side| {
             let entries = patterns.concerned(&side.entries, is_volume);
             Ok((databases_among(&mut [side], entries.keys().map(OsString::as_os_str))?, entries))
         });
-        let (mut databases, entries) = match found {
-            Ok(found) => found,
+        let (mut databases, entries) = match scanned {
+            Ok(scanned) => scanned,
             // restic reports what it can't read, and saves the rest.
             Err(e) => {
                 tracing::warn!("can't look for databases in {}: {e}", volumes.join(&folder).display());
@@ -66,31 +66,38 @@ pub(crate) fn is_backed_up_whole(database: &Database, patterns: &Patterns<'_>) -
 pub(crate) struct Patterns<'a>(BTreeSet<&'a str>);
 
 impl<'a> Patterns<'a> {
-    /// At the root of a volume. The patterns are for `VOLUME/PATH`.
+    /// Returns what remains of the patterns at the root of a volume. They are written for `VOLUME/PATH`.
     pub fn of_volume(volume: &str, patterns: &'a [String]) -> Self {
         Self(patterns.iter().map(String::as_str).collect()).below(volume.as_ref())
     }
 
+    /// Returns what remains of the patterns at the entry `name`.
     pub fn below(&self, name: &OsStr) -> Self {
-        let name = Vec::from_iter(name.to_string_lossy().chars());
-        let mut pending = Vec::from_iter(self.0.iter().copied());
+        let name: Vec<_> = name.to_string_lossy().chars().collect();
+        let mut pending: Vec<_> = self.0.iter().copied().collect();
         let mut remaining = BTreeSet::new();
+
         while let Some(pattern) = pending.pop() {
             match pattern.split_once('/').unwrap_or((pattern, "")) {
-                ("", "") => remaining.extend([""]),
+                ("", "") => {
+                    remaining.insert("");
+                }
                 ("**", rest) => {
                     remaining.insert(pattern);
                     pending.push(rest);
                 }
                 (first, rest) => {
-                    remaining.extend(name_matches(&Vec::from_iter(first.chars()), &name).then_some(rest));
+                    let first: Vec<_> = first.chars().collect();
+                    if name_matches(&first, &name) {
+                        remaining.insert(rest);
+                    }
                 }
             }
         }
         Self(remaining)
     }
 
-    /// The entries that match, and the folders in which something may.
+    /// Returns the entries that match, and the folders in which something may match.
     pub fn concerned(&self, entries: &TreeListing, is_volume_root: bool) -> TreeListing {
         let mut entries = entries.clone();
         entries.retain(|name, entry| {
@@ -126,7 +133,8 @@ fn name_matches(pattern: &[char], name: &[char]) -> bool {
         [] => name.is_empty(),
         ['*', rest @ ..] => (0..=name.len()).any(|skipped| name_matches(rest, &name[skipped..])),
         [wanted, rest @ ..] => {
-            name.first().is_some_and(|it| it == wanted || *wanted == '?') && name_matches(rest, &name[1..])
+            name.first().is_some_and(|letter| letter == wanted || *wanted == '?')
+                && name_matches(rest, &name[1..])
         }
     }
 }

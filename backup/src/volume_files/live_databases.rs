@@ -1,4 +1,4 @@
-//! Finds the databases in a folder that has no snapshots. Read while their service writes, they may not open.
+//! Finds the databases in a folder that has no snapshots. A copy that is read while their service writes may not open.
 
 use super::databases::{CopySide, FileTree, TreeEntry, databases_among};
 use super::exclusions::Patterns;
@@ -14,13 +14,13 @@ const SEARCHED_ENTRIES_MAX: usize = 50_000;
 /// The folders with a database below some root. None lies inside another of its list.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct DatabaseFolders {
-    /// Together they are within the size that was asked for.
+    /// The folders that together fit into the given room.
     pub small: Vec<PathBuf>,
     pub large: Vec<PathBuf>,
 }
 
-/// `root` is called `volume` in the backup, and what `patterns` exclude is not searched. Each small folder takes its
-/// size from `room_bytes`. Blocks.
+/// Searches `root`, which is called `volume` in the backup, and skips what `patterns` exclude. Each small folder takes
+/// its size from `room_bytes`. Blocks on the disk.
 pub fn database_folders(
     root: &OpenFolder,
     volume: &str,
@@ -31,7 +31,9 @@ pub fn database_folders(
     let mut found = DatabaseFolders::default();
     let mut searched = 0;
 
-    while let Some((folder, patterns)) = pending.pop_front().filter(|_| searched < SEARCHED_ENTRIES_MAX) {
+    while let Some((folder, patterns)) = pending.pop_front()
+        && searched < SEARCHED_ENTRIES_MAX
+    {
         let mut tree = root;
         let side = CopySide::read(&mut tree, &folder)?;
         let entries = patterns.spared(&side.entries, folder.as_os_str().is_empty());
@@ -54,7 +56,7 @@ pub fn database_folders(
     Ok(found)
 }
 
-/// The size of all files in a folder; `None` if it is above the limit.
+/// Returns the size of all files in a folder, or `None` if it is above `max_bytes`.
 fn size_within(mut root: &OpenFolder, folder: &Path, max_bytes: u64) -> io::Result<Option<u64>> {
     let mut pending = vec![folder.to_owned()];
     let mut bytes = 0u64;
@@ -86,7 +88,11 @@ mod tests {
                      films/3 films/tags/tags.db .thermidor-before/app.db";
         for path in files.split(' ').map(|file| dir.path().join(file)) {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            let head = if path.extension().is_some_and(|it| it == "db") { "SQLite format 3\0" } else { "" };
+            let head = if path.extension().is_some_and(|extension| extension == "db") {
+                "SQLite format 3\0"
+            } else {
+                ""
+            };
             std::fs::write(path, format!("{head:<4096}")).unwrap();
         }
 

@@ -18,6 +18,7 @@ pub struct OpenFolder(File);
 /// A file, folder or link that is held without being opened: opening a device or a pipe has effects.
 pub struct HeldEntry {
     file: File,
+    #[deprecated = "about=>metadata"]
     pub about: Metadata,
 }
 
@@ -39,7 +40,7 @@ impl OpenFolder {
         Ok(Self(rustix::fs::open(trusted, flags, Mode::empty())?.into()))
     }
 
-    /// Opens a folder below this one; `None` if there is none, or if a part of the path is a link.
+    /// Opens a folder below this one. Returns `None` if there is none, or if a part of the path is a link.
     pub fn folder(&self, below: impl AsRef<Path>) -> io::Result<Option<Self>> {
         match self.open_below(below.as_ref(), OFlags::RDONLY | OFlags::DIRECTORY) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
@@ -47,7 +48,7 @@ impl OpenFolder {
         }
     }
 
-    /// The same for a folder that must exist.
+    /// Opens a folder below this one that must exist.
     pub fn existing_folder(&self, below: impl AsRef<Path>) -> io::Result<Self> {
         self.folder(below)?.ok_or_else(replaced)
     }
@@ -67,8 +68,8 @@ impl OpenFolder {
         File::options().read(true).write(for_writing).open(held.path())
     }
 
-    /// Creates a file below this folder for its owner alone; `None` if the name is taken, or if its folder is missing or
-    /// reached through a link.
+    /// Creates a file below this folder for its owner alone. Returns `None` if the name is taken, or if the file's
+    /// folder is missing or reached through a link.
     pub(crate) fn new_file(&self, below: &Path) -> io::Result<Option<File>> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         match openat2(&self.0, below, flags, Mode::RUSR | Mode::WUSR, CONFINED) {
@@ -77,18 +78,19 @@ impl OpenFolder {
         }
     }
 
-    /// The path of one of its entries, for as long as this is open. Only for operations that do not follow a link in
-    /// the last part of a path.
+    /// Returns a path of an entry, which is valid while the folder is open. Use it only for operations that do not
+    /// follow a link in the last part of a path.
     pub fn entry(&self, name: impl AsRef<OsStr>) -> PathBuf {
         path_of(&self.0).join(name.as_ref())
     }
 
-    /// What an entry is; `None` if it does not exist.
+    /// Returns the metadata of an entry, or `None` if it does not exist.
+    #[deprecated = "about=>metadata"]
     pub fn about(&self, name: impl AsRef<OsStr>) -> io::Result<Option<Metadata>> {
         metadata_if_there(&self.entry(name))
     }
 
-    /// The names of its entries, sorted.
+    /// The names of the folder's entries, sorted.
     pub fn names(&self) -> io::Result<Vec<OsString>> {
         let entries = std::fs::read_dir(path_of(&self.0))?;
         let mut names: Vec<_> = entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<_>>()?;
@@ -107,6 +109,7 @@ impl OpenFolder {
 }
 
 /// The error for an entry that is no longer what it was a moment ago.
+#[deprecated = "replaced=>replaced_error"]
 pub(crate) fn replaced() -> io::Error {
     io::Error::other("something else has moved or replaced it meanwhile")
 }
@@ -118,7 +121,8 @@ mod tests {
     #[test]
     fn a_new_file_replaces_nothing_and_is_never_created_through_a_link() {
         let dir = tempfile::tempdir().unwrap();
-        let [root, outside] = ["root", "outside"].map(|name| dir.path().join(name));
+        let root = dir.path().join("root");
+        let outside = dir.path().join("outside");
         std::fs::create_dir(&root).unwrap();
         std::fs::create_dir(&outside).unwrap();
         std::os::unix::fs::symlink(&outside, root.join("folder")).unwrap();

@@ -5,7 +5,7 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
-/// So many bytes at the beginning of a file tell its engine.
+/// How many bytes at the beginning of a file identify its engine.
 pub const HEAD_BYTES: usize = 64;
 
 /// An engine that keeps a database in one file of any name, with companions such as a log beside it.
@@ -15,7 +15,8 @@ pub(super) struct FileEngine {
     /// The main file has one of these bytes at its offset.
     magic: &'static [(usize, &'static [u8])],
     pub companions: &'static [Companion],
-    /// A log begins with one of these. That tells the engine also if the main file is missing, damaged or encrypted.
+    /// A log begins with one of these. They identify the engine even if the main file is missing, damaged or
+    /// encrypted.
     log_magic: &'static [&'static [u8]],
 }
 
@@ -36,14 +37,14 @@ pub(super) struct FolderEngine {
     anchors: &'static str,
     /// Unless this is empty, one of these entries must be there too.
     witnesses: &'static str,
-    /// Its further entries.
+    /// Patterns for the database's other entries.
     members: &'static str,
-    /// A folder of any name belongs to it if it has one of these entries.
+    /// A subfolder of any name belongs to the database if it has one of these entries.
     pub in_subfolders: &'static str,
-    /// With an entry that matches the first, it needs one of the second, which is a file or a folder that is not empty.
-    /// Otherwise the database lies in two places.
+    /// If an entry matches the first patterns, the folder needs an entry that matches the second and is a file or a
+    /// folder that is not empty. Otherwise the database lies in two places.
     pub needs: Option<(&'static str, &'static str)>,
-    /// These folders have links to parts of it that are kept elsewhere.
+    /// These folders have links to parts of the database that are kept elsewhere.
     pub link_folders: &'static str,
 }
 
@@ -125,7 +126,7 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
              tablespace_map.old recovery.signal standby.signal current_logfiles",
         )
     },
-    // Its log, where that is kept apart from the rest.
+    // PostgreSQL's log, where it is kept apart from the rest.
     FolderEngine {
         needs: Some(("*", "PG_VERSION")),
         ..engine(
@@ -135,7 +136,7 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
             "0???????????????????????* *.history summaries",
         )
     },
-    // One of its tablespaces.
+    // A tablespace of PostgreSQL.
     FolderEngine { needs: Some(("*", "PG_VERSION")), ..engine("PostgreSQL", "PG_#_# PG_#.#_#", "", "") },
     FolderEngine {
         in_subfolders: "db.opt *.frm *.ibd *.sdi *.MYD *.MAD",
@@ -150,7 +151,7 @@ pub(super) static FOLDER_ENGINES: [FolderEngine; 27] = [
              performance_schema",
         )
     },
-    // Its log, where that is kept apart from the rest.
+    // The log of MariaDB or MySQL, where it is kept apart from the rest.
     FolderEngine {
         needs: Some(("*", "ibdata# mysql.ibd")),
         ..engine("MariaDB or MySQL", "ib_logfile0 ?innodb_redo", "", "ib_logfile#")
@@ -259,7 +260,7 @@ impl Companion {
         (name.len() <= NAME_MAX).then(|| OsString::from_vec(name))
     }
 
-    /// The main file of which a file with this name would be such a companion.
+    /// Returns the name of the main file, if `name` has the form of this companion.
     pub fn main_of(&self, name: &OsStr) -> Option<OsString> {
         let name = name.as_bytes();
         let main = match self {
@@ -279,7 +280,7 @@ fn split_extension(name: &[u8]) -> (&[u8], &[u8]) {
 }
 
 impl FolderEngine {
-    /// The anchor of its database, if a folder with these entries has one.
+    /// Returns the anchor, if a folder with these entries has a database of this engine.
     pub fn anchor_among<'a>(
         &self,
         mut names: impl Iterator<Item = &'a OsString> + Clone,

@@ -1,4 +1,4 @@
-//! The little that the rule reads of a volume, a backup or a person's folder.
+//! The few operations with which databases are recognised in a volume, a backup or a person's folder.
 
 use super::engines::HEAD_BYTES;
 use crate::volume_files::open_folder::OpenFolder;
@@ -14,7 +14,7 @@ pub type TreeListing = BTreeMap<OsString, TreeEntry>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TreeEntry {
     Folder,
-    /// Its inode and the time of its last change tell whether it was written to between two listings.
+    /// A file's inode and the time of its last change show whether it was written to between two listings.
     File {
         size: u64,
         inode: u64,
@@ -24,13 +24,13 @@ pub enum TreeEntry {
 }
 
 pub trait FileTree {
-    /// Empty if there is no such folder.
+    /// Lists a folder. The listing is empty if there is no such folder.
     fn list(&mut self, folder: &Path) -> io::Result<TreeListing>;
 
-    /// The first [`HEAD_BYTES`] of a file that was listed; none if it is gone.
+    /// Returns the first [`HEAD_BYTES`] of a file that was listed, or no bytes if it is gone.
     fn head(&mut self, file: &Path) -> io::Result<Vec<u8>>;
 
-    /// Whether a file is read although nothing beside it points to a database. In a backup each costs a download.
+    /// Whether a file is read although nothing beside it points to a database. In a backup each read costs a download.
     fn reads_single_files(&self) -> bool {
         true
     }
@@ -40,17 +40,18 @@ impl FileTree for &OpenFolder {
     fn list(&mut self, folder: &Path) -> io::Result<TreeListing> {
         let mut listing = TreeListing::new();
         let Some(folder) = self.folder(folder)? else { return Ok(listing) };
-        for found in std::fs::read_dir(folder.entry(""))? {
-            let found = found?;
-            let name = found.file_name();
-            let kind = found.file_type()?;
-            // A folder is not looked at more closely: it may be a mount that hangs, or that refuses root.
+
+        for dir_entry in std::fs::read_dir(folder.entry(""))? {
+            let dir_entry = dir_entry?;
+            let name = dir_entry.file_name();
+            let kind = dir_entry.file_type()?;
+            // A folder is not inspected further: it may be a mount that hangs, or that refuses root.
             let entry = if kind.is_dir() {
                 TreeEntry::Folder
             } else if kind.is_file() {
-                let Some(about) = folder.about(&name)? else { continue };
-                let modified = (about.mtime(), about.mtime_nsec());
-                TreeEntry::File { size: about.len(), inode: about.ino(), modified }
+                let Some(metadata) = folder.about(&name)? else { continue };
+                let modified = (metadata.mtime(), metadata.mtime_nsec());
+                TreeEntry::File { size: metadata.len(), inode: metadata.ino(), modified }
             } else {
                 TreeEntry::Other
             };
@@ -63,7 +64,9 @@ impl FileTree for &OpenFolder {
         let mut head = Vec::new();
         match self.file(file, false) {
             Err(e) if e.kind() == ErrorKind::NotFound => {}
-            file => _ = file?.take(HEAD_BYTES as u64).read_to_end(&mut head)?,
+            file => {
+                file?.take(HEAD_BYTES as u64).read_to_end(&mut head)?;
+            }
         }
         Ok(head)
     }

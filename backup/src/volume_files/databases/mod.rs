@@ -1,5 +1,5 @@
-//! The one rule that says which files are a database. Its files only make sense together, so whatever copies files
-//! asks here first, and then takes all of them from one time, or none.
+//! The one rule that says which files are a database. A database's files only make sense together, so whatever copies
+//! files checks here first, and then takes all of them from one time, or none.
 //!
 //! A copy has a source and a destination, and either may be the only one that shows what the files are: a log may lie
 //! beside a damaged database, or beside none. So the rule looks at the same folder on all *sides* at once.
@@ -23,13 +23,13 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone)]
 pub struct Database {
     layout: Layout,
-    /// What each side has of it, in the order in which the sides were given.
+    /// The files that each side has of the database, in the order in which the sides were given.
     pub sides: Vec<DatabaseFiles>,
 }
 
 #[derive(Debug, Clone)]
 enum Layout {
-    /// With the name of the main file.
+    /// A database of one file, with the name of that main file.
     File(&'static FileEngine, OsString),
     Folder(&'static FolderEngine),
 }
@@ -45,7 +45,7 @@ pub struct DatabaseFiles {
 }
 
 impl Database {
-    /// The name of its engine, for people.
+    /// The name of the database's engine, for people.
     pub fn engine(&self) -> &'static str {
         match self.layout {
             Layout::File(engine, _) => engine.name,
@@ -53,10 +53,12 @@ impl Database {
         }
     }
 
-    /// Whether an entry of this name belongs to it, or would if it existed.
+    /// Whether an entry of this name belongs to the database, or would if it existed.
     pub fn has(&self, name: &OsStr) -> bool {
         match &self.layout {
-            Layout::File(engine, main) => name == main || engine.companions_of(main).any(|it| it == name),
+            Layout::File(engine, main) => {
+                name == main || engine.companions_of(main).any(|companion| companion == name)
+            }
             Layout::Folder(engine) => {
                 engine.is_member(name) || self.sides.iter().any(|side| side.members.contains(name))
             }
@@ -71,7 +73,7 @@ impl Database {
         }
     }
 
-    /// Whether it is one file with its logs.
+    /// Whether the database is one file with its logs.
     pub fn is_file(&self) -> bool {
         matches!(self.layout, Layout::File(..))
     }
@@ -81,7 +83,7 @@ impl Database {
         !self.is_file() && self.sides.iter().all(|side| side.fills_folder)
     }
 
-    /// Whether a part of it is not in its folder, because a link or a mount leads elsewhere.
+    /// Whether a part of the database is not in its folder, because a link or a mount leads elsewhere.
     pub fn is_split(&self, tree: &mut dyn FileTree, folder: &Path) -> io::Result<bool> {
         let Layout::Folder(engine) = self.layout else { return Ok(false) };
         for name in engine.link_folders.split_ascii_whitespace() {
@@ -100,7 +102,7 @@ impl Database {
         Ok(entries.keys().any(|name| matches_any(needing, name)))
     }
 
-    /// The path by which people know it, if it is in this folder.
+    /// The path by which people know the database, given the folder that it is in.
     pub fn path_in(&self, folder: &Path) -> PathBuf {
         let anchor = match &self.layout {
             Layout::File(_, main) => Some(main),
@@ -110,7 +112,7 @@ impl Database {
         anchor.map_or_else(|| folder.to_owned(), |anchor| folder.join(anchor))
     }
 
-    /// The same with only one of its sides.
+    /// Returns this database with only one of its sides.
     pub fn with_side(&self, side: usize) -> Self {
         Self { layout: self.layout.clone(), sides: vec![self.sides[side].clone()] }
     }
@@ -118,8 +120,10 @@ impl Database {
     /// All names that a database of one file may have, each with its name in a copy whose main file is `renamed`.
     pub fn names_if_called(&self, renamed: &OsStr) -> BTreeMap<OsString, OsString> {
         let Layout::File(engine, main) = &self.layout else { return BTreeMap::new() };
-        let companions =
-            engine.companions.iter().filter_map(|it| it.name_for(main).zip(it.name_for(renamed)));
+        let companions = engine
+            .companions
+            .iter()
+            .filter_map(|companion| companion.name_for(main).zip(companion.name_for(renamed)));
         companions.chain([(main.clone(), renamed.to_owned())]).collect()
     }
 }
@@ -151,6 +155,7 @@ impl<'a> CopySide<'a> {
     fn files_of(&mut self, engine: &FolderEngine) -> io::Result<DatabaseFiles> {
         let anchor = engine.anchor_among(self.entries.keys()).cloned();
         let mut files = DatabaseFiles { anchor, fills_folder: true, ..DatabaseFiles::default() };
+
         for (name, entry) in &self.entries {
             let mut is_member = engine.is_member(name);
             let may_be_schema = *entry == TreeEntry::Folder && !engine.in_subfolders.is_empty();
@@ -168,14 +173,16 @@ impl<'a> CopySide<'a> {
     }
 }
 
-/// The databases of a folder to which any of the `wanted` names belongs. The side that is cheapest to read comes first.
+/// Returns the databases of a folder to which any of the `wanted` names belongs. Pass the side that is cheapest to
+/// read first.
 pub fn databases_among<'n>(
     sides: &mut [CopySide<'_>],
     wanted: impl IntoIterator<Item = &'n OsStr>,
 ) -> io::Result<Vec<Database>> {
     let mut known = folder_databases(sides)?;
-    let mut found = Vec::<Database>::new();
+    let mut databases = Vec::<Database>::new();
     let mut covered = BTreeSet::new();
+
     for name in wanted {
         if covered.contains(name) {
             continue;
@@ -186,10 +193,10 @@ pub fn databases_among<'n>(
         };
         if let Some(database) = database {
             covered.extend(database.sides.iter().flat_map(|side| side.members.iter().cloned()));
-            found.push(database);
+            databases.push(database);
         }
     }
-    Ok(found)
+    Ok(databases)
 }
 
 /// The database to which one name belongs.
@@ -225,9 +232,11 @@ pub fn has_companions(mut folder: &OpenFolder, name: &OsStr) -> io::Result<bool>
     for companion in FILE_ENGINES.iter().flat_map(|engine| engine.companions_of(name)) {
         has_neighbour |= folder.about(companion)?.is_some();
     }
+
     if !has_neighbour {
         return Ok(false);
     }
+
     let database = database_with(&mut [CopySide::read(&mut folder, Path::new(""))?], name)?;
     Ok(database.is_some_and(|database| database.sides[0].members.len() > 1))
 }
@@ -255,6 +264,7 @@ fn file_database_with(sides: &mut [CopySide<'_>], name: &OsStr) -> io::Result<Op
         }
     }
 
+    // The name may be that of a main file with a companion beside it.
     for engine in &FILE_ENGINES {
         let exists = |name: OsString| sides.iter().any(|side| side.entries.contains_key(&name));
         if engine.companions_of(name).any(exists) && shows_engine(sides, engine, name)? {
@@ -262,6 +272,7 @@ fn file_database_with(sides: &mut [CopySide<'_>], name: &OsStr) -> io::Result<Op
         }
     }
 
+    // Otherwise only the file's own content can show that it is a database.
     for position in 0..sides.len() {
         let side = &mut sides[position];
         let Some(TreeEntry::File { size, .. }) = side.entries.get(name) else { continue };
@@ -281,7 +292,10 @@ fn shows_engine(sides: &mut [CopySide<'_>], engine: &FileEngine, main: &OsStr) -
         if engine.is_main_file(&side.head(main)?) {
             return Ok(true);
         }
-        for log in engine.companions_of(main).filter(|_| engine.has_log_magic()) {
+        if !engine.has_log_magic() {
+            continue;
+        }
+        for log in engine.companions_of(main) {
             if engine.is_log(&side.head(&log)?) {
                 return Ok(true);
             }

@@ -1,4 +1,4 @@
-//! Folders as each engine leaves them, beside files that belong to none.
+//! Tests with folders as each engine leaves them, beside files that belong to no database.
 
 use super::*;
 
@@ -16,11 +16,12 @@ pub(crate) fn put_pages(folder: &Path, files: &[(&str, &[u8])]) {
     }
 }
 
-/// Each database of two sides, as its engine and the names that either side has of it.
-fn found(one: &[(&str, &[u8])], other: &[(&str, &[u8])]) -> Vec<String> {
+/// Describes each database of two sides by its engine and the names that either side has of it.
+fn databases_in(one: &[(&str, &[u8])], other: &[(&str, &[u8])]) -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
     put_pages(&dir.path().join("one"), one);
     put_pages(&dir.path().join("other"), other);
+
     let root = OpenFolder::open(dir.path()).unwrap();
     let mut first = &root;
     let mut second = &root;
@@ -28,6 +29,7 @@ fn found(one: &[(&str, &[u8])], other: &[(&str, &[u8])]) -> Vec<String> {
         CopySide::read(&mut first, "one".as_ref()).unwrap(),
         CopySide::read(&mut second, "other".as_ref()).unwrap(),
     ];
+
     let names: BTreeSet<OsString> = sides.iter().flat_map(|side| side.entries.keys().cloned()).collect();
     let describe = |database: Database| {
         let members = names.iter().filter(|name| database.has(name)).map(|name| name.to_str().unwrap());
@@ -43,13 +45,13 @@ fn found(one: &[(&str, &[u8])], other: &[(&str, &[u8])]) -> Vec<String> {
 #[test]
 fn sqlite_is_recognised_by_any_of_its_files_on_either_side() {
     let other: &[u8] = b"encrypted or damaged";
-    assert_eq!(found(&[("notes", SQLITE)], &[]), ["SQLite: notes"]);
-    assert_eq!(found(&[("a.jpg", SQLITE)], &[("a.jpg-shm", b"")]), ["SQLite: a.jpg a.jpg-shm"]);
-    assert_eq!(found(&[("a", other)], &[("a-wal", WAL)]), ["SQLite: a a-wal"]);
-    assert_eq!(found(&[("a-journal", JOURNAL)], &[("a", other)]), ["SQLite: a a-journal"]);
-    assert_eq!(found(&[("a-journal", b"")], &[("a", SQLITE)]), ["SQLite: a a-journal"]);
-    assert_eq!(found(&[("a", other), ("b", SQLITE)], &[("a", SQLITE)]), ["SQLite: a", "SQLite: b"]);
-    assert_eq!(found(&[("a-wal", WAL)], &[]), ["SQLite: a-wal"]);
+    assert_eq!(databases_in(&[("notes", SQLITE)], &[]), ["SQLite: notes"]);
+    assert_eq!(databases_in(&[("a.jpg", SQLITE)], &[("a.jpg-shm", b"")]), ["SQLite: a.jpg a.jpg-shm"]);
+    assert_eq!(databases_in(&[("a", other)], &[("a-wal", WAL)]), ["SQLite: a a-wal"]);
+    assert_eq!(databases_in(&[("a-journal", JOURNAL)], &[("a", other)]), ["SQLite: a a-journal"]);
+    assert_eq!(databases_in(&[("a-journal", b"")], &[("a", SQLITE)]), ["SQLite: a a-journal"]);
+    assert_eq!(databases_in(&[("a", other), ("b", SQLITE)], &[("a", SQLITE)]), ["SQLite: a", "SQLite: b"]);
+    assert_eq!(databases_in(&[("a-wal", WAL)], &[]), ["SQLite: a-wal"]);
 }
 
 #[test]
@@ -64,7 +66,7 @@ fn other_databases_of_one_file_are_recognised_by_their_content() {
         (at(16, &0xBEEF_C0DE_u32.to_le_bytes()), "a", "a-lock", "LMDB: a a-lock"),
         (at(0, b"REDIS0011"), "cache.rdb", "of-r.rdb", "Redis: cache.rdb"),
     ] {
-        assert_eq!(found(&[(main, &head)], &[(log, b"x")]), [expected]);
+        assert_eq!(databases_in(&[(main, &head)], &[(log, b"x")]), [expected]);
     }
 }
 
@@ -101,7 +103,7 @@ fn a_database_of_many_files_takes_its_own_and_no_other() {
         let beside = "pg_dump.sql uploads/a.jpg pg_hba.conf 2024.pdf undo.txt photos.7z.001 film.info";
         let beside = Vec::from_iter(beside.split(' ').map(|name| (name, &b"x"[..])));
         let names = Vec::from_iter(files.split(' ').map(|file| file.split('/').next().unwrap()));
-        assert_eq!(found(&own, &beside), [format!("{engine}: {}", names.join(" "))]);
+        assert_eq!(databases_in(&own, &beside), [format!("{engine}: {}", names.join(" "))]);
     }
 }
 
@@ -110,5 +112,5 @@ fn a_familiar_name_makes_no_database() {
     let names =
         "travel travel-journal a.db a.db-wal CURRENT MANIFEST PG_VERSION tasks/a wal/a app.manifest 1.log";
     let files = Vec::from_iter(names.split(' ').map(|name| (name, &b"text"[..])));
-    assert_eq!(found(&files, &[]), [""; 0]);
+    assert_eq!(databases_in(&files, &[]), [""; 0]);
 }
