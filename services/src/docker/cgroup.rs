@@ -1,5 +1,5 @@
-//! A container's control group. CPU time and memory are measured through it, and [`thermidor_fence::kill`] kills through it, both
-//! without asking Docker, which may hang.
+//! A container's control group. CPU time and memory are measured through it, and [`thermidor_fence::kill`] kills
+//! through it, both without asking Docker, which may hang.
 
 use rustix::process::Pid;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ pub enum Cgroup {
         /// The folder with `cgroup.procs` and `freezer.state`.
         freezer: PathBuf,
         cpuacct: PathBuf,
-        /// `None`: the kernel does not count memory.
+        /// `None` if the kernel does not count memory.
         memory: Option<PathBuf>,
     },
     /// Version 2: one folder.
@@ -35,8 +35,9 @@ fn container_group(mut groups: Vec<Membership>, root: &Path) -> Option<Cgroup> {
     groups.retain(|group| is_container(&group.path));
     let path = |group: &Membership| whole(Path::new(&group.path)).to_owned();
     let with = |controller: &str| groups.iter().find(|group| group.has(controller));
+
     if let (Some(freezer), Some(cpuacct)) = (with("freezer"), with("cpuacct")) {
-        // Often mounted together, as `cpu,cpuacct`, with a link for each.
+        // The controller is often mounted together with another, as `cpu,cpuacct`, with a link for each.
         let folder =
             if root.join("cpuacct").exists() { "cpuacct".into() } else { cpuacct.controllers.join(",") };
         return Some(Cgroup::V1 {
@@ -45,11 +46,12 @@ fn container_group(mut groups: Vec<Membership>, root: &Path) -> Option<Cgroup> {
             memory: with("memory").map(|memory| root.join("memory").join(path(memory))),
         });
     }
+
     groups.iter().find(|group| group.is_version_2()).map(|group| Cgroup::V2(root.join(path(group))))
 }
 
 impl Cgroup {
-    /// The folder that lists its processes.
+    /// The folder that lists the group's processes.
     pub fn folder(&self) -> &Path {
         match self {
             Self::V1 { freezer, .. } => freezer,
@@ -62,7 +64,7 @@ impl Cgroup {
         processes(self.folder())
     }
 
-    /// CPU time used so far, ns.
+    /// The CPU time used so far, in nanoseconds.
     pub fn cpu_ns(&self) -> io::Result<u64> {
         let garbled = |path: &Path| io::Error::other(format!("{} contains no CPU time", path.display()));
         match self {
@@ -80,20 +82,21 @@ impl Cgroup {
         }
     }
 
-    /// Memory in use as `docker stats` counts it: without the cached files that the kernel would drop first, bytes. `None`:
-    /// the kernel does not count memory, as on a Raspberry Pi by default.
+    /// The memory in use as `docker stats` counts it, without the cached files that the kernel would drop first.
+    /// Returns `None` if the kernel does not count memory, as on a Raspberry Pi by default.
     pub fn memory_bytes(&self) -> io::Result<Option<u64>> {
-        let (folder, total, idle_cache) = match self {
+        let (folder, total_file, idle_cache_key) = match self {
             Self::V1 { memory: None, .. } => return Ok(None),
             Self::V1 { memory: Some(folder), .. } => {
                 (folder, "memory.usage_in_bytes", "total_inactive_file ")
             }
             Self::V2(folder) => (folder, "memory.current", "inactive_file "),
         };
-        let Some(total) = read_if_there(&folder.join(total))? else { return Ok(None) };
+
+        let Some(total) = read_if_there(&folder.join(total_file))? else { return Ok(None) };
         let total: u64 = String::from_utf8_lossy(&total).trim().parse().map_err(io::Error::other)?;
         let counters = fs::read_to_string(folder.join("memory.stat"))?;
-        let idle_cache = counters.lines().find_map(|line| line.strip_prefix(idle_cache)?.parse().ok());
+        let idle_cache = counters.lines().find_map(|line| line.strip_prefix(idle_cache_key)?.parse().ok());
         Ok(Some(total.saturating_sub(idle_cache.unwrap_or(0))))
     }
 }
@@ -118,9 +121,11 @@ mod tests {
             found,
             Cgroup::V1 { freezer, cpuacct: root.join("cpu,cpuacct/docker").join(ID), memory: None }
         );
+
         let v2 = format!("0::/system.slice/docker-{ID}.scope\n");
         let folder = root.join(format!("system.slice/docker-{ID}.scope"));
         assert_eq!(parse(&v2, root), Some(Cgroup::V2(folder)));
+
         for none in ["0::/\n", "0::/init.scope\n", "5:freezer:/\n4:cpuacct:/\n", ""] {
             assert_eq!(parse(none, root), None, "{none:?}");
         }
@@ -134,6 +139,7 @@ mod tests {
         let slice = format!("thermidor.app.{ID}.slice");
         let v2 = format!("0::/{slice}/libpod-{part}.scope/container\n");
         assert_eq!(parse(&v2, root), Some(Cgroup::V2(root.join(slice))));
+
         let app = format!("lab/thermidor.app.{ID}");
         let v1 = format!("5:freezer:/{app}/{part}\n4:cpuacct:/{app}/{part}\n3:memory:/{app}/{part}\n");
         let freezer = root.join("freezer").join(&app);
@@ -166,6 +172,7 @@ mod tests {
         assert_eq!(v2.cpu_ns().unwrap(), 1_500_000);
         fs::write(dir.path().join("cpu.stat"), "nothing\n").unwrap();
         assert!(v2.cpu_ns().unwrap_err().to_string().contains("no CPU time"));
+
         let gone = Cgroup::V2(dir.path().join("gone"));
         assert_eq!(gone.processes().unwrap(), []);
     }

@@ -10,8 +10,8 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::{HealthSpec, PortSpec};
 use thermidor_model::update::FIRST_BUILD;
 
-/// The capabilities of Docker's default set that every container keeps; a recipe may name fewer or others. Left out:
-/// NET_RAW (forged packets on the bridge), MKNOD, SETPCAP, SETFCAP, AUDIT_WRITE.
+/// The capabilities of Docker's default set that every container keeps. A recipe may name fewer or others. These are
+/// left out: NET_RAW (forged packets on the bridge), MKNOD, SETPCAP, SETFCAP and AUDIT_WRITE.
 pub const CAPABILITIES: [&str; 9] = [
     "CHOWN",
     "DAC_OVERRIDE",
@@ -34,26 +34,26 @@ pub enum ImageSource {
     Pull {
         /// `name:tag` as in Compose.
         reference: String,
-        /// The digest of the version that the home runs; `None`: the one that the tag means on this radiator. It is no
-        /// part of a container's plan, so agreeing on the version that runs replaces no container.
+        /// The digest of the version that the home runs, or `None` for the one that the tag means on this radiator. It
+        /// is no part of a container's plan, so agreeing on the version that runs replaces no container.
         #[serde(skip)]
         version: Option<String>,
-        /// As in [`ImageVariant`].
+        /// The platform, as in [`ImageVariant`].
         #[serde(skip)]
         platform: Option<String>,
     },
     /// Built here from a packed context.
     Build {
         name: String,
-        /// BLAKE3 of the context and everything else that changes the result, hex.
+        /// The BLAKE3 hash of the context and of everything else that changes the result, in hex.
         hash: String,
         /// The Dockerfile's path in the context.
         dockerfile: String,
         args: BTreeMap<String, String>,
-        /// A mark of when it was last to be built again; `None`: never.
+        /// A mark of when a new build was last requested, or `None` if none ever was.
         #[serde(skip)]
         version: Option<String>,
-        /// It is contained in `hash`.
+        /// The stage and the platform. They are covered by `hash`.
         #[serde(skip)]
         variant: ImageVariant,
         /// The context, an uncompressed tar.
@@ -117,7 +117,7 @@ pub(super) fn with_digest(reference: &str, digest: &str) -> String {
     format!("{}@{digest}", without_tag(reference))
 }
 
-/// The repository alone.
+/// The repository of a reference, without tag and digest.
 pub(super) fn without_tag(reference: &str) -> &str {
     let reference = reference.split('@').next().unwrap_or(reference);
     match reference.rsplit_once(':') {
@@ -144,7 +144,7 @@ pub struct BindMount {
     /// Absolute path in the container.
     pub path: String,
     pub read_only: bool,
-    /// The mountpoint (`host` or a folder above it) that must be mounted before a start; `None`: no mount is needed.
+    /// The mountpoint (`host` or a folder above it) that must be mounted before a start, or `None` if none must be.
     pub mountpoint: Option<PathBuf>,
     /// Whether an empty folder is filled from the image, owners included, at the first start, as Docker does with named
     /// volumes.
@@ -152,7 +152,7 @@ pub struct BindMount {
 }
 
 impl BindMount {
-    /// All of `host`. It waits for no mount, and is not filled from the image.
+    /// A mount of all of `host`, which waits for no mountpoint and is not filled from the image.
     pub(crate) fn plain(host: &Path, path: &str, read_only: bool) -> Self {
         Self { host: host.into(), subpath: None, path: path.into(), read_only, mountpoint: None, seed: false }
     }
@@ -166,14 +166,15 @@ impl BindMount {
     }
 }
 
-/// What a container may reach. The firewall enforces it; as a part of the plan, a change ends the open connections.
+/// What a container may reach. The firewall enforces it. It is a part of the plan, so a change ends the open
+/// connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub enum Reach {
-    /// It is on the engine's default bridge, as in earlier versions.
+    /// The container is on the engine's default bridge, as in earlier versions.
     Everything,
-    /// From its own network: the internet, DNS and published ports.
+    /// The container has its own network, and reaches the internet, DNS and published ports.
     Internet,
-    /// Also its radiator and private addresses.
+    /// The container also reaches its radiator and private addresses.
     Lan,
 }
 
@@ -200,9 +201,9 @@ pub struct ContainerSpec {
     pub tmpfs: BTreeMap<String, String>,
     /// Docker's own health check.
     pub healthcheck: Option<HealthSpec>,
-    /// `user:`
+    /// The value of `user:`.
     pub user: Option<String>,
-    /// `working_dir:`
+    /// The value of `working_dir:`.
     pub working_dir: Option<String>,
     /// Whether the engine's own init is the first process; it reaps orphans. Images that bring their own init don't
     /// start with it.
@@ -215,17 +216,19 @@ pub struct ContainerSpec {
     pub pids_max: i64,
     pub capabilities: Vec<String>,
     pub read_only_root: bool,
-    /// How long a planned stop may take, s.
+    /// How long a planned stop may take.
     pub stop_grace_s: u64,
     #[serde(skip_serializing_if = "Reach::is_default_bridge")]
     pub reach: Reach,
 }
 
 impl ContainerSpec {
-    /// BLAKE3 of everything that a container is created from; the label `thermidor.plan`. Ports are left out: Docker
-    /// does not publish them, so changing them needs no new container. So is the image's version, which
-    /// [`Engine::is_current`](super::Engine::is_current) compares. In a health check, what is not given counts as
-    /// Docker's default, because earlier versions stored that: an upgrade must not restart services.
+    /// The BLAKE3 hash of everything that a container is created from, for the label `thermidor.plan`.
+    ///
+    /// Ports are left out: Docker does not publish them, so changing them needs no new container. The image's version
+    /// is left out too, and [`Engine::is_current`](super::Engine::is_current) compares it. In a health check, what is
+    /// not given counts as Docker's default, because earlier versions stored that and an upgrade must not restart
+    /// services.
     pub fn hash(&self) -> String {
         let healthcheck = self.healthcheck.as_ref().map(HealthSpec::with_defaults);
         let created_from = Self { ports: Vec::new(), healthcheck, ..self.clone() };
@@ -281,10 +284,12 @@ pub(crate) mod tests {
         let one = plan();
         assert_eq!(one.hash(), plan().hash());
         assert_eq!(one.hash().len(), 32);
+
         let port = PortSpec { published: 80, target: 80, proxy_protocol: false };
         assert_eq!(ContainerSpec { ports: vec![port], ..plan() }.hash(), one.hash());
         let image = plan().image.at_version(Some("sha256:abc".into()));
         assert_eq!(ContainerSpec { image, ..plan() }.hash(), one.hash(), "what runs was agreed on");
+
         for other in [
             ContainerSpec { command: Some(vec![]), ..plan() },
             ContainerSpec { environment: BTreeMap::new(), ..plan() },
@@ -328,6 +333,7 @@ pub(crate) mod tests {
         assert_eq!(of("nginx"), "nginx@sha256:abc");
         assert_eq!(of("host:5000/nginx"), "host:5000/nginx@sha256:abc");
         assert_eq!(of("host:5000/nginx:1"), "host:5000/nginx@sha256:abc");
+
         let mail = crate::recipe::mail::mail_image();
         let newer = mail.clone().at_version(Some("7".into()));
         assert_eq!(newer.reference(), format!("{}-7", mail.reference()));

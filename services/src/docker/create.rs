@@ -15,11 +15,14 @@ use bollard::query_parameters::{CreateContainerOptionsBuilder, RenameContainerOp
 use std::collections::HashMap;
 use thermidor_host::{memory_cgroup, mountinfo};
 use thermidor_model::ServiceName;
+use thermidor_model::spec::HealthSpec;
 use thermidor_model::telemetry::Readiness;
 
+/// The usual `oom_score_adj` of a container.
 pub(super) const OOM_SCORE_USUAL: i64 = 500;
 
-/// Watchtower skips a container that has `false` here. It would replace it on one radiator, without a lease or a snapshot.
+/// Watchtower skips a container that has `false` here. Otherwise it would replace the container on one radiator,
+/// without a lease or a snapshot.
 pub(super) const LABEL_WATCHTOWER: &str = "com.centurylinklabs.watchtower.enable";
 
 impl Engine {
@@ -29,7 +32,8 @@ impl Engine {
         self.prepare_locked(plan, || std::future::ready(())).await
     }
 
-    /// The same, holding what `lock_volumes` returns while folders are created in its volumes, but not during a download.
+    /// Like [`Self::prepare`], but holds what `lock_volumes` returns while folders are created in the service's
+    /// volumes. It is not held during a download.
     pub async fn prepare_locked<F: Future>(
         &self,
         plan: &ContainerSpec,
@@ -44,7 +48,7 @@ impl Engine {
         lock_volumes: impl Fn() -> F,
     ) -> Result<Readiness, EngineError> {
         let hash = plan.hash();
-        // Two attempts, because another process may create or remove the container at the same time.
+        // There are two attempts, because another process may create or remove the container at the same time.
         for _ in 0..2 {
             let found = match self.find_single(&plan.service).await? {
                 None => self.promote_successor(&plan.service).await?,
@@ -55,13 +59,14 @@ impl Engine {
             {
                 return Ok(Readiness::Ready);
             }
+
             self.ensure_image(&plan.image).await?;
             // An app may have had this name.
             let found = match found {
                 None => self.find_app(&plan.service).await?,
                 found => found,
             };
-            // Before the present container goes: without a network there would be no next one.
+            // The network is created before the present container goes, because the next one can't do without it.
             let network = if plan.reach.is_default_bridge() {
                 None
             } else {
@@ -70,6 +75,7 @@ impl Engine {
             if found.as_ref().is_some_and(|found| found.running) {
                 return Ok(older_one_runs());
             }
+
             let has_subpaths = plan.mounts.iter().any(|bind| bind.subpath.is_some());
             let _volumes = if has_subpaths { Some(lock_volumes().await) } else { None };
             let unkept = found.iter().flat_map(|found| &found.unkept);
@@ -83,6 +89,7 @@ impl Engine {
             } else {
                 self.replace(plan, &hash, network, own_volumes).await
             };
+
             match created {
                 Ok(()) => {
                     // While a new image is on trial, the service may need either one again.
@@ -111,7 +118,7 @@ impl Engine {
         own_volumes: Vec<Mount>,
     ) -> Result<(), EngineError> {
         let successor = self.successor(&plan.service);
-        // An interrupted replacement may have left one.
+        // An interrupted replacement may have left a successor.
         self.remove_named(&successor, &successor, false).await?;
         self.create(&successor, plan, hash, network, own_volumes).await?;
         self.remove_keeping_data(&plan.service).await?;
@@ -129,6 +136,7 @@ impl Engine {
         if self.inspect_named(&successor).await?.is_none() {
             return Ok(None);
         }
+
         let client = self.client().await?;
         let options = RenameContainerOptionsBuilder::default().name(&self.container(service)).build();
         let renamed = client.rename_container(&successor, options);
@@ -152,11 +160,13 @@ impl Engine {
             (LABEL_IMAGE_VERSION.to_owned(), plan.image.version().unwrap_or_default().to_owned()),
         ]);
         plan.mounts.iter().try_for_each(super::subpath::create)?;
+
         let mut network_mode = None;
         if let Some(network) = network {
             labels.insert(LABEL_NETWORK.to_owned(), network.id);
             network_mode = Some(network.name);
         }
+
         let mut body = body(plan, labels, &self.config)?;
         body.image = Some(self.local_name(&plan.image).await?);
         if let Some(host) = &mut body.host_config {
@@ -166,11 +176,12 @@ impl Engine {
         if plan.wants_holder() {
             self.give_holder(&plan.service, &self.container(&plan.service), &mut body, &[]).await?;
         }
-        let made = self.create_named(name, body).await;
+
+        let created = self.create_named(name, body).await;
         for bind in plan.mounts.iter().filter(|bind| bind.subpath.is_some()) {
             super::subpath::clear_unmounted(&bind.host);
         }
-        for warning in made?.warnings {
+        for warning in created?.warnings {
             tracing::warn!(service = %plan.service, "{warning}");
         }
         Ok(())
@@ -188,8 +199,8 @@ impl Engine {
     }
 }
 
-pub(super) fn readiness(tried: Result<Readiness, EngineError>) -> Readiness {
-    match tried {
+pub(super) fn readiness(result: Result<Readiness, EngineError>) -> Readiness {
+    match result {
         Ok(ready) => ready,
         // An engine that is still starting, or busy, says nothing about the service.
         Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
@@ -214,19 +225,43 @@ pub(super) fn body(
     labels.insert(LABEL_MOUNTS.to_owned(), mounts_label);
     labels.insert(LABEL_INIT.to_owned(), plan.init.to_string());
     labels.insert(LABEL_WATCHTOWER.to_owned(), false.to_string());
-    let nanoseconds = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
-    // For an empty test and each 0 Docker takes the image's own value, else its default.
-    let healthcheck = plan.healthcheck.as_ref().map(|h| HealthConfig {
-        test: Some(h.test.clone()),
-        interval: Some(nanoseconds(h.interval_ms)),
-        timeout: Some(nanoseconds(h.timeout_ms)),
-        start_period: Some(nanoseconds(h.start_period_ms)),
-        retries: Some(i64::from(h.retries)),
+
+    let host_config = host_config(plan, config)?;
+    Ok(ContainerCreateBody {
+        image: Some(plan.image.reference()),
+        hostname: Some(plan.hostname.clone()),
+        labels: Some(labels),
+        env: Some(plan.environment.iter().map(|(k, v)| format!("{k}={v}")).collect()),
+        cmd: plan.command.clone(),
+        entrypoint: plan.entrypoint.clone(),
+        user: plan.user.clone(),
+        working_dir: plan.working_dir.clone(),
+        stop_timeout: Some(i64::try_from(plan.stop_grace_s).unwrap_or(i64::MAX)),
+        healthcheck: plan.healthcheck.as_ref().map(health_config),
+        host_config: Some(host_config),
         ..Default::default()
-    });
+    })
+}
+
+/// For an empty test and for each 0, Docker takes the image's own value, or else its default.
+fn health_config(health: &HealthSpec) -> HealthConfig {
+    let nanoseconds = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
+    HealthConfig {
+        test: Some(health.test.clone()),
+        interval: Some(nanoseconds(health.interval_ms)),
+        timeout: Some(nanoseconds(health.timeout_ms)),
+        start_period: Some(nanoseconds(health.start_period_ms)),
+        retries: Some(i64::from(health.retries)),
+        ..Default::default()
+    }
+}
+
+/// The hardening, limits, mounts and log of a container.
+fn host_config(plan: &ContainerSpec, config: &EngineConfig) -> Result<HostConfig, EngineError> {
     let cores = std::thread::available_parallelism().map_or(f64::INFINITY, |cores| cores.get() as f64);
     let memory = plan.memory_max_bytes.map(|b| i64::try_from(b).unwrap_or(i64::MAX));
-    let host_config = HostConfig {
+
+    Ok(HostConfig {
         restart_policy: Some(RestartPolicy {
             name: Some(RestartPolicyNameEnum::NO),
             maximum_retry_count: None,
@@ -238,7 +273,7 @@ pub(super) fn body(
         pids_limit: Some(plan.pids_max),
         memory: memory.or_else(|| default_memory_limit(plan)),
         memory_swap: memory,
-        // When the radiator's memory is used up, the largest process in a container goes before the daemon and the engine.
+        // When memory is used up, the largest process in a container is killed before the daemon and the engine.
         oom_score_adj: Some(OOM_SCORE_USUAL),
         // The engine refuses more than this machine has.
         nano_cpus: plan.cpus_max.map(|cpus| (cpus.min(cores) * 1e9) as i64),
@@ -254,25 +289,11 @@ pub(super) fn body(
             ])),
         }),
         ..Default::default()
-    };
-    Ok(ContainerCreateBody {
-        image: Some(plan.image.reference()),
-        hostname: Some(plan.hostname.clone()),
-        labels: Some(labels),
-        env: Some(plan.environment.iter().map(|(k, v)| format!("{k}={v}")).collect()),
-        cmd: plan.command.clone(),
-        entrypoint: plan.entrypoint.clone(),
-        user: plan.user.clone(),
-        working_dir: plan.working_dir.clone(),
-        stop_timeout: Some(i64::try_from(plan.stop_grace_s).unwrap_or(i64::MAX)),
-        healthcheck,
-        host_config: Some(host_config),
-        ..Default::default()
     })
 }
 
-/// Three quarters of the machine's memory, so that one service leaves some to the others. Services of earlier versions get
-/// it together with their own network.
+/// Three quarters of the machine's memory, so that one service leaves some to the others. Services of earlier versions
+/// get this limit together with their own network.
 fn default_memory_limit(plan: &ContainerSpec) -> Option<i64> {
     if plan.reach.is_default_bridge() {
         return None;
@@ -280,7 +301,7 @@ fn default_memory_limit(plan: &ContainerSpec) -> Option<i64> {
     i64::try_from(memory_of_machine()? / 4 * 3).ok()
 }
 
-/// The machine's memory, bytes; `None` if the kernel can't limit a container's share of it.
+/// The machine's memory in bytes, or `None` if the kernel can't limit a container's share of it.
 pub fn memory_of_machine() -> Option<u64> {
     if memory_cgroup::why_unavailable().is_some() {
         return None;
@@ -288,7 +309,7 @@ pub fn memory_of_machine() -> Option<u64> {
     Some(total_memory())
 }
 
-/// The machine's memory, bytes.
+/// The machine's memory in bytes.
 pub fn total_memory() -> u64 {
     let machine = rustix::system::sysinfo();
     u64::try_from(u128::from(machine.totalram) * u128::from(machine.mem_unit)).unwrap_or(u64::MAX)
@@ -304,6 +325,7 @@ fn mount(bind: &BindMount) -> Result<Mount, EngineError> {
     } else {
         MountBindOptionsPropagationEnum::RPRIVATE
     };
+
     Ok(Mount {
         typ: Some(MountType::BIND),
         source: Some(bind.source().to_string_lossy().into_owned()),
@@ -316,8 +338,8 @@ fn mount(bind: &BindMount) -> Result<Mount, EngineError> {
 
 impl Engine {
     /// Whether the service has a container that can start, with all volumes of the plan and no mount besides the
-    /// planned ones. An older image has no use for a further folder of the daemon. Such a container can serve while the
-    /// planned image is missing.
+    /// planned ones. Such a container can serve while the planned image is missing. It may lack a further folder of the
+    /// daemon, for which an older image has no use.
     pub async fn has_container_with_mounts_of(&self, plan: &ContainerSpec) -> Result<bool, EngineError> {
         let Some(found) = self.inspect(&plan.service).await? else { return Ok(false) };
         let can_start = !self.unstartable.lock().contains(&found.id);
@@ -331,7 +353,6 @@ impl Engine {
 mod tests {
     use super::*;
     use crate::docker::container_spec::tests::plan;
-    use thermidor_model::spec::HealthSpec;
 
     #[test]
     fn a_container_is_hardened_labelled_and_never_restarted_by_docker() {
@@ -339,6 +360,7 @@ mod tests {
         let dir = std::path::Path::new("/nowhere");
         let labels = HashMap::from([(LABEL_HOME.to_owned(), "maison".to_owned())]);
         let body = body(&plan, labels, &EngineConfig::new("maison", dir)).unwrap();
+
         let host = body.host_config.unwrap();
         assert_eq!(host.restart_policy.unwrap().name, Some(RestartPolicyNameEnum::NO));
         assert_eq!(host.cap_drop, Some(vec!["ALL".to_owned()]));
@@ -348,9 +370,11 @@ mod tests {
         assert_eq!(host.oom_score_adj, Some(500));
         assert_eq!((host.nano_cpus, host.pids_limit), (Some(500_000_000), Some(2048)));
         assert_eq!(host.port_bindings, None, "the ingress publishes, not Docker");
+
         let logs = host.log_config.unwrap().config.unwrap();
         assert_eq!((logs["max-size"].as_str(), logs["max-file"].as_str()), ("5m", "3"));
         assert_eq!(host.init, Some(false), "the image may have its own");
+
         let labels = body.labels.unwrap();
         assert_eq!(labels[LABEL_HOME], "maison");
         assert_eq!(labels[LABEL_WATCHTOWER], "false");
@@ -379,6 +403,7 @@ mod tests {
         let mounts = vec![bind(None, "/all"), bind(Some("one"), "/a"), bind(Some("two/2"), "/b")];
         let plan = ContainerSpec { mounts, ..plan() };
         let config = EngineConfig::new("maison", std::path::Path::new("/nowhere"));
+
         let mounts = body(&plan, HashMap::new(), &config).unwrap().host_config.unwrap().mounts.unwrap();
         let sources: Vec<_> = mounts.into_iter().map(|mount| mount.source.unwrap()).collect();
         assert_eq!(sources, ["/volume", "/volume/one", "/volume/two/2"]);

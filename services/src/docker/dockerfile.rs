@@ -1,27 +1,28 @@
-//! Finds out whether a Dockerfile was written for BuildKit, and what Docker's first builder can do about that.
+//! Finds out whether a Dockerfile was written for BuildKit, and what Docker's legacy builder can do about that.
 
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
 
-/// The options of `RUN`, `COPY` and `ADD` that Docker's first builder knows.
-const FIRST_OPTIONS: [&str; 2] = ["--from", "--chown"];
+/// The options of `RUN`, `COPY` and `ADD` that Docker's legacy builder knows.
+const LEGACY_OPTIONS: [&str; 2] = ["--from", "--chown"];
 
-/// What BuildKit sets by itself, after `TARGET` and after `BUILD`.
+/// The arguments that BuildKit sets by itself, each with the prefixes `TARGET` and `BUILD`.
 const PLATFORM_ARGS: [&str; 4] = ["PLATFORM", "OS", "ARCH", "VARIANT"];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum BuildKitNeed {
     Nothing,
-    /// The first builder may do, if it is given the platform.
+    /// The legacy builder may do, if it is given the platform.
     Preferred,
-    /// For this, as it is written.
+    /// The Dockerfile needs BuildKit for this instruction.
     Required(String),
 }
 
-/// The text of a Dockerfile in a packed context; empty if it is not there, which the builder reports.
+/// The text of a Dockerfile in a packed context. It is empty if the file is missing, which the builder reports.
 pub(super) fn read(context: &[u8], dockerfile: &str) -> io::Result<String> {
     let wanted: PathBuf =
         Path::new(dockerfile).components().filter(|part| *part != Component::CurDir).collect();
+
     let mut archive = tar::Archive::new(context);
     for entry in archive.entries()? {
         let mut entry = entry?;
@@ -40,6 +41,7 @@ pub(super) fn need_of(text: &str) -> BuildKitNeed {
     if let Some(what) = joined.lines().find_map(only_for_buildkit) {
         return BuildKitNeed::Required(what);
     }
+
     let mut head = text.lines().map_while(|line| line.trim().strip_prefix('#'));
     let has_syntax = head.any(|line| line.split('=').next().is_some_and(|key| key.trim() == "syntax"));
     if has_syntax || !platform_args(text, None).is_empty() {
@@ -49,19 +51,21 @@ pub(super) fn need_of(text: &str) -> BuildKitNeed {
     }
 }
 
+/// Returns the verb of an instruction with the option or here-document that only BuildKit knows, if it has one.
 fn only_for_buildkit(instruction: &str) -> Option<String> {
     let mut words = instruction.split_whitespace();
     let verb = words.next()?.to_ascii_uppercase();
     if !["RUN", "COPY", "ADD"].contains(&verb.as_str()) {
         return None;
     }
+
     let options = words.clone().take_while(|word| word.starts_with("--"));
     let mut names = options.filter_map(|option| option.split('=').next());
     let is_heredoc = |word: &&str| {
         let name = word.strip_prefix("<<").map(|rest| rest.trim_start_matches(['-', '"', '\'']));
         name.is_some_and(|name| name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'))
     };
-    let what = names.find(|name| !FIRST_OPTIONS.contains(name)).or_else(|| words.find(is_heredoc))?;
+    let what = names.find(|name| !LEGACY_OPTIONS.contains(name)).or_else(|| words.find(is_heredoc))?;
     Some(format!("{verb} {what}"))
 }
 
@@ -73,6 +77,7 @@ pub(super) fn platform_args(text: &str, target: Option<&str>) -> Vec<(String, St
         "arm" => "linux/arm/v7".to_owned(),
         other => format!("linux/{other}"),
     };
+
     let mut args = Vec::new();
     for (side, platform) in [("TARGET", target.unwrap_or(&own)), ("BUILD", own.as_str())] {
         let values = [platform].into_iter().chain(platform.split('/')).chain([""]);
@@ -99,9 +104,11 @@ mod tests {
         ] {
             assert_eq!(need_of(&format!("FROM a\n{text}\n")), BuildKitNeed::Required(what.into()));
         }
+
         for text in ["# syntax = docker/dockerfile:1\nFROM a", "FROM a\nARG TARGETARCH"] {
             assert_eq!(need_of(text), BuildKitNeed::Preferred, "{text}");
         }
+
         let plain =
             "FROM --platform=linux/amd64 a\n# RUN --mount=b\nCOPY --chown=1 a b\nRUN ls --all $((1 <<2))";
         assert_eq!(need_of(plain), BuildKitNeed::Nothing);

@@ -17,7 +17,7 @@ pub(super) struct Dockerignore(Vec<Rule>);
 
 struct Rule {
     pattern: Pattern,
-    /// `!pattern`
+    /// Whether the line begins with `!`.
     is_exception: bool,
 }
 
@@ -33,29 +33,33 @@ impl Dockerignore {
 
     fn parse(text: &str) -> io::Result<Self> {
         let text = text.trim_start_matches('\u{feff}');
-        let lines = text.lines().enumerate().filter(|(_, line)| !line.starts_with('#'));
-        let rule = |(number, line): (usize, &str)| {
+        let mut rules = Vec::new();
+        for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.starts_with('#')) {
             let line = line.trim();
-            let (is_exception, pattern) =
-                line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
+            let (is_exception, pattern) = match line.strip_prefix('!') {
+                Some(rest) => (true, rest.trim()),
+                None => (false, line),
+            };
             let pattern = pattern.trim_start_matches("./").trim_matches('/');
             if pattern.is_empty() || pattern == "." {
-                return None;
+                continue;
             }
-            let invalid = |e| io::Error::other(format!(".dockerignore, line {}: {e}", number + 1));
+
             // Docker also takes `**` within a name, where it means no more than `*`.
-            let read = Pattern::new(pattern).or_else(|_| Pattern::new(&pattern.replace("**", "*")));
-            Some(read.map(|pattern| Rule { pattern, is_exception }).map_err(invalid))
-        };
-        lines.filter_map(rule).collect::<io::Result<_>>().map(Self)
+            let pattern = Pattern::new(pattern)
+                .or_else(|_| Pattern::new(&pattern.replace("**", "*")))
+                .map_err(|e| io::Error::other(format!(".dockerignore, line {}: {e}", number + 1)))?;
+            rules.push(Rule { pattern, is_exception });
+        }
+        Ok(Self(rules))
     }
 
     pub(super) fn has_exceptions(&self) -> bool {
         self.0.iter().any(|rule| rule.is_exception)
     }
 
-    /// Whether a path below the context is left out. A rule also holds for everything below what it names. The build needs
-    /// its Dockerfile in any case.
+    /// Whether a path below the context is left out. A rule also holds for everything below what it names. The build
+    /// needs its Dockerfile in any case.
     pub(super) fn excludes(&self, path: &Path) -> bool {
         let matches = |rule: &&Rule| {
             let mut all = path.ancestors().filter(|part| !part.as_os_str().is_empty());
@@ -75,6 +79,7 @@ mod tests {
     fn dockerignore_excludes_paths_like_docker() {
         let rules = "# secrets\n.env\n/keys/\n**.log\n**/*.tmp\nnode_modules\n!node_modules/kept\n\n!*.md\nREADME.md\n";
         let rules = Dockerignore::parse(&rules.replace('\n', "\r\n")).unwrap();
+
         let excluded =
             [".env", "keys", "keys/web.pem", "a.log", "a/b/c.tmp", "c.tmp", "node_modules/x/y", "README.md"];
         for path in excluded {
@@ -84,6 +89,7 @@ mod tests {
             assert!(!rules.excludes(Path::new(path)), "{path}");
         }
         assert!(rules.has_exceptions());
+
         let refused = Dockerignore::parse("ok\n[a\n").err().unwrap().to_string();
         assert!(refused.starts_with(".dockerignore, line 2"), "{refused}");
     }

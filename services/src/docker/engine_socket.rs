@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 const DOCKER: &str = "var/run/docker.sock";
-/// Podman's, once `podman.socket` is enabled.
+/// Podman's socket, which exists once `podman.socket` is enabled.
 const PODMAN: &str = "run/podman/podman.sock";
+
 /// Paths at which Docker's engine may be installed.
 const DOCKERD: [&str; 4] =
     ["usr/bin/dockerd", "usr/sbin/dockerd", "usr/local/bin/dockerd", "snap/bin/docker"];
@@ -13,7 +14,7 @@ const DOCKERD: [&str; 4] =
 /// installed but not running yet, its socket is still chosen: its containers must not be lost because the radiator
 /// started first.
 pub fn usual_socket() -> PathBuf {
-    below(Path::new("/"))
+    usual_socket_below(Path::new("/"))
 }
 
 /// Podman's socket, if it exists.
@@ -34,7 +35,7 @@ fn is_docker_installed(root: &Path) -> bool {
     DOCKERD.iter().any(|program| root.join(program).exists())
 }
 
-fn below(root: &Path) -> PathBuf {
+fn usual_socket_below(root: &Path) -> PathBuf {
     let docker = root.join(DOCKER);
     let podman = root.join(PODMAN);
     let has_docker = docker.exists() || is_docker_installed(root);
@@ -66,13 +67,14 @@ mod tests {
             fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
             fs::write(root.join(path), "").unwrap();
         };
-        assert_eq!(below(root), root.join(DOCKER), "neither: Docker's is chosen");
+
+        assert_eq!(usual_socket_below(root), root.join(DOCKER), "neither: Docker's is chosen");
         touch(PODMAN);
-        assert_eq!(below(root), root.join(PODMAN));
+        assert_eq!(usual_socket_below(root), root.join(PODMAN));
         touch("usr/sbin/dockerd");
-        assert_eq!(below(root), root.join(DOCKER), "installed, but not running yet");
+        assert_eq!(usual_socket_below(root), root.join(DOCKER), "installed, but not running yet");
         fs::remove_file(root.join("usr/sbin/dockerd")).unwrap();
         touch(DOCKER);
-        assert_eq!(below(root), root.join(DOCKER), "both listen");
+        assert_eq!(usual_socket_below(root), root.join(DOCKER), "both listen");
     }
 }

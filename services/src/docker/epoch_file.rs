@@ -10,7 +10,7 @@ use std::sync::Arc;
 use thermidor_host::durable_file::{remove_if_there, write_atomic};
 use thermidor_model::ServiceName;
 
-/// The folder with those files.
+/// The folder with the epoch files.
 #[derive(Debug, Clone)]
 pub(super) struct Epochs {
     folder: Arc<PathBuf>,
@@ -24,7 +24,7 @@ impl Epochs {
         Ok(Self { folder: Arc::new(folder.to_owned()), prefix: "" })
     }
 
-    /// Those of apps in restore tests. No service's name has a dot.
+    /// The epoch files of apps in restore tests. Their names can't clash with others, as no service's name has a dot.
     pub(super) fn of_test_restores(&self) -> Self {
         Self { folder: self.folder.clone(), prefix: "trial." }
     }
@@ -48,8 +48,8 @@ impl Epochs {
     /// The epoch in which a container was last started. 0 means unknown, which counts as older than any.
     pub(super) fn read(&self, service: &ServiceName, container: &str) -> u64 {
         let text = fs::read_to_string(self.path(service.as_str())).unwrap_or_default();
-        let mut words = text.split_whitespace();
-        match (words.next(), words.next(), words.next()) {
+        let mut fields = text.split_whitespace();
+        match (fields.next(), fields.next(), fields.next()) {
             (Some("1"), Some(epoch), Some(known)) if known == container => epoch.parse().unwrap_or(0),
             _ => 0,
         }
@@ -62,6 +62,8 @@ impl Epochs {
     }
 }
 
+/// The error of an operation on one of the radiator's own files.
+#[deprecated = "files=>file_error"]
 pub(super) fn files(verb: &str, path: &Path, source: io::Error) -> EngineError {
     EngineError::Files { what: format!("can't {verb} {}", path.display()), source }
 }
@@ -77,9 +79,11 @@ mod tests {
         let epochs = Epochs::open(&dir.path().join("epochs")).unwrap();
         assert_eq!(epochs.read(&mail, "c1"), 0);
         epochs.write(&mail, "c1", 7).unwrap();
+
         let again = Epochs::open(&dir.path().join("epochs")).unwrap();
         assert_eq!(again.read(&mail, "c1"), 7);
         assert_eq!(again.read(&mail, "c2"), 0, "another container: its epoch is unknown");
+
         again.forget(&mail).unwrap();
         again.forget(&mail).unwrap();
         assert_eq!(again.read(&mail, "c1"), 0);
@@ -94,6 +98,7 @@ mod tests {
             fs::write(dir.path().join("mail"), torn).unwrap();
             assert_eq!(epochs.read(&mail, "c1"), 0, "{torn:?}");
         }
+
         fs::remove_file(dir.path().join("mail")).unwrap();
         fs::create_dir(dir.path().join("mail")).unwrap();
         let error = epochs.write(&mail, "c1", 1).unwrap_err();

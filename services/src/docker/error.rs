@@ -12,7 +12,7 @@ pub enum EngineError {
     /// Nothing listens on the socket, or the connection broke.
     #[error("can't reach Docker to {what}: {why}")]
     Gone { what: String, why: String },
-    /// No answer within the limit of the call. Whether the engine did what was asked is unknown.
+    /// The engine did not respond within the timeout of the call. Whether it did what was requested is unknown.
     #[error("Docker did not answer within {} s when asked to {what}", .limit.as_secs_f32())]
     Slow { what: String, limit: Duration },
     #[error("Docker refused to {what}: {why} (status {status})")]
@@ -24,7 +24,7 @@ pub enum EngineError {
     #[error("can't start {service}: it has been started again meanwhile")]
     OtherEpoch {
         service: String,
-        /// The recorded epoch; 0: none.
+        /// The recorded epoch, or 0 if there is none.
         running: u64,
         wanted: u64,
     },
@@ -42,7 +42,7 @@ pub enum EngineError {
     /// The error is followed by the last lines of the build or the command that has caused it.
     #[error("{error}; last output: {output}")]
     WithOutput { error: Box<Self>, output: String },
-    /// The answer of a registry is of a known kind.
+    /// A registry has responded with an error of a known kind.
     #[error("can't pull or build the image {image}: {why}")]
     Registry { image: String, why: String, kind: FailureKind },
     /// The version of an image that the home runs is not on this radiator, and can't be downloaded.
@@ -123,9 +123,9 @@ impl EngineError {
 
     /// Podman returns status 500 when it is asked to kill a container that does not run; Docker returns 409.
     pub(super) fn is_podmans_not_running(&self) -> bool {
-        // It says the second if the container ends during the request.
-        let words = ["can only kill running containers", "container state improper: stopped"];
-        matches!(self, Self::Refused { status: 500, why, .. } if words.iter().any(|it| why.contains(it)))
+        // Podman sends the second message if the container ends during the request.
+        let messages = ["can only kill running containers", "container state improper: stopped"];
+        matches!(self, Self::Refused { status: 500, why, .. } if messages.iter().any(|message| why.contains(message)))
     }
 
     /// Podman 4.3 can't describe a container whose process ends while it reads that process's control group.
@@ -133,20 +133,20 @@ impl EngineError {
         matches!(self, Self::Refused { status: 500, why, .. } if why.contains("/cgroup: no such process"))
     }
 
-    /// Docker says so with status 409, and Podman with 500.
+    /// Whether a container's name is taken. Docker reports that with status 409, and Podman with 500.
     pub(super) fn is_name_in_use(&self) -> bool {
         matches!(self, Self::Refused { why, .. } if why.contains("is already in use"))
     }
 
-    /// After a restart of Docker, containerd or runc may keep a task or a folder of a container that has ended. They also
-    /// keep its first process if the lease is paused in the middle of a start. A container with that id then never
-    /// starts again.
+    /// Whether a start has failed because of what is left of the container with this id. Such a container never starts
+    /// again. After a restart of Docker, containerd or runc may keep a task or a folder of a container that has ended.
+    /// They also keep its first process if the lease is paused in the middle of a start.
     pub(super) fn is_leftover_of(&self, id: &str) -> bool {
         let Self::Refused { why, .. } = self else { return false };
         let with_id =
             [format!("{id}: already exists"), format!("{id}: file exists"), format!("id exists: {id}")];
         let without_id = ["cannot start a container in the paused state", "id already in use"];
-        with_id.iter().map(String::as_str).chain(without_id).any(|words| why.contains(words))
+        with_id.iter().map(String::as_str).chain(without_id).any(|message| why.contains(message))
     }
 
     pub(super) fn from_bollard(what: &str, error: bollard::errors::Error) -> Self {
@@ -198,8 +198,10 @@ mod tests {
         );
         assert_eq!(refused.to_string(), "Docker refused to start mail: no such container (status 404)");
         assert!(refused.is_status(404) && !refused.is_temporary());
+
         let gone = EngineError::from_bollard("start mail", B::SocketNotFoundError("/x".into()));
         assert!(gone.is_temporary() && gone.to_string().contains("can't reach Docker"), "{gone}");
+
         let slow = EngineError::Slow { what: "start mail".into(), limit: Duration::from_millis(1500) };
         assert_eq!(slow.to_string(), "Docker did not answer within 1.5 s when asked to start mail");
     }

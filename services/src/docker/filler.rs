@@ -10,12 +10,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 use thermidor_model::ServiceName;
 
-/// Label: filler, and of which home.
+/// The label that marks a container as filler. Its value is the name of the home.
 const LABEL_FILLER: &str = "thermidor.filler";
 /// The kernel kills this container first when memory is short.
 pub(super) const OOM_SCORE: i64 = 1000;
 
-/// The owner of its network. No service has such a name.
+/// The owner of a filler's network. No service has such a name.
 fn network_owner(filler: &ServiceName) -> String {
     format!("filler.{filler}")
 }
@@ -31,43 +31,44 @@ impl Engine {
         let name = self.filler_container(&plan.service);
         self.remove_named(&name, &name, true).await?;
         let network = self.ensure_network(&network_owner(&plan.service)).await?;
+
         let labels = HashMap::from([(LABEL_FILLER.to_owned(), self.config.home.clone())]);
         let mut body = body(plan, labels, &self.config)?;
         body.image = Some(self.local_name(&plan.image).await?);
         if let Some(host) = &mut body.host_config {
             host.network_mode = Some(network.name);
-            // The log of an image that has failed is all that says why.
+            // The container of any other filler stays, because only its log says why it has failed.
             host.auto_remove = Some(plan.service == crate::recipe::boinc::name());
             host.oom_score_adj = Some(OOM_SCORE);
         }
+
         self.create_named(&name, body).await?;
         self.start_named(&name, &name).await?;
         let inspected = self.inspect_named(&name).await?;
         Ok(inspected.and_then(|inspected| self.container_status(plan.service.clone(), &inspected).pid))
     }
 
-    /// The last lines of its log.
+    /// The last lines of a filler's log.
     pub async fn filler_logs(&self, filler: &ServiceName, lines: usize) -> Result<Vec<String>, EngineError> {
         self.last_lines(&self.filler_container(filler), lines).await
     }
 
-    /// Stops its container, if that is there.
+    /// Stops a filler's container, if there is one.
     pub async fn stop_filler(&self, filler: &ServiceName, grace: Duration) -> Result<(), EngineError> {
         let name = self.filler_container(filler);
         self.stop_named(&name, &name, None, grace).await
     }
 
-    /// Removes its container and its network, if they are there.
+    /// Removes a filler's container and its network, if they are there.
     pub async fn remove_filler(&self, filler: &ServiceName) -> Result<(), EngineError> {
         let name = self.filler_container(filler);
         self.remove_named(&name, &name, true).await?;
+
         let client = self.client().await?;
         let network = self.container(&network_owner(filler));
         let what = format!("remove the network of {filler}");
-        ignore_statuses(
-            self.call(&what, self.config.limits.act, client.remove_network(&network)).await,
-            &[404],
-        )
+        let removed = self.call(&what, self.config.limits.act, client.remove_network(&network)).await;
+        ignore_statuses(removed, &[404])
     }
 
     /// Removes all filler and all sandboxes of the home.
@@ -77,10 +78,12 @@ impl Engine {
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters);
         let list = || client.list_containers(Some(options.clone().build()));
         let found = self.ask_about_containers("list filler", self.config.limits.act, list).await?;
+
         let names = found.into_iter().flat_map(|container| container.names.unwrap_or_default());
         for filler in names.filter_map(|name| name.rsplit('.').next()?.parse().ok()).chain([boinc::name()]) {
             self.remove_filler(&filler).await?;
         }
+
         for lane in super::sandbox::LANES {
             self.clear_lane(lane).await?;
         }

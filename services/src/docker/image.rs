@@ -20,21 +20,21 @@ pub(super) const LAST_LINES: usize = 12;
 
 /// A progress report of a build or pull.
 pub(super) struct Step {
-    said: Option<String>,
-    failed: Option<String>,
+    output: Option<String>,
+    error: Option<String>,
 }
 
 impl From<BuildInfo> for Step {
     fn from(info: BuildInfo) -> Self {
         // The builder colours what a step writes to standard error.
-        let said = info.stream.map(|text| text.replace("\x1b[91m", "").replace("\x1b[0m", ""));
-        Self { said, failed: info.error_detail.map(|e| e.message.unwrap_or_default()) }
+        let output = info.stream.map(|text| text.replace("\x1b[91m", "").replace("\x1b[0m", ""));
+        Self { output, error: info.error_detail.map(|e| e.message.unwrap_or_default()) }
     }
 }
 
 impl From<CreateImageInfo> for Step {
     fn from(info: CreateImageInfo) -> Self {
-        Self { said: info.status, failed: info.error_detail.map(|e| e.message.unwrap_or_default()) }
+        Self { output: info.status, error: info.error_detail.map(|e| e.message.unwrap_or_default()) }
     }
 }
 
@@ -48,8 +48,9 @@ impl Engine {
     pub async fn has_image(&self, image: &ImageSource) -> Result<bool, EngineError> {
         let Some((_, found)) = self.find_image(&image.reference()).await? else { return Ok(false) };
         match self.check_processor(&found.id, image).await {
+            Ok(()) => Ok(true),
             Err(EngineError::Unfit(_)) => Ok(false),
-            checked => checked.map(|()| true),
+            Err(e) => Err(e),
         }
     }
 
@@ -66,22 +67,25 @@ impl Engine {
         Ok(self.find_image(&name).await?.map_or(name, |(local, _)| local))
     }
 
-    /// Turns a local `NAME@DIGEST` into `NAME:TAG@DIGEST`, for programs that watch the tags of containers. Docker ignores
-    /// the tag; not every version of Podman accepts both.
+    /// Turns a local `NAME@DIGEST` into `NAME:TAG@DIGEST`, for programs that watch the tags of containers. Docker
+    /// ignores the tag; not every version of Podman accepts both.
     pub(super) async fn name_with_tag(
         &self,
         image: &ImageSource,
         local: String,
     ) -> Result<String, EngineError> {
         let tagged = ImageSource::pull(image.name()).reference();
-        let Some((_, digest)) = local.split_once('@').filter(|_| !tagged.contains('@')) else {
+        let Some((_, digest)) = local.split_once('@') else { return Ok(local) };
+        if tagged.contains('@') {
             return Ok(local);
-        };
+        }
+
         let both = format!("{tagged}@{digest}");
         Ok(if self.is_podman().await? { local } else { both })
     }
 
-    /// An image by a name or its id, with the name that it has here: one that was handed on has a tag for its digest.
+    /// Finds an image by a name or its id, and returns it with the name that it has here. An image that was handed on
+    /// has a tag in place of its digest.
     pub(super) async fn find_image(
         &self,
         name: &str,
@@ -96,8 +100,9 @@ impl Engine {
         Ok(None)
     }
 
-    /// When the packages of an image on this machine were installed, Unix ms; `None`: unknown. A build may take that step
-    /// from the cache, so it may be much older than the image. Without such a step the last one counts.
+    /// When the packages of an image on this machine were installed, in Unix milliseconds, or `None` if that is
+    /// unknown. A build may take that step from the cache, so it may be much older than the image. Without such a
+    /// step, the last step counts.
     pub async fn packages_installed_ms(&self, image: &str) -> Result<Option<u64>, EngineError> {
         let client = self.client().await?;
         let what = format!("read the history of image {image}");
@@ -108,7 +113,7 @@ impl Engine {
     }
 
     /// Gets an image unless it is on this machine: from another radiator, else by a pull or a build. Images take turns,
-    /// but that of a service that is down does not wait. Fails if this machine can't run it.
+    /// but the image of a service that is down does not wait. Fails if this machine can't run the image.
     pub async fn ensure_image(&self, image: &ImageSource) -> Result<(), EngineError> {
         self.get_if_missing(image).await?;
         self.check_processor(&self.local_name(image).await?, image).await
@@ -122,11 +127,14 @@ impl Engine {
         if image.version() == Some(PREVIOUS_IMAGE) {
             return Err(EngineError::Image { image: name, why: "it was removed from this radiator".into() });
         }
-        let _only_caller = self.lock_of_image(&name).lock_owned().await;
-        let _turn = self.turn_of_image(&name).await;
+
+        // Another caller may get the image while this one waits.
+        let _image_lock = self.lock_of_image(&name).lock_owned().await;
+        let _turn = self.wait_for_turn(&name).await;
         if self.is_here(image).await? {
             return Ok(());
         }
+
         match image {
             ImageSource::Pull { reference, version, platform } => {
                 let wanted = WantedImage { name: name.clone(), platform: platform.clone() };
@@ -143,6 +151,7 @@ impl Engine {
                 self.fetch(&wanted, Box::pin(self.build_image(&order))).await?;
             }
         }
+
         if self.is_here(image).await? {
             return Ok(());
         }
@@ -159,8 +168,8 @@ impl Engine {
         locks.entry(name.to_owned()).or_default().clone()
     }
 
-    /// Waits for the images ahead of this one. `None`: it has become urgent, and goes on beside them.
-    async fn turn_of_image(&self, name: &str) -> Option<MutexGuard<'_, ()>> {
+    /// Waits for the images ahead of this one. Returns `None` if it has become urgent, and so goes on beside them.
+    async fn wait_for_turn(&self, name: &str) -> Option<MutexGuard<'_, ()>> {
         let Some(supply) = self.registries.supply.get() else { return Some(self.building.lock().await) };
         tokio::select! {
             biased;
@@ -191,6 +200,7 @@ impl Engine {
         };
         let options = CreateImageOptionsBuilder::default().from_image(from).tag(tag);
         let options = options.platform(platform.unwrap_or_default()).build();
+
         let login = self.registries.login(name).await;
         let has_login = login.is_some();
         let first = client.create_image(Some(options.clone()), None, login);
@@ -219,7 +229,8 @@ impl Engine {
         pulled.map(drop).map_err(|e| self.registries.explain(image, e, Instant::now()))
     }
 
-    /// Follows a pull, build or load to its end, with a limit for the whole and one for silence. Returns its last lines.
+    /// Follows a pull, build or load to its end, and returns its last lines. One timeout applies to the whole, and
+    /// `silence` to each step.
     pub(super) async fn follow<T: Into<Step>>(
         &self,
         image: &str,
@@ -227,31 +238,33 @@ impl Engine {
         progress: impl Stream<Item = Result<T, bollard::errors::Error>>,
     ) -> Result<Vec<String>, EngineError> {
         let what = format!("get image {image}");
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut lines = VecDeque::with_capacity(LAST_LINES);
         let mut progress = std::pin::pin!(progress);
+
         loop {
-            let left = self.config.limits.image.saturating_sub(begun.elapsed());
-            let limit = left.min(silence);
+            let remaining = self.config.limits.image.saturating_sub(started.elapsed());
+            let limit = remaining.min(silence);
             let step = match tokio::time::timeout(limit, progress.next()).await {
                 Err(_) => return Err(EngineError::Slow { what, limit }),
                 Ok(None) => return Ok(lines.into()),
                 Ok(Some(Err(bollard::errors::Error::DockerStreamError { error }))) => {
-                    Step { said: None, failed: Some(error) }
+                    Step { output: None, error: Some(error) }
                 }
                 Ok(Some(Err(e))) => return Err(self.masked_error(EngineError::from_bollard(&what, e))),
                 Ok(Some(Ok(step))) => step.into(),
             };
-            if let Some(said) = step.said.as_deref().map(str::trim).filter(|s| !s.is_empty()) {
-                let said = &self.masked(said);
-                tracing::debug!(image, "{said}");
+
+            if let Some(line) = step.output.as_deref().map(str::trim).filter(|line| !line.is_empty()) {
+                let line = self.masked(line);
+                tracing::debug!(image, "{line}");
                 if lines.len() == LAST_LINES {
                     lines.pop_front();
                 }
-                lines.push_back(said.to_owned());
+                lines.push_back(line);
             }
-            if let Some(failed) = step.failed {
-                let error = EngineError::Image { image: image.to_owned(), why: self.masked(failed.trim()) };
+            if let Some(message) = step.error {
+                let error = EngineError::Image { image: image.to_owned(), why: self.masked(message.trim()) };
                 return Err(error.with_output(Vec::from(lines).join(" | ")));
             }
         }

@@ -16,7 +16,7 @@ use std::time::Instant;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// What `docker build` says from version 23 on without its plugin.
+/// What `docker build` prints from version 23 on if its plugin is missing.
 const NO_PLUGIN: &str = "buildx component is missing";
 
 pub(super) struct BuildOrder<'a> {
@@ -24,7 +24,7 @@ pub(super) struct BuildOrder<'a> {
     pub dockerfile: &'a str,
     pub args: &'a BTreeMap<String, String>,
     pub variant: &'a ImageVariant,
-    /// Whether the base image and the layers that are here must not be used: they are as old as the last build.
+    /// Whether the base image and the layers that are here must not be used, because they are as old as the last build.
     pub is_anew: bool,
     pub context: &'a Bytes,
 }
@@ -35,22 +35,26 @@ impl Engine {
         let failed = |why: String| EngineError::Image { image: order.name.to_owned(), why };
         let text = dockerfile::read(order.context, order.dockerfile);
         let text = text.map_err(|e| failed(format!("can't read its build context: {e}")))?;
+
         let need = dockerfile::need_of(&text);
         if need == BuildKitNeed::Nothing || self.is_podman().await? {
             return self.build_through_api(order, Vec::new()).await;
         }
-        match (self.build_with_buildkit(Command::new("docker"), order).await?, need) {
-            (true, _) => Ok(()),
-            (false, BuildKitNeed::Required(what)) => Err(failed(format!(
+
+        let has_buildkit = self.build_with_buildkit(Command::new("docker"), order).await?;
+        if has_buildkit {
+            return Ok(());
+        }
+        if let BuildKitNeed::Required(what) = need {
+            return Err(failed(format!(
                 "`{what}` in {} needs BuildKit: install `docker` with its plugin buildx on this radiator, which is the \
                  package docker-buildx or docker-buildx-plugin",
                 order.dockerfile
-            ))),
-            (false, _) => {
-                let platform = dockerfile::platform_args(&text, order.variant.platform.as_deref());
-                self.build_through_api(order, platform).await
-            }
+            )));
         }
+
+        let platform = dockerfile::platform_args(&text, order.variant.platform.as_deref());
+        self.build_through_api(order, platform).await
     }
 
     async fn build_through_api(
@@ -78,13 +82,14 @@ impl Engine {
         if order.is_anew {
             options = options.pull("true").nocache(true);
         }
+
         let logins = self.registries.logins().await;
         let progress = client.build_image(options.build(), logins, Some(body_full(order.context.clone())));
         let built = self.follow(order.name, self.config.limits.image_silence, progress).await;
         built.map(drop).map_err(|e| self.registries.explain(order.name, e, Instant::now()))
     }
 
-    /// Returns whether this machine has BuildKit's client.
+    /// Builds an image with `docker build`. Returns `false` if this machine does not have BuildKit's client.
     async fn build_with_buildkit(
         &self,
         docker: Command,
@@ -92,32 +97,35 @@ impl Engine {
     ) -> Result<bool, EngineError> {
         let what = format!("build image {}", order.name);
         let limit = self.config.limits.image;
-        let done = match tokio::time::timeout(limit, self.run_docker_build(docker, order)).await {
+        let output = match tokio::time::timeout(limit, self.run_docker_build(docker, order)).await {
             Err(_) => return Err(EngineError::Slow { what, limit }),
             Ok(Err(source)) => return Err(EngineError::Files { what: format!("can't {what}"), source }),
             Ok(Ok(None)) => return Ok(false),
-            Ok(Ok(Some(done))) => done,
+            Ok(Ok(Some(output))) => output,
         };
-        let said = String::from_utf8_lossy(&done.stderr);
-        if done.status.success() || said.contains(NO_PLUGIN) {
-            return Ok(done.status.success());
+
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        if output.status.success() || stderr.contains(NO_PLUGIN) {
+            return Ok(output.status.success());
         }
-        let error = build_error(order.name, &self.masked(&said));
+        let error = build_error(order.name, &self.masked(&stderr));
         Err(self.registries.explain(order.name, error, Instant::now()))
     }
 
-    /// `None`: there is no such program.
+    /// Runs `docker build`. Returns `None` if there is no such program.
     async fn run_docker_build(
         &self,
         mut command: Command,
         order: &BuildOrder<'_>,
     ) -> io::Result<Option<Output>> {
-        // Only root can read it. Root's own settings may choose a builder whose images do not reach this engine.
+        // The build gets settings of its own, which only root can read. Root's usual settings may choose a builder
+        // whose images do not reach this engine.
         let settings = tempfile::tempdir()?;
         std::fs::set_permissions(settings.path(), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
         let logins = self.registries.logins().await.unwrap_or_default();
         let plugins = self.config.docker_settings.join("cli-plugins");
         std::fs::write(settings.path().join("config.json"), settings_with(&logins, &plugins).to_string())?;
+
         command.envs(order.args.iter().filter(|(name, _)| looks_secret(name)));
         command.args(arguments(order, self.config.build_network.as_deref()));
         command.env("DOCKER_HOST", format!("unix://{}", self.config.socket.display()));
@@ -128,6 +136,7 @@ impl Engine {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             spawned => spawned?,
         };
+
         let stdin = child.stdin.take();
         let send = async move {
             match stdin {
@@ -135,18 +144,18 @@ impl Engine {
                 None => Ok(()),
             }
         };
-        let (sent, done) = tokio::join!(send, child.wait_with_output());
-        let done = done?;
-        // A program that fails does not read to the end, and says why.
-        if done.status.success() {
+        let (sent, output) = tokio::join!(send, child.wait_with_output());
+        let output = output?;
+        // A program that fails does not read its input to the end, and reports its own error.
+        if output.status.success() {
             sent?;
         }
-        Ok(Some(done))
+        Ok(Some(output))
     }
 }
 
-/// Every user of the machine can read a program's arguments, so such a value goes through the environment. Not all can:
-/// `PATH` or `DOCKER_HOST` would change what root runs.
+/// Whether a build argument may be a secret. Every user of the machine can read a program's arguments, so such a value
+/// goes through the environment. Not all values can: `PATH` or `DOCKER_HOST` would change what root runs.
 fn looks_secret(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     ["PASS", "TOKEN", "SECRET", "KEY"].iter().any(|word| name.contains(word))
@@ -164,6 +173,7 @@ fn arguments(order: &BuildOrder<'_>, network: Option<&str>) -> Vec<String> {
         ("network", network),
     ];
     all.extend(options.into_iter().filter_map(|(name, value)| Some(format!("--{name}={}", value?))));
+
     all.extend(order.args.iter().map(|(name, value)| {
         if looks_secret(name) { format!("--build-arg={name}") } else { format!("--build-arg={name}={value}") }
     }));
@@ -175,8 +185,8 @@ fn arguments(order: &BuildOrder<'_>, network: Option<&str>) -> Vec<String> {
 }
 
 /// The error of a build, and the lines before it.
-fn build_error(image: &str, said: &str) -> EngineError {
-    let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+fn build_error(image: &str, stderr: &str) -> EngineError {
+    let lines: Vec<&str> = stderr.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let last_lines = &lines[lines.len().saturating_sub(2 * LAST_LINES)..];
     let (error, before) = last_lines.split_last().unwrap_or((&"`docker build` has failed", &[]));
     EngineError::Image { image: image.to_owned(), why: (*error).to_owned() }.with_output(before.join(" | "))
@@ -205,6 +215,7 @@ mod tests {
             // More than a pipe holds.
             context: &Bytes::from(vec![0_u8; 1 << 20]),
         };
+
         let docker = |script: &str| {
             let mut shell = Command::new("sh");
             shell.args(["-c", script, "docker"]);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::OnceCell;
 
-/// Most images that are remembered.
+/// How many images are remembered at most.
 const REMEMBERED_MAX: usize = 256;
 
 /// Where the kernel lists the emulators that it starts for programs of other processors.
@@ -19,7 +19,7 @@ const CONTAINERD_STORE: &str = "io.containerd.snapshotter.v1";
 const CONTAINERD_ROOT: &str = "/var/lib/containerd";
 
 /// An image as the engine describes it. Only the fields that are used are parsed: for an image whose layers containerd
-/// had unpacked before, Docker 28 sends an answer that its client library rejects.
+/// had unpacked before, Docker 28 sends a response that its client library rejects.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct InspectedImage {
@@ -36,7 +36,7 @@ pub(super) struct InspectedImage {
 /// What never changes about the image with an id.
 #[derive(Debug)]
 pub(super) struct ImageFacts {
-    /// As registries name it, such as `amd64`; empty: unknown.
+    /// The architecture as registries name it, such as `amd64`. It is empty if it is unknown.
     pub architecture: String,
     /// Its variables, volumes, ports and command.
     pub config: Value,
@@ -46,7 +46,8 @@ pub(super) struct ImageFacts {
 }
 
 impl InspectedImage {
-    /// The hashes of its layers. Without any, the engine can run the image at most, and exports none of its files.
+    /// The hashes of its layers. If there are none, the engine can at most run the image, and exports none of its
+    /// files.
     pub(super) fn layers(&self) -> Vec<String> {
         let layers = self.root["Layers"].as_array().into_iter().flatten();
         layers.filter_map(Value::as_str).map(String::from).collect()
@@ -65,17 +66,17 @@ impl InspectedImage {
 }
 
 impl Engine {
-    /// `image` is a name or an id.
+    /// Inspects an image, given by a name or its id.
     pub(super) async fn inspect_image(&self, image: &str) -> Result<InspectedImage, EngineError> {
         self.get(&format!("inspect image {image}"), &format!("/images/{image}/json")).await
     }
 
-    /// Roughly the size of an image's archive; 0: it is not on this machine.
+    /// Roughly the size of an image's archive, or 0 if the image is not on this machine.
     pub async fn image_bytes(&self, image: &str) -> Result<u64, EngineError> {
         Ok(self.find_image(image).await?.map_or(0, |(_, found)| u64::try_from(found.size).unwrap_or(0)))
     }
 
-    /// `image` is a name or an id. For an id the engine is asked only once.
+    /// The facts of an image, given by a name or its id. For an id the engine is asked only once.
     pub(super) async fn image_facts(&self, image: &str) -> Result<Arc<ImageFacts>, EngineError> {
         if let Some(known) = self.images.lock().get(image) {
             return Ok(known.clone());
@@ -84,6 +85,7 @@ impl Engine {
         if let Some(known) = self.images.lock().get(&found.id) {
             return Ok(known.clone());
         }
+
         let identity = found.identity();
         let InspectedImage { id, architecture, config, root, .. } = found;
         let facts = Arc::new(if root == json!({}) {
@@ -91,6 +93,7 @@ impl Engine {
         } else {
             ImageFacts { architecture, config, identity, processor: OnceCell::new() }
         });
+
         let mut known = self.images.lock();
         if known.len() >= REMEMBERED_MAX {
             known.clear();
@@ -99,18 +102,20 @@ impl Engine {
         Ok(facts)
     }
 
-    /// A container gets the settings that the engine leaves out of its answer about the image. Without them, data in the
-    /// image's own volumes would not be replicated.
+    /// Reads an image's settings from a container, which gets those that the engine leaves out when it describes the
+    /// image. Without them, data in the image's own volumes would not be replicated.
     async fn facts_from_container(&self, id: &str) -> Result<ImageFacts, EngineError> {
         let what = format!("read the settings of image {id}");
         let body = json!({ "Image": id, "Entrypoint": ["none"], "HostConfig": { "NetworkMode": "none" } });
         let name = format!("thermidor-inspect.{}", id.trim_start_matches("sha256:"));
-        let _only_caller = self.lock_of_image(&name).lock_owned().await;
-        // An interrupted try may have left it.
+        let _image_lock = self.lock_of_image(&name).lock_owned().await;
+
+        // An interrupted attempt may have left the container.
         self.remove_named(&name, &name, true).await?;
         self.post::<Value>(&what, &format!("/containers/create?name={name}"), &body).await?;
         let found: Result<Value, _> = self.get(&what, &format!("/containers/{name}/json")).await;
         self.remove_named(&name, &name, true).await?;
+
         let mut found = found?;
         let architecture = found["ImageManifestDescriptor"]["platform"]["architecture"].as_str();
         let architecture = architecture.unwrap_or_default().to_owned();
@@ -125,22 +130,25 @@ impl Engine {
     /// The folders in which the engine keeps images and containers.
     pub async fn image_folders(&self) -> Result<Vec<PathBuf>, EngineError> {
         let facts = self.facts().await?;
-        let uses_containerd = facts.driver_status.iter().flatten().flatten().any(|it| it == CONTAINERD_STORE);
-        let of_containerd = uses_containerd.then(|| CONTAINERD_ROOT.into());
-        Ok([facts.docker_root_dir.clone()].into_iter().chain(of_containerd).collect())
+        let mut folders = vec![facts.docker_root_dir.clone()];
+        if facts.driver_status.iter().flatten().flatten().any(|value| value == CONTAINERD_STORE) {
+            folders.push(CONTAINERD_ROOT.into());
+        }
+        Ok(folders)
     }
 
-    /// What radiators compare to find out whether they have the same image; `None`: the engine does not say.
+    /// What radiators compare to find out whether they have the same image, or `None` if the engine does not say.
     pub async fn image_identity(&self, id: &str) -> Result<Option<String>, EngineError> {
         Ok(self.image_facts(id).await?.identity.clone())
     }
 
-    /// Fails with [`EngineError::Unfit`] if the image with this name or id is for another processor. An engine downloads
-    /// such an image and creates its container, which then ends at each start. Labels can be wrong, so the image's program
-    /// has to confirm it.
+    /// Fails with [`EngineError::Unfit`] if the image with this name or id is for another processor. An engine
+    /// downloads such an image and creates its container, which then ends at each start. Labels can be wrong, so the
+    /// image's program has to confirm the mismatch.
     pub(super) async fn check_processor(&self, image: &str, source: &ImageSource) -> Result<(), EngineError> {
         // What is built here is for this processor, and `platform:` asks for another one on purpose.
         let ImageSource::Pull { reference, platform: None, .. } = source else { return Ok(()) };
+
         let facts = self.image_facts(image).await?;
         let ImageFacts { architecture, config, processor, .. } = &*facts;
         let fits = |architecture| can_run(architecture, ARCH, Path::new(EMULATORS));
@@ -148,6 +156,7 @@ impl Engine {
         if fits(architecture) || processor.get_or_try_init(read_processor).await?.is_none_or(fits) {
             return Ok(());
         }
+
         Err(EngineError::Unfit(format!(
             "the image {reference} is for {architecture}, and this radiator's processor is {ARCH}. Use an image for \
              that too. Or, if another radiator can run it, name this one under `place: {{ never: [ … ] }}`"
@@ -155,7 +164,8 @@ impl Engine {
     }
 }
 
-/// `own` is Rust's name for this machine's processor, which is also that of qemu.
+/// Whether this machine can run programs of an architecture. `own` is Rust's name for this machine's processor, which
+/// is also qemu's name for it.
 fn can_run(architecture: &str, own: &str, emulators: &Path) -> bool {
     let needed = match architecture {
         "amd64" => "x86_64",
@@ -165,7 +175,7 @@ fn can_run(architecture: &str, own: &str, emulators: &Path) -> bool {
     };
     let is_native = needed == own || matches!((needed, own), ("i386", "x86_64") | ("arm", "aarch64"));
     let is_emulated =
-        || ["rosetta".to_owned(), format!("qemu-{needed}")].iter().any(|it| emulators.join(it).exists());
+        || ["rosetta".to_owned(), format!("qemu-{needed}")].iter().any(|name| emulators.join(name).exists());
     is_native || ["", "unknown"].contains(&architecture) || is_emulated()
 }
 
@@ -184,7 +194,8 @@ mod tests {
 
     #[test]
     fn an_image_has_one_identity_in_both_stores_and_none_without_layers() {
-        let identity = |answer: Value| serde_json::from_value::<InspectedImage>(answer).unwrap().identity();
+        let identity =
+            |response: Value| serde_json::from_value::<InspectedImage>(response).unwrap().identity();
         let root = json!({ "Type": "layers", "Layers": ["sha256:a"] });
         let classic =
             json!({ "Id": "sha256:1", "RootFS": root, "Config": { "Cmd": ["a"], "User": "", "Env": null } });

@@ -17,9 +17,11 @@ impl Engine {
         let container = format!("{}_file", self.container(service));
         // Without labels the container is not taken for one of the service.
         let archive = self.folder_of_image(&container, HashMap::new(), &image, path).await?;
-        let text = archive
-            .ok_or_else(|| io::ErrorKind::NotFound.into())
-            .and_then(|(archive, _)| first_file(&archive));
+
+        let text = match archive {
+            Some((archive, _)) => first_file(&archive),
+            None => Err(io::ErrorKind::NotFound.into()),
+        };
         text.map_err(|source| EngineError::Files { what: format!("can't read {path} of {image}"), source })
     }
 }

@@ -8,12 +8,20 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
-/// User and group of what is not root's, by the path in the folder.
+/// The owners of the entries in a folder that do not belong to root.
 #[derive(Debug, Default)]
-pub(super) struct ImageOwners(Vec<(PathBuf, u32, u32)>);
+pub(super) struct ImageOwners(Vec<OwnedEntry>);
+
+#[derive(Debug)]
+struct OwnedEntry {
+    /// The path below the folder.
+    path: PathBuf,
+    user: u32,
+    group: u32,
+}
 
 impl ImageOwners {
-    /// Those of a folder of the file system at `root`; none if it has no such folder.
+    /// Reads the owners in a folder of the file system at `root`. There are none if it has no such folder.
     pub(super) fn read(root: &Path, folder: &Path) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let opened = match openat2(File::open(root)?, folder, flags, Mode::empty(), ResolveFlags::IN_ROOT) {
@@ -21,6 +29,7 @@ impl ImageOwners {
             opened => opened?,
         };
         let top = PathBuf::from(format!("/proc/self/fd/{}/.", opened.as_raw_fd()));
+
         let mut owners = Vec::new();
         let mut paths = vec![PathBuf::new()];
         while let Some(path) = paths.pop() {
@@ -31,23 +40,25 @@ impl ImageOwners {
                 }
             }
             if (found.uid(), found.gid()) != (0, 0) {
-                owners.push((path, found.uid(), found.gid()));
+                owners.push(OwnedEntry { path, user: found.uid(), group: found.gid() });
             }
         }
         Ok(Self(owners))
     }
 
-    /// Sets them in a copy of that folder.
+    /// Sets these owners in a copy of the folder.
+    #[deprecated = "give=>apply_to"]
     pub(super) fn give(&self, copy: &Path) -> io::Result<()> {
-        for (path, user, group) in &self.0 {
+        for OwnedEntry { path, user, group } in &self.0 {
             let path = copy.join(path);
             let before = match fs::symlink_metadata(&path) {
                 // An archive has no sockets.
                 Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
                 before => before?,
             };
+
             lchown(&path, Some(*user), Some(*group))?;
-            // That has cleared set-user-ID and set-group-ID.
+            // A change of owner clears set-user-ID and set-group-ID.
             if !before.is_symlink() {
                 fs::set_permissions(&path, before.permissions())?;
             }

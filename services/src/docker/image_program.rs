@@ -1,5 +1,5 @@
-//! Reads the processor of an image's program from its ELF header. An image that was cross-compiled often has the label of
-//! the machine that built it.
+//! Reads the processor of an image's program from its ELF header. An image that was cross-compiled often has the label
+//! of the machine that built it.
 
 use super::{Engine, EngineError};
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
@@ -9,21 +9,21 @@ use std::collections::HashMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// So much of an archive holds the headers and the first bytes of its first file.
+/// How much of an archive is read. That is enough for the headers and the first bytes of its first file.
 const HEAD_BYTES: usize = 16 << 10;
 
-/// Most symbolic links that are followed.
+/// How many symbolic links are followed at most.
 const LINKS_MAX: usize = 8;
 
 #[derive(Debug, PartialEq, Eq)]
 enum FileKind {
     Link(PathBuf),
-    /// Its processor, as registries name it.
+    /// A compiled program, with its processor as registries name it.
     Program(&'static str),
 }
 
 impl Engine {
-    /// The processor of the image's command, or else of its shell; `None`: it has neither as a compiled program.
+    /// The processor of the image's command, or else of its shell. Returns `None` if neither is a compiled program.
     pub(super) async fn processor_of_program(
         &self,
         image: &str,
@@ -31,7 +31,8 @@ impl Engine {
     ) -> Result<Option<&'static str>, EngineError> {
         let what = format!("read the program of image {image}");
         let name = format!("thermidor-inspect.{}", blake3::hash(image.as_bytes()).to_hex());
-        let _only_caller = self.lock_of_image(&name).lock_owned().await;
+        let _image_lock = self.lock_of_image(&name).lock_owned().await;
+
         self.create_unstarted(&name, HashMap::new(), image, &what).await?;
         let found = self.first_program(&name, program_paths(config), &what).await;
         self.remove_named(&name, &name, true).await?;
@@ -56,7 +57,7 @@ impl Engine {
         Ok(None)
     }
 
-    /// It is empty if the container has no such file.
+    /// Downloads the beginning of a file's archive. The result is empty if the container has no such file.
     async fn head_of_archive(
         &self,
         container: &str,
@@ -64,11 +65,12 @@ impl Engine {
         what: &str,
     ) -> Result<Vec<u8>, EngineError> {
         let options = DownloadFromContainerOptionsBuilder::default().path(&path.to_string_lossy()).build();
-        let mut parts = self.client().await?.download_from_container(container, Some(options));
+        let mut chunks = self.client().await?.download_from_container(container, Some(options));
+
         let mut head = Vec::new();
         while head.len() < HEAD_BYTES {
-            match self.call(what, self.config.limits.act, parts.try_next()).await {
-                Ok(Some(part)) => head.extend_from_slice(&part),
+            match self.call(what, self.config.limits.act, chunks.try_next()).await {
+                Ok(Some(chunk)) => head.extend_from_slice(&chunk),
                 Err(e) if !e.is_status(404) => return Err(e),
                 _ => break,
             }
@@ -85,7 +87,7 @@ fn program_paths(config: &Value) -> Vec<PathBuf> {
         let folders = if command.contains('/') {
             config["WorkingDir"].as_str()
         } else {
-            variables.find_map(|it| it.as_str()?.strip_prefix("PATH="))
+            variables.find_map(|variable| variable.as_str()?.strip_prefix("PATH="))
         };
         paths.extend(
             folders.unwrap_or("/").split(':').map(|folder| Path::new("/").join(folder).join(command)),
@@ -95,13 +97,14 @@ fn program_paths(config: &Value) -> Vec<PathBuf> {
     paths
 }
 
-/// What the first file of an archive is; `None`: something else, such as a script.
+/// What the first file of an archive is, or `None` if it is something else, such as a script.
 fn kind_of(archive: &[u8]) -> Option<FileKind> {
     let mut archive = tar::Archive::new(archive);
     let mut file = archive.entries().ok()?.next()?.ok()?;
     if let Some(target) = file.link_name().ok()? {
         return Some(FileKind::Link(target.into_owned()));
     }
+
     let mut header = [0; 20];
     file.read_exact(&mut header).ok()?;
     let processor = match u16::from_le_bytes([header[18], header[19]]) {

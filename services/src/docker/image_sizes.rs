@@ -8,7 +8,7 @@ use serde::Deserialize;
 pub struct ImageSize {
     /// Its first tag, or else its repository and the beginning of its id.
     pub name: String,
-    /// With the layers that it shares with other images.
+    /// Its size, including the layers that it shares with other images.
     pub bytes: u64,
 }
 
@@ -25,8 +25,12 @@ impl From<ListedImage> for ImageSize {
     fn from(image: ListedImage) -> Self {
         let is_name = |name: &&String| !name.starts_with("<none>");
         let id = image.id.trim_start_matches("sha256:");
-        let repository =
-            image.repo_digests.iter().flatten().find(is_name).and_then(|it| it.split('@').next());
+        let repository = image
+            .repo_digests
+            .iter()
+            .flatten()
+            .find(is_name)
+            .and_then(|with_digest| with_digest.split('@').next());
         let name = match image.repo_tags.iter().flatten().find(is_name) {
             Some(tag) => tag.clone(),
             None => format!("{} ({id:.12})", repository.unwrap_or("without a name")),

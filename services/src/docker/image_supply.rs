@@ -9,9 +9,9 @@ use thermidor_model::ServiceName;
 /// Which of the images that one name or Dockerfile stands for is meant.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImageVariant {
-    /// The stage of the Dockerfile; `None`: its last one.
+    /// The stage of the Dockerfile, or `None` for its last one.
     pub target: Option<String>,
-    /// Such as `linux/amd64`; `None`: that of this machine.
+    /// A platform such as `linux/amd64`, or `None` for that of this machine.
     pub platform: Option<String>,
 }
 
@@ -24,14 +24,15 @@ pub struct WantedImage {
 }
 
 impl WantedImage {
-    /// Whether every image of this name will do, however old: the name has a digest, or the hash of what it is built from.
+    /// Whether every image of this name will do, however old. That is so if the name has a digest, or the hash of what
+    /// the image is built from.
     pub fn names_its_version(&self) -> bool {
         let tag = self.name.strip_prefix("thermidor/").and_then(|name| name.split_once(':'));
         self.name.contains('@') || tag.is_some_and(|(_, tag)| is_tag_of_build(tag))
     }
 }
 
-/// `HASH`, or `HASH-MARK` for an image that was built again.
+/// Whether a tag is `HASH`, or `HASH-MARK` for an image that was built again.
 fn is_tag_of_build(tag: &str) -> bool {
     let (hash, mark) = tag.split_once('-').unwrap_or((tag, "0"));
     hash.len() == 16 && u64::from_str_radix(hash, 16).is_ok() && mark.parse::<u64>().is_ok()
@@ -43,7 +44,7 @@ pub struct OfferedImage {
     pub id: String,
     /// The hashes of its layers.
     pub layers: Vec<String>,
-    /// Those under which its registry keeps it.
+    /// The digests under which its registry keeps it.
     pub digests: Vec<String>,
 }
 
@@ -53,13 +54,13 @@ pub type RegistryLogin = (String, String);
 /// Work that brings an image onto this machine.
 pub type Fetching<'a> = BoxFuture<'a, Result<(), EngineError>>;
 
-/// The daemon's side.
+/// The daemon's part in getting images: logins, other radiators, and what the home knows of its services.
 pub trait ImageSupply: Send + Sync {
     /// The logins of home.yaml, by registry.
     fn logins(&self) -> BTreeMap<String, RegistryLogin>;
 
-    /// Gets an image onto this machine from another radiator. If none has it or is getting it, `otherwise` is run, which
-    /// pulls or builds it.
+    /// Gets an image onto this machine from another radiator. If none has it or is getting it, `otherwise` is run,
+    /// which pulls or builds it.
     fn fetch<'a>(&'a self, image: &'a WantedImage, otherwise: Fetching<'a>) -> Fetching<'a>;
 
     /// Returns once a service that is down needs the image of this name.

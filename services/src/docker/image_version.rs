@@ -10,12 +10,12 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::ServiceName;
 
 /// How long a registry may take to say whether it has a version.
-const REGISTRY_MAX: Duration = Duration::from_secs(30);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How the tag begins that stands for a digest.
+/// The beginning of a tag that stands for a digest.
 const DIGEST_TAG: &str = ":thermidor-sha256-";
 
-/// Most images whose digests are remembered.
+/// For how many images a digest is remembered at most.
 const DIGESTS_MAX: usize = 256;
 
 impl Engine {
@@ -24,42 +24,45 @@ impl Engine {
         if found.plan_hash != plan.hash() {
             return false;
         }
+
         // Earlier versions have left containers of images that this processor can't run.
         if !found.running
             && matches!(self.check_processor(&found.image, &plan.image).await, Err(EngineError::Unfit(_)))
         {
             return false;
         }
+
         match (&plan.image, plan.image.version()) {
             (_, None) => found.image_version != PREVIOUS_IMAGE,
             (_, Some(version)) if found.image_version == version => true,
-            // It was created before a version was agreed on, and may have that one.
+            // The container was created before a version was agreed on, and may have that version.
             (ImageSource::Pull { .. }, Some(digest)) => self.has_digest(&found.image, digest).await,
             (ImageSource::Build { .. }, Some(_)) => false,
         }
     }
 
-    /// Whether an image on this machine has this digest. If the engine does not answer, it counts as having it, because
-    /// no container should be replaced for that.
+    /// Whether an image on this machine has this digest. If the engine does not respond, the image counts as having it,
+    /// because no container should be replaced for that.
     async fn has_digest(&self, image: &str, digest: &str) -> bool {
         // Engines that keep images in containerd use the digest as the image's id.
         if image == digest || self.digests.lock().get(image).is_some_and(|known| known == digest) {
             return true;
         }
-        match self.names_with_digests(image).await {
-            Ok(names) => {
-                let has = names.iter().any(|name| name.split_once('@').is_some_and(|(_, one)| one == digest));
-                if has {
-                    let mut known = self.digests.lock();
-                    if known.len() >= DIGESTS_MAX {
-                        known.clear();
-                    }
-                    known.insert(image.to_owned(), digest.to_owned());
-                }
-                has
-            }
-            Err(e) => !e.is_status(404),
+
+        let names = match self.names_with_digests(image).await {
+            Ok(names) => names,
+            Err(e) => return !e.is_status(404),
+        };
+        if !names.iter().any(|name| name.split_once('@').is_some_and(|(_, own)| own == digest)) {
+            return false;
         }
+
+        let mut known = self.digests.lock();
+        if known.len() >= DIGESTS_MAX {
+            known.clear();
+        }
+        known.insert(image.to_owned(), digest.to_owned());
+        true
     }
 
     /// Names of an image such as `nextcloud@sha256:...`. The image is given by its name or its id.
@@ -70,8 +73,8 @@ impl Engine {
         Ok(found.repo_digests.unwrap_or_default().into_iter().chain(handed_on).collect())
     }
 
-    /// The names of an image that mean the same version on a radiator with another processor, also before the home has agreed
-    /// on one. The image is given by its id.
+    /// The names of an image that mean the same version on a radiator with another processor, even before the home has
+    /// agreed on a version. The image is given by its id.
     pub(super) async fn version_names(
         &self,
         id: &str,
@@ -86,23 +89,27 @@ impl Engine {
         Ok(digests.iter().map(|digest| with_digest(&name, digest)).collect())
     }
 
-    /// The digest under which an image was pulled, here or by the radiator that handed it on. `None`: it was not, or only
-    /// its registry can tell. The image is given by its id.
+    /// The digest under which an image was pulled, here or by the radiator that handed it on. Returns `None` if it was
+    /// not pulled, or only its registry can tell. The image is given by its id.
     pub async fn pulled_digest(&self, id: &str, source: &ImageSource) -> Result<Option<String>, EngineError> {
         let ImageSource::Pull { reference, .. } = source else { return Ok(None) };
-        // Podman lists a digest also for what was built or loaded here. So does containerd, where that is the image's id.
+        // Podman lists a digest even for what was built or loaded here. So does containerd, where that digest is the
+        // image's id.
         if self.is_podman().await? {
             return Ok(None);
         }
+
         let mut digests = digests_in(&self.names_with_digests(id).await?, reference);
         digests.retain(|digest| digest != id);
-        // The registry may have deleted some of several, and a radiator of another architecture has no other source.
+        // The registry may have deleted some of the digests, and a radiator of another architecture has no other
+        // source.
         let confirmed = if digests.len() > 1 { self.registry_digest(id, source).await? } else { None };
         Ok(confirmed.or(digests.into_iter().next()))
     }
 
-    /// The digest under which its registry has an image that is on this machine. `None`: it was built or loaded here, or
-    /// the registry does not answer. The image is given by its name or its id; `source` names the registry.
+    /// The digest under which its registry has an image that is on this machine. Returns `None` if the image was built
+    /// or loaded here, or the registry does not respond. The image is given by its name or its id; `source` names the
+    /// registry.
     pub async fn registry_digest(
         &self,
         image: &str,
@@ -113,7 +120,7 @@ impl Engine {
             // Some engines give a digest also to what was built or loaded here, so the registry is asked. Everything
             // else is here, so this downloads nothing.
             let name = with_digest(reference, &digest);
-            match tokio::time::timeout(REGISTRY_MAX, self.pull(&name, platform.as_deref())).await {
+            match tokio::time::timeout(REGISTRY_TIMEOUT, self.pull(&name, platform.as_deref())).await {
                 Ok(Ok(())) => return Ok(Some(digest)),
                 Ok(Err(e)) if e.is_temporary() => return Err(e),
                 Ok(Err(e)) => tracing::debug!(image = %name, "its registry does not have it: {e}"),
@@ -152,23 +159,26 @@ impl Engine {
         let name = ImageSource::pull(image.name()).reference();
         let login = self.registries.login(&name).await;
         self.registries.check(&name, Instant::now())?;
-        let asked = client.inspect_registry_image(&name, login);
-        let newest = match self.call(&format!("look up {name}"), REGISTRY_MAX, asked).await {
+
+        let lookup = client.inspect_registry_image(&name, login);
+        let newest = match self.call(&format!("look up {name}"), REGISTRY_TIMEOUT, lookup).await {
             Ok(found) => found.descriptor.digest,
             Err(e) if e.is_temporary() => return Err(e),
-            // Podman can't look, and a pull explains a registry's refusal.
+            // Podman can't look an image up, and a pull explains a registry's refusal.
             Err(_) => None,
         };
         let newest = match newest {
             Some(digest) => digest,
             None => self.get_newest(image).await?,
         };
+
         // One image may have several digests: its own, and those of lists for all processors.
         let is_same = match self.find_image(&image.reference()).await? {
             Some((local, _)) => self.has_digest(&local, &newest).await,
             None => false,
         };
-        Ok(Some(newest).filter(|newest| !is_same && image.version() != Some(newest.as_str())))
+        let is_newer = !is_same && image.version() != Some(newest.as_str());
+        Ok(is_newer.then_some(newest))
     }
 
     /// Removes the image of a container that was replaced by one in another version, unless something still uses it.
@@ -197,6 +207,7 @@ impl Engine {
     pub async fn remove_unused_image(&self, image: &str) -> Result<(), EngineError> {
         let Some((_, found)) = self.find_image(image).await? else { return Ok(()) };
         let id = found.id;
+
         let client = self.client().await?;
         let what = format!("remove image {image}");
         let filters = HashMap::from([("ancestor", vec![id.as_str()])]);
@@ -205,6 +216,7 @@ impl Engine {
         if !self.ask_about_containers(&what, self.config.limits.ask, list).await?.is_empty() {
             return Ok(());
         }
+
         // The engine refuses to remove an image with several tags by its id, and removes it with its last tag.
         let tags = found.repo_tags.unwrap_or_default().into_iter().filter(|tag| tag.contains(DIGEST_TAG));
         for name in tags.chain([id]) {
@@ -224,7 +236,7 @@ impl Engine {
     }
 }
 
-/// The tag that stands for `NAME@DIGEST` on an image that was handed on; `None` for any other name.
+/// The tag that stands for `NAME@DIGEST` on an image that was handed on, or `None` for any other name.
 pub(super) fn tag_for_digest(name: &str) -> Option<String> {
     let (_, digest) = name.split_once("@sha256:")?;
     Some(format!("{}{DIGEST_TAG}{digest}", without_tag(name)))
@@ -262,16 +274,17 @@ mod tests {
 
     const API: (u16, &str) = (200, r#"{"ApiVersion":"1.41"}"#);
 
-    /// Starts a stand-in for an engine. `answer` gets the first lines of all requests so far, and returns a status and a
-    /// body for the last one.
+    /// Starts a stand-in for an engine. `respond` gets the first lines of all requests so far, and returns a status and
+    /// a body for the last one.
     fn stand_in(
         dir: &Path,
-        answer: fn(&[String]) -> (u16, &'static str),
+        respond: fn(&[String]) -> (u16, &'static str),
     ) -> (Engine, Arc<Mutex<Vec<String>>>) {
         let config = EngineConfig { socket: dir.join("engine"), ..EngineConfig::new("maison", dir) };
         let listener = UnixListener::bind(&config.socket).unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
         let seen = requests.clone();
+
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let mut reader = BufReader::new(&stream);
@@ -283,23 +296,25 @@ mod tests {
                     }
                     head.push(line.to_ascii_lowercase());
                 }
+
                 let length = head.iter().find_map(|line| line.strip_prefix("content-length:"));
                 let length = length.map_or(0, |length| length.trim().parse().unwrap());
                 std::io::copy(&mut reader.take(length), &mut std::io::sink()).ok();
+
                 let mut seen = seen.lock();
                 seen.extend(head.into_iter().next());
-                let (status, body) = answer(&seen);
+                let (status, body) = respond(&seen);
                 let length = body.len();
-                let answer = format!(
+                let response = format!(
                     "HTTP/1.1 {status} -\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
                 );
-                (&stream).write_all(answer.as_bytes()).ok();
+                (&stream).write_all(response.as_bytes()).ok();
             }
         });
         (Engine::new(config).unwrap(), requests)
     }
 
-    fn asks(requests: &[String], path: &str) -> bool {
+    fn is_for(requests: &[String], path: &str) -> bool {
         requests.last().is_some_and(|line| line.contains(path))
     }
 
@@ -317,8 +332,8 @@ mod tests {
     async fn a_container_of_another_version_is_not_current() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = stand_in(dir.path(), |requests| match requests {
-            all if asks(all, "/version") => API,
-            all if asks(all, "/images/sha256:1/json") => {
+            all if is_for(all, "/version") => API,
+            all if is_for(all, "/images/sha256:1/json") => {
                 (200, r#"{"Id":"sha256:1","RepoDigests":["docker.io/library/notes@sha256:a"]}"#)
             }
             _ => (404, "{}"),
@@ -332,6 +347,7 @@ mod tests {
             image: "sha256:1".into(),
             ..engine.container_status(plan().service, &Inspected::default())
         };
+
         assert!(engine.is_current(&found, &at(None)).await, "none is agreed");
         assert!(engine.is_current(&found, &at(Some("sha256:a"))).await, "agreed on after it was created");
         assert!(!engine.is_current(&found, &at(Some("sha256:b"))).await);
@@ -349,6 +365,7 @@ mod tests {
         let found = ContainerStatus { plan_hash: built("7").hash(), image_version: "7".into(), ..found };
         assert!(engine.is_current(&found, &built("7")).await);
         assert!(!engine.is_current(&found, &built("8")).await);
+
         let back = ContainerStatus { image_version: PREVIOUS_IMAGE.into(), ..found.clone() };
         assert!(engine.is_current(&back, &built(PREVIOUS_IMAGE)).await);
         assert!(!engine.is_current(&back, &ContainerSpec { image: mail_image(), ..plan() }).await);
@@ -371,11 +388,12 @@ mod tests {
     async fn a_container_for_another_processor_is_not_current() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = stand_in(dir.path(), |requests| match requests {
-            all if asks(all, "/version") => API,
-            all if asks(all, "/containers/create") => (201, r#"{"Id":"1","Warnings":[]}"#),
-            all if asks(all, "/archive") => (200, archive_of_a_foreign_program()),
+            all if is_for(all, "/version") => API,
+            all if is_for(all, "/containers/create") => (201, r#"{"Id":"1","Warnings":[]}"#),
+            all if is_for(all, "/archive") => (200, archive_of_a_foreign_program()),
             _ => (200, r#"{"Id":"sha256:1","Architecture":"unheard-of"}"#),
         });
+
         let plan = ContainerSpec { image: ImageSource::pull("notes:1"), ..plan() };
         let found = ContainerStatus {
             plan_hash: plan.hash(),
@@ -389,17 +407,22 @@ mod tests {
     async fn an_image_version_missing_at_its_registry_is_reported_with_a_remedy() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, requests) = stand_in(dir.path(), |requests| match requests {
-            all if asks(all, "/version") => API,
+            all if is_for(all, "/version") => API,
             _ => (404, r#"{"message":"manifest unknown"}"#),
         });
+
         let image = ImageSource::pull("notes:1").at_version(Some("sha256:abc".into()));
         let ready = engine.prepare(&ContainerSpec { image, ..plan() }).await;
         let Readiness::Failed(failure) = ready else { panic!("{ready:?}") };
-        let why = failure.text;
-        assert!(why.contains("notes:1") && why.contains("manifest unknown"), "{why}");
-        assert!(why.contains("`thermidor update`") && why.contains("`thermidor apply --pull`"), "{why}");
-        let asked = requests.lock().clone();
-        assert!(asked.iter().any(|line| line.contains("fromimage=notes%40sha256%3aabc")), "{asked:?}");
+        let message = failure.text;
+        assert!(message.contains("notes:1") && message.contains("manifest unknown"), "{message}");
+        assert!(
+            message.contains("`thermidor update`") && message.contains("`thermidor apply --pull`"),
+            "{message}"
+        );
+
+        let sent = requests.lock().clone();
+        assert!(sent.iter().any(|line| line.contains("fromimage=notes%40sha256%3aabc")), "{sent:?}");
     }
 
     #[tokio::test]
@@ -407,15 +430,16 @@ mod tests {
         const TAGGED: &str = r#"{"Id":"sha256:1","RepoTags":["notes:thermidor-sha256-a"]}"#;
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = stand_in(dir.path(), |requests| match requests {
-            all if asks(all, "/version") => API,
-            all if asks(all, "/images/notes:thermidor-sha256-a/") || asks(all, "/images/sha256:1/") => {
+            all if is_for(all, "/version") => API,
+            all if is_for(all, "/images/notes:thermidor-sha256-a/") || is_for(all, "/images/sha256:1/") => {
                 (200, TAGGED)
             }
-            all if asks(all, "/distribution/notes:1/") => {
+            all if is_for(all, "/distribution/notes:1/") => {
                 (200, r#"{"Descriptor":{"digest":"sha256:a"},"Platforms":[]}"#)
             }
             _ => (404, "{}"),
         });
+
         let at = |digest: &str| ImageSource::pull("notes:1").at_version(Some(digest.into()));
         assert_eq!(engine.local_name(&at("sha256:a")).await.unwrap(), "notes:thermidor-sha256-a");
         assert!(engine.has_digest("sha256:1", "sha256:a").await);
@@ -431,12 +455,12 @@ mod tests {
         const PULLED: (u16, &str) = (200, r#"{"RepoDigests":["notes@sha256:a"]}"#);
         let dir = tempfile::tempdir().unwrap();
         let notes = ImageSource::pull("notes:1");
-        let (docker, _) = stand_in(dir.path(), |all| if asks(all, "/version") { API } else { PULLED });
+        let (docker, _) = stand_in(dir.path(), |all| if is_for(all, "/version") { API } else { PULLED });
         assert_eq!(docker.pulled_digest("sha256:1", &notes).await.unwrap().as_deref(), Some("sha256:a"));
         assert_eq!(docker.pulled_digest("sha256:a", &notes).await.unwrap(), None, "kept in containerd");
 
         let dir = tempfile::tempdir().unwrap();
-        let (podman, _) = stand_in(dir.path(), |all| if asks(all, "/version") { PODMAN } else { PULLED });
+        let (podman, _) = stand_in(dir.path(), |all| if is_for(all, "/version") { PODMAN } else { PULLED });
         assert_eq!(podman.pulled_digest("sha256:1", &notes).await.unwrap(), None);
     }
 
@@ -446,9 +470,9 @@ mod tests {
             (200, r#"{"RepoDigests":["notes@sha256:a","notes@sha256:b","gone@sha256:c","gone@sha256:d"]}"#);
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = stand_in(dir.path(), |requests| match requests {
-            all if asks(all, "/version") => API,
-            all if asks(all, "/images/sha256:1/") => PULLED,
-            all if asks(all, "fromimage=notes%40sha256%3ab") => (200, "{}\n"),
+            all if is_for(all, "/version") => API,
+            all if is_for(all, "/images/sha256:1/") => PULLED,
+            all if is_for(all, "fromimage=notes%40sha256%3ab") => (200, "{}\n"),
             _ => (404, r#"{"message":"manifest unknown"}"#),
         });
         for (name, digest) in [("notes:1", "sha256:b"), ("gone:1", "sha256:c")] {
@@ -461,14 +485,15 @@ mod tests {
     async fn a_built_image_is_built_again_without_the_cache() {
         let dir = tempfile::tempdir().unwrap();
         let (engine, requests) = stand_in(dir.path(), |requests| match requests {
-            all if asks(all, "/version") => API,
-            all if asks(all, "/build?") => (200, "{\"stream\":\"Step 1\"}\n"),
+            all if is_for(all, "/version") => API,
+            all if is_for(all, "/build?") => (200, "{\"stream\":\"Step 1\"}\n"),
             all if all.iter().any(|line| line.contains("/build?")) => (200, r#"{"Id":"sha256:1"}"#),
             _ => (404, "{}"),
         });
+
         let version = engine.get_newest(&mail_image()).await.unwrap();
-        let asked = requests.lock().clone();
-        let build = asked.iter().find(|line| line.contains("/build?")).unwrap();
+        let sent = requests.lock().clone();
+        let build = sent.iter().find(|line| line.contains("/build?")).unwrap();
         for option in ["nocache=true", "pull=true", &format!("-{version}&")] {
             assert!(build.contains(option), "{option}: {build}");
         }
@@ -482,8 +507,8 @@ mod tests {
             {"Id":"a","Created":10,"CreatedBy":"","Tags":null,"Size":0,"Comment":""}]"#;
         let dir = tempfile::tempdir().unwrap();
         let (engine, _) = stand_in(dir.path(), |requests| match requests {
-            all if asks(all, "/version") => API,
-            all if asks(all, "/images/sha256:1/history") => (200, HISTORY),
+            all if is_for(all, "/version") => API,
+            all if is_for(all, "/images/sha256:1/history") => (200, HISTORY),
             _ => (404, "{}"),
         });
         assert_eq!(engine.packages_installed_ms("sha256:1").await.unwrap(), Some(20_000));
@@ -493,7 +518,7 @@ mod tests {
     async fn a_pulled_image_has_the_name_of_its_version_before_that_is_agreed() {
         const PULLED: (u16, &str) = (200, r#"{"RepoDigests":["docker.io/library/notes@sha256:a"]}"#);
         let dir = tempfile::tempdir().unwrap();
-        let (engine, _) = stand_in(dir.path(), |all| if asks(all, "/version") { API } else { PULLED });
+        let (engine, _) = stand_in(dir.path(), |all| if is_for(all, "/version") { API } else { PULLED });
         for version in [None, Some("sha256:a".to_owned())] {
             let notes = ImageSource::pull("notes:1").at_version(version);
             assert_eq!(engine.version_names("sha256:1", &notes).await.unwrap(), ["notes@sha256:a"]);

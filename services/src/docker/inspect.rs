@@ -1,5 +1,5 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
-//! answer for one unknown word, and Podman has states of its own.
+//! response for one unknown value, and Podman has states of its own.
 
 use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of, retry_while};
 use crate::http_client::{self, HttpError};
@@ -17,19 +17,19 @@ use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_model::ServiceName;
 use tokio::net::UnixStream;
 
-/// Longest answer that is read, bytes.
-const ANSWER_MAX: usize = 16 << 20;
+/// The longest response that is read, in bytes.
+const RESPONSE_MAX: usize = 16 << 20;
 
 /// A container as the engine describes it.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Inspected {
     pub id: String,
-    /// With a leading slash; empty if it was only listed.
+    /// The name with a leading slash. It is empty if the container was only listed.
     pub name: String,
     pub image: String,
     pub config: Config,
-    /// RFC 3339
+    /// When it was created, in RFC 3339.
     pub created: Option<String>,
     /// Where its layer is, if the engine says so.
     pub graph_driver: serde_json::Value,
@@ -37,7 +37,7 @@ pub(super) struct Inspected {
     pub network_settings: Networks,
     pub mounts: Option<Vec<ContainerMount>>,
     pub host_config: Requested,
-    /// It is running, but its network has ended with its holder.
+    /// Whether it is running, but its network has ended with its holder.
     #[serde(skip)]
     pub is_cut_off: bool,
 }
@@ -48,7 +48,7 @@ pub(super) struct Inspected {
 pub(super) struct Requested {
     pub mounts: Option<Vec<ContainerMount>>,
     pub binds: Option<Vec<String>>,
-    /// Billionths of a core; 0: no limit.
+    /// The CPU limit in billionths of a core, or 0 for no limit.
     pub nano_cpus: Option<i64>,
     pub readonly_rootfs: Option<bool>,
 }
@@ -63,7 +63,7 @@ impl Requested {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct ContainerMount {
-    /// `bind`: one of ours; `volume`: one that the image declares.
+    /// `bind` for a mount of ours, or `volume` for one that the image declares.
     #[serde(rename = "Type")]
     pub kind: String,
     pub name: String,
@@ -78,9 +78,9 @@ pub(super) struct Config {
     pub labels: Option<HashMap<String, String>>,
     /// A name or a number, depending on the engine; missing means SIGTERM.
     pub stop_signal: serde_json::Value,
-    /// s
+    /// The grace period of a stop, in seconds.
     pub stop_timeout: Option<i64>,
-    /// With what it takes from its image.
+    /// The health test, including what the container takes from its image.
     pub healthcheck: Option<HealthTest>,
     pub shell: Option<Vec<String>>,
 }
@@ -89,7 +89,7 @@ pub(super) struct Config {
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct HealthTest {
     pub test: Option<Vec<String>>,
-    /// ns; 0: the default.
+    /// The timeout in nanoseconds, or 0 for the default.
     pub timeout: Option<i64>,
 }
 
@@ -97,7 +97,7 @@ pub(super) struct HealthTest {
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct ContainerState {
     pub running: bool,
-    /// 0: none.
+    /// The pid of the first process, or 0 if there is none.
     pub pid: i64,
     pub exit_code: i64,
     #[serde(rename = "OOMKilled")]
@@ -141,12 +141,12 @@ impl Inspected {
         old && self.own_volumes().is_empty()
     }
 
-    /// When it was last started; `None`: never, for which Docker writes the year 1.
+    /// When the container was last started, or `None` if it never was. Docker writes the year 1 for that.
     pub(super) fn started_at(&self) -> Option<&String> {
         self.state.started_at.as_ref().filter(|at| !at.starts_with("0001-"))
     }
 
-    /// Without the engine's leading slash.
+    /// The container's name without the engine's leading slash.
     pub(super) fn plain_name(&self) -> Option<String> {
         (!self.name.is_empty()).then(|| self.name.trim_start_matches('/').to_owned())
     }
@@ -154,21 +154,24 @@ impl Inspected {
     /// The volumes that the image declares and that may hold data. Those that were created with a container that never
     /// ran have only the image's files.
     pub(super) fn own_volumes(&self) -> Vec<OwnVolume> {
-        let inherits = self
-            .label(LABEL_INHERITS)
-            .map_or_else(|| self.host_config.has_volume(), |label| label != "false");
+        let inherits = match self.label(LABEL_INHERITS) {
+            Some(label) => label != "false",
+            None => self.host_config.has_volume(),
+        };
         if self.started_at().is_none() && !inherits {
             return Vec::new();
         }
+
         let own = self.mounts.iter().flatten().filter(|mount| mount.kind == "volume");
         own.map(|mount| OwnVolume { name: mount.name.clone(), path: mount.destination.clone() }).collect()
     }
 
-    /// Gives it its own limit of cores in place of filler's quota, if it has one.
+    /// Replaces filler's quota with the container's own limit of cores, if it has one.
     pub(super) fn lift_quota(&self) {
         let Some(cgroup) = u32::try_from(self.state.pid).ok().and_then(|pid| cgroup_of(pid).ok()) else {
             return;
         };
+
         // A part's limit is in a group below that of its app.
         let own = self.host_config.nano_cpus.filter(|nano| *nano > 0 && self.label(LABEL_PART).is_none());
         let own = own.map(|nano| nano as f64 / 1e9);
@@ -177,7 +180,7 @@ impl Inspected {
         }
     }
 
-    /// The name or number of the signal that asks it to stop.
+    /// The name or number of the signal that asks the container to stop.
     pub(super) fn stop_signal(&self) -> String {
         match self.config.stop_signal.to_string().trim_matches('"') {
             "null" | "" | "0" => "SIGTERM".to_owned(),
@@ -185,7 +188,7 @@ impl Inspected {
         }
     }
 
-    /// Whether it runs and ignores the signal to stop.
+    /// Whether the container runs and ignores the signal to stop.
     pub(super) fn ignores_sigterm(&self) -> bool {
         let usual = ["SIGTERM", "TERM", "15"].contains(&self.stop_signal().as_str());
         self.state.running && usual && ignores_sigterm(self.state.pid)
@@ -229,7 +232,7 @@ impl Listed {
         self.labels.as_ref()?.get(name)
     }
 
-    /// Also while it is paused.
+    /// Whether the container runs or is paused.
     pub(super) fn is_running(&self) -> bool {
         matches!(self.state.as_deref(), Some("running" | "paused"))
     }
@@ -265,7 +268,7 @@ impl Engine {
         Ok(Some(found))
     }
 
-    /// The same without the addresses that it has from a network holder.
+    /// Like [`Self::inspect_named`], but without the addresses that the container has from a network holder.
     pub(super) async fn inspect_alone(&self, name: &str) -> Result<Option<Inspected>, EngineError> {
         match self.get(&format!("inspect {name}"), &format!("/containers/{name}/json")).await {
             Ok(inspected) => Ok(Some(inspected)),
@@ -341,13 +344,14 @@ impl Engine {
         head: Builder,
         body: Bytes,
     ) -> Result<T, EngineError> {
-        let asked = tokio::time::timeout(limit, exchange(&self.config.socket, what, head, body)).await;
+        let exchanged = tokio::time::timeout(limit, exchange(&self.config.socket, what, head, body)).await;
         let slow = |_| EngineError::Slow { what: what.to_owned(), limit };
-        asked.map_err(slow)?.map_err(|e| self.masked_error(e)).inspect_err(|e| self.reset_client_after(e))
+        let result = exchanged.map_err(slow)?;
+        result.map_err(|e| self.masked_error(e)).inspect_err(|e| self.reset_client_after(e))
     }
 }
 
-/// Sends a request and reads the whole answer. With HTTP/1.0 the engine closes the connection after it.
+/// Sends a request and reads the whole response. With HTTP/1.0 the engine closes the connection after it.
 async fn exchange<T: DeserializeOwned>(
     socket: &std::path::Path,
     what: &str,
@@ -356,10 +360,11 @@ async fn exchange<T: DeserializeOwned>(
 ) -> Result<T, EngineError> {
     let request = head.version(Version::HTTP_10).header(HOST, "engine").body(body);
     let request = request.map_err(|e| EngineError::Unfit(format!("can't ask Docker to {what}: {e}")))?;
+
     let gone = |why: String| EngineError::Gone { what: what.to_owned(), why };
     let stream = UnixStream::connect(socket).await.map_err(|e| gone(e.to_string()))?;
-    match http_client::answer(stream, request, ANSWER_MAX).await {
-        Ok(answer) => read(what, answer.status().as_u16(), answer.body()),
+    match http_client::answer(stream, request, RESPONSE_MAX).await {
+        Ok(response) => parse_response(what, response.status().as_u16(), response.body()),
         Err(e @ (HttpError::Closed | HttpError::Broken(_))) => Err(gone(e.to_string())),
         Err(e @ (HttpError::NotHttp(_) | HttpError::TooLong(_))) => {
             Err(EngineError::Garbled { what: what.to_owned(), why: e.to_string() })
@@ -367,17 +372,17 @@ async fn exchange<T: DeserializeOwned>(
     }
 }
 
-fn read<T: DeserializeOwned>(what: &str, status: u16, body: &[u8]) -> Result<T, EngineError> {
+fn parse_response<T: DeserializeOwned>(what: &str, status: u16, body: &[u8]) -> Result<T, EngineError> {
     let garbled = |why: String| EngineError::Garbled { what: what.to_owned(), why };
     match status {
-        // Podman answers a request to mount a container with the path alone.
+        // Podman responds to a request to mount a container with the path alone.
         200 if body.starts_with(b"/") => {
             serde_json::from_value(String::from_utf8_lossy(body).trim_end().into())
                 .map_err(|e| garbled(e.to_string()))
         }
         200 | 201 => serde_json::from_slice(body).map_err(|e| garbled(e.to_string())),
         status => {
-            let why = serde_json::from_slice(body).map(|said: ErrorBody| said.message);
+            let why = serde_json::from_slice(body).map(|error: ErrorBody| error.message);
             let why = why.unwrap_or_else(|_| String::from_utf8_lossy(body).trim().to_owned());
             Err(EngineError::Refused { what: what.to_owned(), status, why })
         }
@@ -394,7 +399,7 @@ mod tests {
     use super::*;
 
     fn parse_inspected(body: &str) -> Result<Inspected, EngineError> {
-        read("inspect mail", 200, body.as_bytes())
+        parse_response("inspect mail", 200, body.as_bytes())
     }
 
     #[test]
@@ -406,6 +411,7 @@ mod tests {
         let inspected = parse_inspected(podman).unwrap();
         assert_eq!((inspected.id.as_str(), inspected.state.exit_code), ("1", 3));
         assert_eq!(inspected.label("thermidor.home").unwrap(), "maison");
+
         let bare =
             parse_inspected(r#"{"Id":"1","Config":{"Labels":null},"NetworkSettings":{"Networks":null}}"#)
                 .unwrap();
@@ -434,10 +440,12 @@ mod tests {
             );
             parse_inspected(&body).unwrap().own_volumes().len()
         };
+
         let never = "0001-01-01T00:00:00Z";
         assert_eq!(count(never, r#"{"thermidor.inherits":"false"}"#), 0);
         assert_eq!(count("2026-11-26T07:00:00Z", r#"{"thermidor.inherits":"false"}"#), 1);
         assert_eq!(count(never, r#"{"thermidor.inherits":"true"}"#), 1);
+
         for (requested, expected) in
             [("{}", 0), (r#"{"Mounts":[{"Type":"volume"}]}"#, 1), (r#"{"Binds":["f00d:/db:rw"]}"#, 1)]
         {
@@ -454,15 +462,19 @@ mod tests {
     fn processes_that_catch_block_or_ignore_sigterm_are_recognized() {
         let status = |blocked, ignored, caught| {
             let mut status = Status::from_file("/proc/self/status").unwrap();
-            (status.sigblk, status.sigign, status.sigcgt) = (blocked, ignored, caught);
+            status.sigblk = blocked;
+            status.sigign = ignored;
+            status.sigcgt = caught;
             status
         };
+
         let none = 0;
         let term = 0x4000;
         assert!(!heeds_sigterm(&status(none, none, 0x10002)));
         for (blocked, ignored, caught) in [(term, none, none), (none, term, none), (none, none, term)] {
             assert!(heeds_sigterm(&status(blocked, ignored, caught)));
         }
+
         let waits = format!("{} 0x7ffd 0x0 0x8 0x0 0x0 0x7ffc 0x7f12", libc::SYS_rt_sigtimedwait);
         assert!(waits_for_signals(&waits));
         assert!(!waits_for_signals("running") && !waits_for_signals("230 0x0 0x0"));
@@ -471,10 +483,11 @@ mod tests {
     #[test]
     fn refusals_and_invalid_answers_are_distinguished() {
         let no = b"{\"cause\":\"x\",\"message\":\"no such container\"}";
-        let no = read::<Inspected>("inspect mail", 404, no).unwrap_err();
+        let no = parse_response::<Inspected>("inspect mail", 404, no).unwrap_err();
         assert_eq!(no.to_string(), "Docker refused to inspect mail: no such container (status 404)");
+
         for nonsense in ["", "{", "<html>"] {
-            let error = read::<Inspected>("inspect mail", 200, nonsense.as_bytes()).unwrap_err();
+            let error = parse_response::<Inspected>("inspect mail", 200, nonsense.as_bytes()).unwrap_err();
             assert!(matches!(error, EngineError::Garbled { .. }), "{nonsense:?}: {error}");
         }
         assert_eq!(quoted("{\"a\":[\"b=c\"]}"), "%7B%22a%22%3A%5B%22b%3Dc%22%5D%7D");

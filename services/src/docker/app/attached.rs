@@ -1,6 +1,6 @@
 //! A person's command in a container, with its input, its output and its exit code.
 
-use super::exec::CODE_EVERY;
+use super::exec::EXIT_CODE_POLL_INTERVAL;
 use super::stop::own_grace;
 use crate::docker::lifecycle::not_prepared;
 use crate::docker::{Engine, EngineError};
@@ -20,15 +20,17 @@ use std::io::ErrorKind;
 use std::pin::Pin;
 use tokio::io::AsyncWrite;
 
-/// Detaching can't be turned off, and nobody could attach again. Nobody types these keys.
+/// The keys that detach from a command. Detaching can't be turned off, and nobody could attach again, so these are
+/// keys that nobody types.
 pub(super) const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-_,ctrl-^,ctrl-_,ctrl-@";
 
-/// What is left out is as in the container.
+/// A command that a person runs. Settings that are left out are taken from the container.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UserCommand {
+    #[deprecated = "words=>argv"]
     pub words: Vec<String>,
-    /// Only for a container of its own.
+    /// The entrypoint, which applies only to a command that gets a container of its own.
     pub entrypoint: Option<String>,
     pub user: Option<String>,
     pub working_dir: Option<String>,
@@ -58,10 +60,10 @@ pub struct AttachedCommand {
 impl AttachedCommand {
     pub(super) fn new(id: CommandId, streams: AttachContainerResults) -> Self {
         // The kernel reports a reset after the last byte if the engine has left input unread.
-        let whole = streams.output.take_while(|piece| {
-            ready(!matches!(piece, Err(IOError { err }) if err.kind() == ErrorKind::ConnectionReset))
+        let until_reset = streams.output.take_while(|chunk| {
+            ready(!matches!(chunk, Err(IOError { err }) if err.kind() == ErrorKind::ConnectionReset))
         });
-        let output = whole.map(|piece| match piece {
+        let output = until_reset.map(|chunk| match chunk {
             Ok(LogOutput::StdErr { message }) => Ok(CommandOutput::Stderr(message)),
             Ok(other) => Ok(CommandOutput::Stdout(other.into_bytes())),
             Err(e) => Err(EngineError::from_bollard("read the command's output", e)),
@@ -71,7 +73,7 @@ impl AttachedCommand {
 }
 
 impl Engine {
-    /// Starts a command in the container of that name. `None`: the container does not run.
+    /// Starts a command in the container with that name. Returns `None` if the container does not run.
     pub async fn start_exec(
         &self,
         container: &str,
@@ -79,9 +81,10 @@ impl Engine {
     ) -> Result<Option<AttachedCommand>, EngineError> {
         let found = self.inspect_named(container).await?.filter(|found| found.state.running);
         let Some(container) = found.map(|found| found.id) else { return Ok(None) };
+
         let client = self.client().await?;
         let what = "run the command";
-        let limit = self.config.limits.act;
+        let timeout = self.config.limits.act;
         let config = ExecConfig {
             cmd: Some(command.words.clone()),
             user: command.user.clone(),
@@ -94,17 +97,19 @@ impl Engine {
             attach_stderr: Some(true),
             ..Default::default()
         };
+
         let starting = async {
-            let id = self.call(what, limit, client.create_exec(&container, config)).await?.id;
+            let id = self.call(what, timeout, client.create_exec(&container, config)).await?.id;
             let options = StartExecOptions { tty: command.has_terminal, ..Default::default() };
-            let started = self.call(what, limit, client.start_exec(&id, Some(options))).await?;
+            let started = self.call(what, timeout, client.start_exec(&id, Some(options))).await?;
             Ok::<_, EngineError>((id, started))
         };
         let (id, started) = match starting.await {
-            // It has just ended, or is paused.
+            // The container has just ended, or is paused.
             Err(e) if e.is_status(409) => return Ok(None),
             started => started?,
         };
+
         let StartExecResults::Attached { output, input } = started else {
             return Err(EngineError::Garbled { what: what.into(), why: "it is not attached".into() });
         };
@@ -122,16 +127,16 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let client = self.client().await?;
         let what = "resize a terminal";
-        let limit = self.config.limits.ask;
+        let timeout = self.config.limits.ask;
         match command {
             CommandId::Exec { id, .. } => {
                 let size = ResizeExecOptions { height: rows, width: columns };
-                self.call(what, limit, client.resize_exec(id, size)).await
+                self.call(what, timeout, client.resize_exec(id, size)).await
             }
             CommandId::OneOff(id) => {
                 let size =
                     ResizeContainerTTYOptionsBuilder::default().h(rows.into()).w(columns.into()).build();
-                self.call(what, limit, client.resize_container_tty(id, size)).await
+                self.call(what, timeout, client.resize_container_tty(id, size)).await
             }
         }
     }
@@ -145,12 +150,12 @@ impl Engine {
                 if !found.state.running {
                     return Ok(found.state.exit_code);
                 }
-                tokio::time::sleep(CODE_EVERY).await;
+                tokio::time::sleep(EXIT_CODE_POLL_INTERVAL).await;
             },
         }
     }
 
-    /// Hangs up on a command in a service's container. A container of its own is stopped and removed.
+    /// Hangs up on a command in a service's container, or stops and removes the container of a one-off command.
     pub async fn end_command(&self, command: &CommandId) -> Result<(), EngineError> {
         match command {
             CommandId::Exec { id, container } => self.signal_exec(id, container, Signal::HUP).await,

@@ -11,18 +11,18 @@ use thermidor_model::ServiceName;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct AppEpochs {
     epoch: u64,
-    /// The time and the epoch of each container's last start before, by its id.
+    /// The time and the epoch of each container's last start before this epoch began, by the container's id.
     before: BTreeMap<String, (Option<String>, u64)>,
 }
 
 impl AppEpochs {
-    /// A missing or damaged file knows no container.
+    /// Reads the epochs of an app. A missing or damaged file counts as one that names no container.
     pub(super) fn read(epochs: &Epochs, service: &ServiceName) -> Self {
         let bytes = std::fs::read(epochs.path(service.as_str())).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
-    /// The epoch in which a part was last started; 0: never, or unknown.
+    /// The epoch in which a part was last started, or 0 if it never was or the epoch is unknown.
     pub(super) fn of(&self, part: &ContainerStatus) -> u64 {
         match self.before.get(&part.id) {
             Some((started_at, epoch)) if *started_at == part.started_at => *epoch,
@@ -33,14 +33,15 @@ impl AppEpochs {
 
     /// Records that the app's parts start in this epoch from now on, unless that is recorded. Blocks.
     pub(super) fn begin(epochs: &Epochs, app: &ContainerStatus, epoch: u64) -> Result<(), EngineError> {
-        let present = Self::read(epochs, &app.service);
-        if present.epoch == epoch && app.parts.values().all(|part| present.before.contains_key(&part.id)) {
+        let recorded = Self::read(epochs, &app.service);
+        if recorded.epoch == epoch && app.parts.values().all(|part| recorded.before.contains_key(&part.id)) {
             return Ok(());
         }
+
         let before = app.parts.values().map(|part| (part.id.clone(), (part.started_at.clone(), part.epoch)));
         let path = epochs.path(app.service.as_str());
-        let bytes =
-            serde_json::to_vec(&Self { epoch, before: before.collect() }).map_err(std::io::Error::from);
-        bytes.and_then(|bytes| write_atomic(&path, &bytes)).map_err(|e| files("write", &path, e))
+        let record = Self { epoch, before: before.collect() };
+        let bytes = serde_json::to_vec(&record).map_err(|e| files("write", &path, e.into()))?;
+        write_atomic(&path, &bytes).map_err(|e| files("write", &path, e))
     }
 }

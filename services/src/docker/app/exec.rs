@@ -11,39 +11,40 @@ use thermidor_fence::ServiceClock;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::Hook;
 
-/// Docker's, for a health test that names none.
-const USUAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Docker's default timeout, for a health test that sets none.
+const DEFAULT_HEALTH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How much of a command's last output is kept, bytes.
+/// How many bytes of the end of a command's output are kept.
 const OUTPUT_MAX: usize = 400;
 
-/// How much is read of it, bytes: a password that is cut in two could not be masked.
+/// How many bytes of a command's output are read. It is more than is kept, because a password that is cut in two
+/// could not be masked.
 const READ_MAX: usize = 16 << 10;
 
-/// The same for a tool, whose output is its answer.
-const ANSWER_MAX: usize = 4 << 20;
+/// How many bytes of a tool's output are read. The output is the tool's result.
+const TOOL_OUTPUT_MAX: usize = 4 << 20;
 
 /// The engine may know the exit code a moment after the output has ended.
-pub(super) const CODE_EVERY: Duration = Duration::from_millis(10);
+pub(super) const EXIT_CODE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 enum ExecEnd {
     Code(i64, String),
-    Late,
+    TimedOut,
 }
 
 impl ExecEnd {
-    fn outcome(self, limit: Duration) -> Result<(), ExecError> {
+    fn outcome(self, timeout: Duration) -> Result<(), ExecError> {
         match self {
             Self::Code(0, _) => Ok(()),
             Self::Code(code, output) => Err(ExecError::Failed { code, output }),
-            Self::Late => Err(ExecError::Late(limit)),
+            Self::TimedOut => Err(ExecError::Late(timeout)),
         }
     }
 }
 
 impl Engine {
-    /// Runs a part's health test now, that of its image too, without waiting for the engine's next one. `None`: it has
-    /// none. A part that has one and does not run is not healthy.
+    /// Runs the health test of a part or of its image now, without waiting for the engine's next run. Returns `None` if
+    /// there is no test. A part that has a test and does not run is not healthy.
     pub async fn is_part_healthy(
         &self,
         service: &ServiceName,
@@ -52,7 +53,7 @@ impl Engine {
         Ok(self.test_part_health(service, part).await?.map(|tested| tested.is_ok()))
     }
 
-    /// The same, with how the test has failed.
+    /// Like [`Self::is_part_healthy`], but returns how the test has failed.
     pub async fn test_part_health(
         &self,
         service: &ServiceName,
@@ -62,32 +63,33 @@ impl Engine {
         let Some(found) = self.container_of_part(service, part).await? else {
             return Ok(not_running());
         };
-        let Some((command, limit)) = health_test(&found.config) else { return Ok(None) };
+        let Some((command, timeout)) = health_test(&found.config) else { return Ok(None) };
         if !found.state.running {
             return Ok(not_running());
         }
+
         let hook = Hook { command, ..Hook::default() };
         let what = format!("test the health of {service}/{part}");
-        match self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(limit), READ_MAX).await {
-            Ok(end) => Ok(Some(self.to_show(end).outcome(limit))),
-            // It has just ended, or is paused.
+        match self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(timeout), READ_MAX).await {
+            Ok(end) => Ok(Some(self.for_display(end).outcome(timeout))),
+            // The container has just ended, or is paused.
             Err(e) if e.is_status(409) => Ok(not_running()),
             Err(e) => Err(e),
         }
     }
 
-    /// Whether a part has a PostgreSQL that turns clients away. It listens already while it recovers.
+    /// Whether a part has a PostgreSQL that turns clients away. PostgreSQL already listens while it recovers.
     pub async fn is_postgres_starting(&self, service: &ServiceName, part: &str) -> Result<bool, EngineError> {
         const REJECTING: i64 = 1;
-        const LIMIT: Duration = Duration::from_secs(10);
+        const TIMEOUT: Duration = Duration::from_secs(10);
+
         let Some(found) = self.container_of_part(service, part).await? else { return Ok(false) };
         let command = ["pg_isready", "--quiet", "--host=127.0.0.1"].map(String::from).into();
         let hook = Hook { command, ..Hook::default() };
         let what = format!("ask PostgreSQL in {service}/{part}");
-        Ok(matches!(
-            self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(LIMIT), READ_MAX).await?,
-            ExecEnd::Code(REJECTING, _)
-        ))
+        let clock = ServiceClock::default();
+        let end = self.run_in(&found.id, &hook, &what, clock.sleep(TIMEOUT), READ_MAX).await?;
+        Ok(matches!(end, ExecEnd::Code(REJECTING, _)))
     }
 
     /// Runs a command in a service's container. Returns its output, or why it has failed.
@@ -95,37 +97,45 @@ impl Engine {
         &self,
         service: &ServiceName,
         command: Vec<String>,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<String, ExecError> {
         let found = self.inspect_named(&self.container(service)).await?;
         let found = found.filter(|found| found.state.running);
         let found = found.ok_or_else(|| ExecError::NotRunning(service.clone()))?;
+
         let hook = Hook { command, ..Hook::default() };
         let what = format!("run a command in {service}");
-        match self.run_in(&found.id, &hook, &what, ServiceClock::default().sleep(limit), ANSWER_MAX).await? {
+        match self
+            .run_in(&found.id, &hook, &what, ServiceClock::default().sleep(timeout), TOOL_OUTPUT_MAX)
+            .await?
+        {
             ExecEnd::Code(0, output) => Ok(output),
             ExecEnd::Code(_, output) if !output.is_empty() => Err(ExecError::ToolSaid(output)),
-            end => end.outcome(limit).map(|()| String::new()),
+            end => {
+                end.outcome(timeout)?;
+                Ok(String::new())
+            }
         }
     }
 
-    /// Runs the commands one after another until one fails, all within the limit.
+    /// Runs the hooks one after another until one fails. The timeout is for all of them together.
     pub(super) async fn run_hooks(
         &self,
         key: &'static str,
         hooks: &[Hook],
         container: &Inspected,
         part: &str,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<(), EngineError> {
         let clock = self.clock_of(container);
-        let mut time_limit = std::pin::pin!(clock.sleep(limit));
+        let mut deadline = std::pin::pin!(clock.sleep(timeout));
         let failed = |why| EngineError::Hook { hook: key, part: part.to_owned(), why };
+
         for hook in hooks {
             let what = format!("run `{key}` of {part}");
             clock.wait_while_paused().await;
-            let why = match self.run_in(&container.id, hook, &what, time_limit.as_mut(), READ_MAX).await {
-                Ok(end) => match self.to_show(end).outcome(limit) {
+            let why = match self.run_in(&container.id, hook, &what, deadline.as_mut(), READ_MAX).await {
+                Ok(end) => match self.for_display(end).outcome(timeout) {
                     Ok(()) => continue,
                     Err(ExecError::Failed { code, output }) => {
                         return Err(failed(format!("exit code {code}")).with_output(output));
@@ -140,21 +150,21 @@ impl Engine {
         Ok(())
     }
 
-    /// With only the last of its output, masked.
-    fn to_show(&self, end: ExecEnd) -> ExecEnd {
+    /// Masks the output of a command, and keeps only its end.
+    fn for_display(&self, end: ExecEnd) -> ExecEnd {
         let ExecEnd::Code(code, output) = end else { return end };
         let masked = self.masked(&output);
         let last = &masked.as_bytes()[masked.len().saturating_sub(OUTPUT_MAX)..];
         ExecEnd::Code(code, String::from_utf8_lossy(last).trim().to_owned())
     }
 
-    /// A command that does not end before `time_limit` is killed.
+    /// Runs a command in a container, and kills it if it has not ended by the `deadline`.
     async fn run_in(
         &self,
         container: &str,
         hook: &Hook,
         what: &str,
-        time_limit: impl Future<Output = ()>,
+        deadline: impl Future<Output = ()>,
         output_max: usize,
     ) -> Result<ExecEnd, EngineError> {
         let client = self.client().await?;
@@ -170,16 +180,18 @@ impl Engine {
             ..Default::default()
         };
         let id = self.call(what, limits.act, client.create_exec(container, config)).await?.id;
+
         // Without options the client library would first ask the engine whether the command has a terminal.
         let options = Some(StartExecOptions::default());
         let started = self.call(what, limits.act, client.start_exec(&id, options)).await?;
+
         tokio::select! {
             biased;
             ended = self.follow_exec(&id, what, started, output_max) => return ended,
-            () = time_limit => {}
+            () = deadline => {}
         }
         self.signal_exec(&id, container, Signal::KILL).await?;
-        Ok(ExecEnd::Late)
+        Ok(ExecEnd::TimedOut)
     }
 
     /// Sends a signal to a command in the container with that id, unless it has ended.
@@ -190,12 +202,10 @@ impl Engine {
         signal: Signal,
     ) -> Result<(), EngineError> {
         let found: serde_json::Value = self.get("find a command", &format!("/exec/{id}/json")).await?;
-        let pid = found["Pid"]
-            .as_i64()
-            .filter(|_| found["Running"] != false)
-            .and_then(|pid| i32::try_from(pid).ok())
-            .filter(|pid| *pid > 0);
-        // The number may belong to another process by now.
+        let pid = if found["Running"] == false { None } else { found["Pid"].as_i64() };
+        let pid = pid.and_then(|pid| i32::try_from(pid).ok()).filter(|pid| *pid > 0);
+
+        // The pid may belong to another process by now.
         let is_inside = |pid: &i32| {
             std::fs::read_to_string(format!("/proc/{pid}/cgroup"))
                 .is_ok_and(|groups| groups.contains(container))
@@ -215,25 +225,29 @@ impl Engine {
         started: StartExecResults,
         output_max: usize,
     ) -> Result<ExecEnd, EngineError> {
-        let mut said: Vec<u8> = Vec::new();
+        let mut tail: Vec<u8> = Vec::new();
         // Podman ends the output when the input is closed.
         if let StartExecResults::Attached { mut output, input: _open } = started {
             // The exit code decides, also if the connection breaks.
-            while let Some(Ok(piece)) = output.next().await {
-                said.extend_from_slice(&piece.into_bytes());
-                said.drain(..said.len().saturating_sub(output_max));
+            while let Some(Ok(chunk)) = output.next().await {
+                tail.extend_from_slice(&chunk.into_bytes());
+                tail.drain(..tail.len().saturating_sub(output_max));
             }
         }
-        Ok(ExecEnd::Code(self.exec_code(id, what).await?, String::from_utf8_lossy(&said).trim().to_owned()))
+
+        let code = self.exec_code(id, what).await?;
+        Ok(ExecEnd::Code(code, String::from_utf8_lossy(&tail).trim().to_owned()))
     }
 
     pub(super) async fn exec_code(&self, id: &str, what: &str) -> Result<i64, EngineError> {
         loop {
             let found: serde_json::Value = self.get(what, &format!("/exec/{id}/json")).await?;
-            if let Some(code) = found["ExitCode"].as_i64().filter(|_| found["Running"] == false) {
+            if let Some(code) = found["ExitCode"].as_i64()
+                && found["Running"] == false
+            {
                 return Ok(code);
             }
-            tokio::time::sleep(CODE_EVERY).await;
+            tokio::time::sleep(EXIT_CODE_POLL_INTERVAL).await;
         }
     }
 }
@@ -241,17 +255,18 @@ impl Engine {
 /// The command of a container's health test, and its time limit.
 pub(super) fn health_test(config: &Config) -> Option<(Vec<String>, Duration)> {
     let health = config.healthcheck.as_ref()?;
-    let (kind, words) = health.test.as_ref()?.split_first()?;
+    let (kind, arguments) = health.test.as_ref()?.split_first()?;
     let command = match kind.as_str() {
-        "CMD" => words.to_vec(),
+        "CMD" => arguments.to_vec(),
         "CMD-SHELL" => {
             let shell = config.shell.clone().filter(|shell| !shell.is_empty());
             let mut command = shell.unwrap_or_else(|| vec!["/bin/sh".into(), "-c".into()]);
-            command.push(words.join(" "));
+            command.push(arguments.join(" "));
             command
         }
         _ => return None,
     };
-    let limit = health.timeout.and_then(|ns| u64::try_from(ns).ok()).filter(|ns| *ns > 0);
-    Some((command, limit.map_or(USUAL_TIMEOUT, Duration::from_nanos)))
+
+    let timeout_ns = health.timeout.and_then(|ns| u64::try_from(ns).ok()).filter(|ns| *ns > 0);
+    Some((command, timeout_ns.map_or(DEFAULT_HEALTH_TIMEOUT, Duration::from_nanos)))
 }

@@ -13,9 +13,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-/// Mounts for the volumes that a part's image declares, except where the part mounts something itself. The engine would
-/// keep them on one radiator, also below a folder that is mounted. `lent` are the mounts of each part in its
-/// `volumes_from:`; they win over its own image's, and the last one wins.
+/// Returns mounts for the volumes that a part's image declares, except where the part mounts something itself. The
+/// engine would keep such volumes on one radiator, even below a folder that is mounted. `lent` has the mounts of each
+/// part in `volumes_from:`. They win over the volumes of the part's own image, and among them the last one wins.
 pub(super) fn image_volumes(
     plan: &AppPlan,
     name: &str,
@@ -25,12 +25,14 @@ pub(super) fn image_volumes(
 ) -> Vec<BindMount> {
     let mounted = part.spec.mounts.iter().map(|mount| &mount.path).chain(part.container.tmpfs.keys());
     let mut mounted: BTreeSet<PathBuf> = mounted.map(|path| plain(path)).collect();
+
     let mut binds = Vec::new();
-    for ((_, read_only), theirs) in part.spec.volumes_from.iter().zip(lent).rev() {
-        for bind in theirs.iter().filter(|bind| mounted.insert(plain(&bind.path))) {
+    for ((_, read_only), lender_binds) in part.spec.volumes_from.iter().zip(lent).rev() {
+        for bind in lender_binds.iter().filter(|bind| mounted.insert(plain(&bind.path))) {
             binds.push(BindMount { read_only: bind.read_only || *read_only, ..bind.clone() });
         }
     }
+
     let declared: BTreeSet<PathBuf> =
         declared.as_object().into_iter().flatten().map(|(path, _)| plain(path)).collect();
     let bind = |path: &PathBuf| BindMount {
@@ -45,7 +47,7 @@ pub(super) fn image_volumes(
     binds
 }
 
-/// A path in a container, without the root, `.` and `..`.
+/// Normalises a path in a container: the result has no root, `.` or `..`.
 pub(super) fn plain(path: &str) -> PathBuf {
     let mut plain = PathBuf::new();
     for part in Path::new(path).components() {
@@ -67,13 +69,13 @@ pub(super) struct VolumeEntry<'a> {
 }
 
 impl<'a> VolumeEntry<'a> {
-    /// Creates the folders above it.
+    /// Opens the folder of the entry `below` the root, and creates the folders above the entry.
     pub(super) fn at(root: &Path, below: &'a Path) -> io::Result<Self> {
         let (above, name) = below.parent().zip(below.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
         Ok(Self { folder: create_below(root, above)?, name })
     }
 
-    /// `None`: nothing has that name.
+    /// The type of the entry, or `None` if nothing has that name. A link is an error.
     pub(super) fn kind(&self) -> io::Result<Option<FileType>> {
         match statat(&self.folder, self.name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(found) => match FileType::from_raw_mode(found.st_mode) {
@@ -90,7 +92,7 @@ pub(super) fn subpath(bind: &BindMount) -> &Path {
     Path::new(bind.subpath.as_deref().unwrap_or_default())
 }
 
-/// A file is not empty in this sense, nor is what can't be read. Blocks.
+/// Whether the source of a mount is an empty folder. Returns `false` for a file, and if it can't be read. Blocks.
 pub(super) fn is_empty_folder(bind: &BindMount) -> bool {
     let Ok(folder) = create_below(&bind.host, subpath(bind)) else { return false };
     Dir::read_from(&folder).is_ok_and(|mut entries| {
@@ -102,7 +104,7 @@ fn cant_mount(bind: &BindMount, source: io::Error) -> EngineError {
     EngineError::Files { what: format!("can't mount {}", bind.source().display()), source }
 }
 
-/// What is at a path of the volume; a folder is created if there is nothing.
+/// Returns the type of what is at a path of the volume, and creates a folder if there is nothing.
 fn kind_or_folder(root: &Path, below: &Path) -> io::Result<FileType> {
     match VolumeEntry::at(root, below)?.kind()? {
         Some(kind) => Ok(kind),
@@ -110,18 +112,21 @@ fn kind_or_folder(root: &Path, below: &Path) -> io::Result<FileType> {
     }
 }
 
-/// By a volume's root and a path in it: the [`identity`] of what was there.
-type Holders = BTreeMap<(PathBuf, PathBuf), Option<(u64, u64)>>;
+/// The [`identity`] of each placeholder, by the root of its volume and its path in that volume.
+type Placeholders = BTreeMap<(PathBuf, PathBuf), Option<(u64, u64)>>;
 
-/// The device and the inode.
+/// The device and the inode of a path.
 fn identity(root: &Path, path: &Path) -> Option<(u64, u64)> {
     root.join(path).symlink_metadata().ok().map(|found| (found.dev(), found.ino()))
 }
 
-/// The engine creates no container whose mounts lead nowhere, but takes a folder in place of a file. Creates the folders
-/// that are missing, and returns the paths at which no empty folder may stay. Blocks.
-pub(super) fn place_holders(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> Result<Holders, EngineError> {
-    let mut holders = Holders::new();
+/// Creates the folders that are missing, and returns the paths at which no empty folder may stay. The engine creates
+/// no container whose mounts lead nowhere, but it accepts a folder in place of a file. Blocks.
+pub(super) fn place_holders(
+    binds: &[BindMount],
+    files: &BTreeSet<PathBuf>,
+) -> Result<Placeholders, EngineError> {
+    let mut placeholders = Placeholders::new();
     for bind in binds {
         let mut path = PathBuf::new();
         for name in subpath(bind) {
@@ -129,35 +134,38 @@ pub(super) fn place_holders(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> R
             let kind = VolumeEntry::at(&bind.host, &path).and_then(|entry| entry.kind());
             if kind.map_err(|e| cant_mount(bind, e))?.is_none() {
                 create_below(&bind.host, &path).map_err(|e| cant_mount(bind, e))?;
-                holders.insert((bind.host.clone(), path.clone()), identity(&bind.host, &path));
+                placeholders.insert((bind.host.clone(), path.clone()), identity(&bind.host, &path));
             }
         }
-        // An interrupted creation may have left one.
+
+        // An interrupted creation may have left a placeholder where a file belongs.
         if files.contains(&bind.source()) {
-            holders.insert((bind.host.clone(), path.clone()), identity(&bind.host, &path));
+            placeholders.insert((bind.host.clone(), path.clone()), identity(&bind.host, &path));
         }
     }
-    Ok(holders)
+    Ok(placeholders)
 }
 
-/// The volume may be mounted. Then such a folder would be in a file's way, or keep the one above it from being filled.
-/// Blocks.
-pub(super) fn remove_holders(holders: &Holders) -> Result<(), EngineError> {
-    for ((root, path), placed) in holders.iter().rev() {
+/// Removes the placeholders that are still empty. The volume may be mounted, and then such a folder would be in a
+/// file's way, or keep the folder above it from being filled. Blocks.
+pub(super) fn remove_holders(placeholders: &Placeholders) -> Result<(), EngineError> {
+    for ((root, path), placed) in placeholders.iter().rev() {
         // A volume that was mounted meanwhile may have an empty folder of its own there.
         if identity(root, path) != *placed {
             continue;
         }
+
         let removed = VolumeEntry::at(root, path).and_then(|entry| {
             match unlinkat(&entry.folder, entry.name, AtFlags::REMOVEDIR) {
-                // The last: the mountpoint of a volume that is not mounted is immutable.
+                // `PERM` occurs because the mountpoint of a volume that is not mounted is immutable.
                 Err(Errno::NOENT | Errno::NOTDIR | Errno::NOTEMPTY | Errno::PERM) => Ok(()),
                 removed => removed.map_err(io::Error::from),
             }
         });
         removed.map_err(|e| epoch_file::files("remove", &root.join(path), e))?;
     }
-    let roots: BTreeSet<&Path> = holders.keys().map(|(root, _)| root.as_path()).collect();
+
+    let roots: BTreeSet<&Path> = placeholders.keys().map(|(root, _)| root.as_path()).collect();
     roots.into_iter().for_each(clear_unmounted);
     Ok(())
 }
@@ -167,7 +175,7 @@ pub(super) fn file_sources(plan: &AppPlan) -> BTreeSet<PathBuf> {
     plan.files.iter().map(|at| plan.folder.join(at)).collect()
 }
 
-/// Before a start: creates the folders that are missing, and fails if a file is. Blocks.
+/// Prepares the mounts for a start: creates the folders that are missing, and fails if a file is missing. Blocks.
 pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> Result<(), EngineError> {
     for bind in binds {
         let kind = if files.contains(&bind.source()) {
@@ -180,6 +188,7 @@ pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> 
             kind_or_folder(&bind.host, subpath(bind))
         };
         let kind = kind.map_err(|e| cant_mount(bind, e))?;
+
         // The engine may still find a way, through a link that it resolves in the container. Else it reports why.
         if let Err(e) = make_mountpoint(bind, kind, binds) {
             tracing::debug!(path = %bind.path, "can't create the mountpoint: {e}");
@@ -188,17 +197,19 @@ pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> 
     Ok(())
 }
 
-/// The engine can't create a mountpoint in a folder that it has mounted read-only.
+/// Creates the mountpoint of `bind` if it lies in a read-only mount, where the engine can't create it.
 fn make_mountpoint(bind: &BindMount, kind: FileType, all: &[BindMount]) -> io::Result<()> {
     let path = Path::new(&bind.path);
     let above = all.iter().filter_map(|other| Some((other, path.strip_prefix(&other.path).ok()?)));
     let nearest =
         above.filter(|(other, _)| other.path != bind.path).max_by_key(|(other, _)| other.path.len());
     let Some((outer, below)) = nearest.filter(|(outer, _)| outer.read_only) else { return Ok(()) };
+
     let point = subpath(outer).join(below);
     if kind == FileType::Directory {
         return kind_or_folder(&outer.host, &point).map(drop);
     }
+
     let entry = VolumeEntry::at(&outer.host, &point)?;
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
     match openat(&entry.folder, entry.name, flags, Mode::from_raw_mode(0o644)) {

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::PartName;
 
-/// It has nothing that differs between radiators, and nothing that can change without a new start of the job or of the whole
-/// app. Otherwise the next move would run the job.
+/// The inputs of a job. They include nothing that differs between radiators, and nothing that can change without a
+/// new start of the job or of the whole app. Otherwise the next move would run the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobInputs {
     /// A hash of the job's command, variables and settings files, and of the mounts of all parts.
@@ -26,7 +26,8 @@ impl JobInputs {
     }
 }
 
-/// Its fields are named, so that one that a later version adds repeats no job.
+/// Hashes what is declared for a job. The fields are listed one by one, so that a field which a later version adds
+/// does not make jobs run again.
 fn declaration_hash(plan: &AppPlan, job: &PartPlan) -> String {
     let container = &job.container;
     let own = (&container.command, &container.entrypoint, &container.environment, &job.settings);
@@ -36,7 +37,7 @@ fn declaration_hash(plan: &AppPlan, job: &PartPlan) -> String {
 }
 
 impl Engine {
-    /// `None`: the app's containers are not those of this plan.
+    /// Returns the inputs of a job, or `None` if the app's containers are not those of this plan.
     pub async fn job_inputs(&self, plan: &AppPlan, job: &str) -> Result<Option<JobInputs>, EngineError> {
         let parts = self.found_parts(&plan.service).await?;
         let mut images = BTreeMap::new();
@@ -55,6 +56,7 @@ impl Engine {
             names.insert(self.image_identity(&id).await?.unwrap_or(id));
             images.insert(name.clone(), names);
         }
+
         Ok(plan.parts.get(job).map(|job| JobInputs { declaration: declaration_hash(plan, job), images }))
     }
 
@@ -84,6 +86,7 @@ mod tests {
         let unagreed = inputs("a", "web", &["x86-1"]);
         let agreed = inputs("a", "web", &["x86-1", "wiki@1"]);
         assert!(unagreed.is_same_as(&agreed));
+
         for (what, now, is_same) in [
             ("another processor", inputs("a", "web", &["arm-1", "wiki@1"]), true),
             ("an update", inputs("a", "web", &["x86-2", "wiki@2"]), false),

@@ -9,16 +9,16 @@ use std::os::unix::fs::MetadataExt;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 
-/// Label: a [`PartLabel`] as JSON.
+/// The label that holds a [`PartLabel`] as JSON.
 pub(super) const LABEL_CREATION: &str = "thermidor.creation";
 
-/// Label: it runs a one-off command, in this epoch.
+/// The label that marks the container of a one-off command. Its value is the epoch in which the command runs.
 pub(super) const LABEL_ONE_OFF: &str = "thermidor.one-off";
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct PartLabel {
-    /// The parts that stop after it.
+    /// The parts that stop after this one.
     pub needs: BTreeSet<PartName>,
     /// The ids of the containers whose name spaces or volumes it shares.
     pub owners: BTreeSet<String>,
@@ -32,14 +32,14 @@ pub(super) struct PartLabel {
     pub wiring: String,
     /// The `surroundings_hash` of its plan. Earlier versions recorded none.
     pub surroundings: String,
-    /// The [`device_number`] of its devices and of the files that it mounts only where they exist. Podman keeps the numbers
-    /// that devices had when the container was created.
+    /// The [`device_number`] of its devices, and of the files that it mounts only where they exist. Podman keeps the
+    /// numbers that devices had when the container was created.
     pub paths: BTreeMap<String, Option<u64>>,
-    /// Whether it is of a version that records the completion of every job.
+    /// Whether the container was created by a version that records the completion of every job.
     pub records_completion: bool,
 }
 
-/// 0 for what is no device; `None` if nothing is there.
+/// The number of the device at a path. Returns 0 if it is not a device, and `None` if nothing is there.
 pub(super) fn device_number(path: &str) -> Option<u64> {
     std::fs::metadata(path).ok().map(|found| found.rdev())
 }
@@ -55,17 +55,18 @@ pub(super) struct FoundPart {
 impl FoundPart {
     pub(super) fn of(inspected: Inspected) -> Option<Self> {
         let name = inspected.label(LABEL_PART)?.clone();
-        // One that can't be read is created again, because its wiring differs.
+        // A container whose label can't be read is created again, because its wiring differs from the default.
         let label = inspected.label(LABEL_CREATION).and_then(|text| serde_json::from_str(text).ok());
         Some(Self { name, inspected, label: label.unwrap_or_default() })
     }
 
-    /// `None` for a part of the Compose file.
+    /// The epoch of a one-off command, or `None` for a part of the Compose file.
     pub(super) fn one_off_epoch(&self) -> Option<u64> {
         self.inspected.label(LABEL_ONE_OFF)?.parse().ok()
     }
 
-    /// A container is created with one network, and joins the others afterwards. Its network holder has joined all before.
+    /// Whether the container has joined all of its networks. It is created with one, and joins the others afterwards.
+    /// A network holder has joined all of them beforehand.
     pub(super) fn has_all_networks(&self) -> bool {
         let joined = self.inspected.network_settings.networks.as_ref().map_or(0, |joined| joined.len());
         self.label.networks.len() <= joined.max(1) || self.inspected.label(LABEL_HOLDER).is_some()

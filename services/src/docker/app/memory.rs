@@ -13,11 +13,11 @@ use thermidor_host::mountinfo::{MountEntry, mount_containing};
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::AbortHandle;
 
-/// What the engine says of itself.
+/// The engine's description of itself.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(in crate::docker) struct EngineFacts {
-    /// `systemd` or `cgroupfs`
+    /// Either `systemd` or `cgroupfs`.
     pub cgroup_driver: String,
     pub default_runtime: String,
     pub runtimes: Option<HashMap<String, IgnoredAny>>,
@@ -38,47 +38,52 @@ impl EngineFacts {
     }
 }
 
-/// Everything here is by the name of the app's container, so restore tests have their own.
+/// The state that is kept about apps. Its keys are names of containers, so restore tests have entries of their own.
 #[derive(Default)]
 pub(in crate::docker) struct AppMemory {
-    /// With the time of the question.
+    /// The engine's description of itself, with the time at which it was fetched.
     pub(super) facts: Mutex<Option<(Instant, Arc<EngineFacts>)>>,
     /// Searches for paths of the radiator that have not ended in time.
     pub(super) hung: Mutex<HashMap<String, HungSearch>>,
-    /// By the name of a part's container: the folders that were empty at its last start.
+    /// The folders that were empty at a part's last start, by the name of its container.
     pub(super) were_empty: Mutex<HashMap<String, Vec<BindMount>>>,
-    /// By the name of a part's container: when it last failed to start with its log driver.
+    /// When a part last failed to start with its log driver, by the name of its container.
     pub(super) failed_log_drivers: Mutex<HashMap<String, Instant>>,
-    /// By the id of a part's container whose start got no answer: when it had last started before that.
+    /// For each container whose start got no response, by its id: the time of its start before that one.
     pub(super) unanswered_starts: Mutex<HashMap<String, Option<String>>>,
     locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl AppMemory {
-    /// Held while an app's containers are replaced, or its volume is made ready for a start. Starts take turns in a volume
-    /// by its path, and at a network holder by its id.
-    pub(in crate::docker) async fn lock(&self, app: String) -> OwnedMutexGuard<()> {
+    /// Takes the lock with this key. An app's lock is held while its containers are replaced, or its volume is made
+    /// ready for a start. Starts also take turns by locking the path of a volume, or the id of a network holder.
+    pub(in crate::docker) async fn lock(&self, key: String) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.locks.lock();
             locks.retain(|_, lock| Arc::strong_count(lock) > 1);
-            locks.entry(app).or_default().clone()
+            locks.entry(key).or_default().clone()
         };
         lock.lock_owned().await
     }
 }
 
-/// A look at paths that has not returned, with the mount that each of them had.
+/// A search for paths that has not returned.
 #[derive(Debug)]
-pub(super) struct HungSearch(AbortHandle, Vec<(Option<MountEntry>, String)>);
+pub(super) struct HungSearch {
+    task: AbortHandle,
+    /// Each path, after the mount that it was in.
+    paths: Vec<(Option<MountEntry>, String)>,
+}
 
 impl HungSearch {
-    pub(super) fn new(search: AbortHandle, paths: Vec<String>) -> Self {
-        Self(search, paths.into_iter().map(|path| (mount_of(&path), path)).collect())
+    pub(super) fn new(task: AbortHandle, paths: Vec<String>) -> Self {
+        Self { task, paths: paths.into_iter().map(|path| (mount_of(&path), path)).collect() }
     }
 
-    /// It may wait for ever on a hard NFS mount that was replaced meanwhile.
-    pub(super) fn goes_on(&self) -> bool {
-        !self.0.is_finished() && self.1.iter().all(|(mount, path)| mount_of(path) == *mount)
+    /// Whether the search still waits, and its paths still have the same mounts. It may wait for ever on a hard NFS
+    /// mount that was replaced meanwhile.
+    pub(super) fn is_still_hung(&self) -> bool {
+        !self.task.is_finished() && self.paths.iter().all(|(mount, path)| mount_of(path) == *mount)
     }
 }
 

@@ -1,5 +1,5 @@
-//! A part's container is created under the home's name for it, and takes its `container_name:` when it starts. So a standby
-//! claims no name, and a name that is taken keeps nothing from running.
+//! A part's container is created under the home's name for it, and takes its `container_name:` when it starts. So a
+//! standby claims no name, and a name that is taken keeps nothing from running.
 
 use super::label::FoundPart;
 use super::plan::AppPlan;
@@ -18,8 +18,10 @@ impl Engine {
         if let Some(found) = self.inspect_named(&self.part_container(service, part)).await? {
             return Ok(Some(found));
         }
+
         let listed = self.with_labels(self.labels_of(service)).await?;
-        let found = listed.into_iter().find(|it| it.label(LABEL_PART).is_some_and(|name| name == part));
+        let found =
+            listed.into_iter().find(|container| container.label(LABEL_PART).is_some_and(|name| name == part));
         match found {
             Some(found) => self.inspect_named(&found.id).await,
             None => Ok(None),
@@ -29,10 +31,8 @@ impl Engine {
     /// The name that a part's container has on this radiator, or will be created with.
     pub async fn present_name(&self, service: &ServiceName, part: &str) -> Result<String, EngineError> {
         let found = self.container_of_part(service, part).await?;
-        Ok(found
-            .as_ref()
-            .and_then(Inspected::plain_name)
-            .unwrap_or_else(|| self.part_container(service, part)))
+        let name = found.as_ref().and_then(Inspected::plain_name);
+        Ok(name.unwrap_or_else(|| self.part_container(service, part)))
     }
 
     /// The id of a part's container, if it is running.
@@ -41,13 +41,11 @@ impl Engine {
         service: &ServiceName,
         part: &str,
     ) -> Result<Option<String>, EngineError> {
-        Ok(self
-            .container_of_part(service, part)
-            .await?
-            .filter(|found| found.state.running)
-            .map(|found| found.id))
+        let container = self.container_of_part(service, part).await?;
+        Ok(container.filter(|container| container.state.running).map(|container| container.id))
     }
 
+    /// Renames a part's container to its `container_name:`, or back to its usual name. A refusal is only logged.
     pub(super) async fn name_as_declared(
         &self,
         plan: &AppPlan,
@@ -60,6 +58,7 @@ impl Engine {
         if present == wanted {
             return Ok(());
         }
+
         let client = self.client().await?;
         let what = format!("rename {present} to {wanted}");
         let options = RenameContainerOptionsBuilder::default().name(&wanted).build();

@@ -14,11 +14,11 @@ use thermidor_model::host_needs::host_paths;
 use thermidor_model::spec::{AppSpec, DeviceRequestSpec, MountSource};
 use thermidor_volume::host_path::look_at;
 
-/// How long the engine's description of itself is believed.
-const FACTS_KEPT: Duration = Duration::from_secs(60);
+/// How long the engine's description of itself is cached.
+const FACTS_AGE_MAX: Duration = Duration::from_secs(60);
 
 const NVIDIA_DRIVER: &str = "/proc/driver/nvidia/version";
-/// Where the program may be with which Docker hands a card to a container.
+/// The possible paths of the program with which Docker hands a card to a container.
 const NVIDIA_HOOKS: [&str; 2] =
     ["/usr/bin/nvidia-container-runtime-hook", "/usr/local/bin/nvidia-container-runtime-hook"];
 const AMD_DRIVER: &str = "/dev/kfd";
@@ -32,29 +32,32 @@ impl Engine {
             if options.runtime.is_none() && options.device_requests.is_empty() {
                 continue;
             }
+
             let facts = self.facts().await?;
             let is_known = |name: &str| facts.runtimes.as_ref().is_some_and(|all| all.contains_key(name));
             // Docker does not list the runtimes that are programs of containerd.
-            let runtime = options
-                .runtime
-                .as_ref()
-                .filter(|name| !is_known(name) && !name.starts_with("io.containerd."));
-            missing.extend(runtime.map(|name| format!("runtime {name}")));
+            if let Some(name) = &options.runtime
+                && !is_known(name)
+                && !name.starts_with("io.containerd.")
+            {
+                missing.push(format!("runtime {name}"));
+            }
             let cards = options.device_requests.iter().filter_map(|request| missing_card(request, &facts));
             missing.extend(cards.map(String::from));
         }
-        verdict(plan, missing)
+
+        require_nothing_missing(plan, missing)
     }
 
-    /// Fails unless the folders under `host:` that a part mounts are what the home knows. The engine looks a path up again
-    /// at each start, also while the other parts run.
+    /// Fails unless the folders under `host:` that a part mounts are what the home knows. The engine looks a path up
+    /// again at each start, even while the other parts run.
     pub(super) async fn check_folders_of(&self, plan: &AppPlan, part: &str) -> Result<(), EngineError> {
         let mounts = || plan.any_part(part).into_iter().flat_map(|part| &part.spec.mounts);
         let is_mounted = |folder: &str| {
             mounts().any(|mount| matches!(&mount.source, MountSource::Host { path, .. } if path == folder))
         };
         let lacks = self.lacks_in_folders(plan, is_mounted).await?;
-        verdict(plan, lacks)
+        require_nothing_missing(plan, lacks)
     }
 
     async fn missing_paths(&self, plan: &AppPlan) -> Result<Vec<String>, EngineError> {
@@ -63,7 +66,7 @@ impl Engine {
         Ok(found.into_iter().filter(|(_, exists)| !exists).map(|(path, _)| path).chain(lacks).collect())
     }
 
-    /// What the chosen ones of the folders that the home knows lack here.
+    /// Returns what this radiator lacks in the folders that the home knows and `is_chosen` selects.
     async fn lacks_in_folders(
         &self,
         plan: &AppPlan,
@@ -71,15 +74,16 @@ impl Engine {
     ) -> Result<Vec<String>, EngineError> {
         let chosen = plan.host_folders.iter().filter(|(path, least)| least.is_some() && is_chosen(path));
         let paths: Vec<String> = chosen.map(|(path, _)| path.clone()).collect();
-        let looks = self.look_at_folders(&plan.service, paths).await?;
-        let lacks = looks.into_iter().filter_map(|(path, look)| match look {
-            Some(look) => look.lack(plan.host_folders.get(&path)?.as_ref()?, &path),
+        let summaries = self.look_at_folders(&plan.service, paths).await?;
+        let lacks = summaries.into_iter().filter_map(|(path, summary)| match summary {
+            Some(summary) => summary.lack(plan.host_folders.get(&path)?.as_ref()?, &path),
             None => Some(format!("readable {path}")),
         });
         Ok(lacks.collect())
     }
 
-    /// What is in folders of an app on this radiator; `None`: the path is missing, or can't be read.
+    /// Summarises what is in folders of an app on this radiator. A path that is missing or can't be read has `None`.
+    #[deprecated = "look_at_folders=>inspect_folders"]
     pub async fn look_at_folders(
         &self,
         app: &ServiceName,
@@ -88,7 +92,7 @@ impl Engine {
         self.search(app, paths, |path| look_at(path).ok()).await
     }
 
-    /// The mounts that have these folders of an app; `None`: that is unknown.
+    /// Finds the mounts that contain these folders of an app. A folder whose mount is unknown has `None`.
     pub async fn mounts_of_folders(
         &self,
         app: &ServiceName,
@@ -97,7 +101,8 @@ impl Engine {
         self.search(app, paths, |path| visible_mount(path).ok().flatten()).await
     }
 
-    /// A path may be on a file server that does not answer. Then one thread waits for it, and nothing else.
+    /// Applies `find` to each path, with a timeout. A path may be on a file server that does not respond. Then one
+    /// thread waits for it, and nothing else does.
     async fn search<T: Send + 'static>(
         &self,
         app: &ServiceName,
@@ -107,43 +112,50 @@ impl Engine {
         if paths.is_empty() {
             return Ok(BTreeMap::new());
         }
+
         let app = self.container(app);
-        let silent = EngineError::Unfit(format!("one of these paths does not answer: {}", paths.join(", ")));
-        if self.apps.hung.lock().get(&app).is_some_and(HungSearch::goes_on) {
-            return Err(silent);
+        let no_response =
+            EngineError::Unfit(format!("one of these paths does not answer: {}", paths.join(", ")));
+        if self.apps.hung.lock().get(&app).is_some_and(HungSearch::is_still_hung) {
+            return Err(no_response);
         }
+
         let searched = paths.clone();
         let mut search = tokio::task::spawn_blocking(move || {
             paths.iter().map(|path| (path.clone(), find(Path::new(path)))).collect::<BTreeMap<String, T>>()
         });
         match tokio::time::timeout(self.config.limits.ask, &mut search).await {
-            Ok(found) => found.map_err(|_| silent),
+            Ok(found) => found.map_err(|_| no_response),
             Err(_) => {
                 self.apps.hung.lock().insert(app, HungSearch::new(search.abort_handle(), searched));
-                Err(silent)
+                Err(no_response)
             }
         }
     }
 
     pub(in crate::docker) async fn facts(&self) -> Result<Arc<EngineFacts>, EngineError> {
-        let known = self.apps.facts.lock().clone();
-        if let Some((_, facts)) = known.filter(|(asked, _)| asked.elapsed() < FACTS_KEPT) {
+        let cached = self.apps.facts.lock().clone();
+        if let Some((_, facts)) = cached.filter(|(fetched_at, _)| fetched_at.elapsed() < FACTS_AGE_MAX) {
             return Ok(facts);
         }
+
         let is_podman = self.is_podman().await?;
-        let said: EngineFacts = self.get("describe itself", "/info").await?;
-        let facts = Arc::new(EngineFacts { is_podman, ..said });
+        let reported: EngineFacts = self.get("describe itself", "/info").await?;
+        let facts = Arc::new(EngineFacts { is_podman, ..reported });
         *self.apps.facts.lock() = Some((Instant::now(), facts.clone()));
         Ok(facts)
     }
 }
 
-fn verdict(plan: &AppPlan, mut missing: Vec<String>) -> Result<(), EngineError> {
+fn require_nothing_missing(plan: &AppPlan, mut missing: Vec<String>) -> Result<(), EngineError> {
     missing.dedup();
     if !missing.is_empty() {
         return Err(EngineError::Lacks(missing));
     }
-    unknown_folder(plan).map_or(Ok(()), |why| Err(EngineError::Unfit(why)))
+    match unknown_folder(plan) {
+        Some(reason) => Err(EngineError::Unfit(reason)),
+        None => Ok(()),
+    }
 }
 
 /// Why an app waits although its paths exist.
@@ -161,7 +173,7 @@ fn needed_paths(plan: &AppPlan) -> Vec<String> {
 fn missing_card(request: &DeviceRequestSpec, facts: &EngineFacts) -> Option<&'static str> {
     let exists = |path: &str| Path::new(path).exists();
     match request.driver.as_deref().unwrap_or_default() {
-        // It would pass over the request without a word.
+        // Podman would silently ignore the request.
         _ if facts.is_podman => Some("Docker (Podman takes a graphics card only under `devices:`)"),
         "" | "amd" if exists(AMD_DRIVER) => None,
         "amd" => Some("AMD graphics card"),

@@ -1,5 +1,5 @@
-//! The engine mounts by path, and follows links. So the containers that could replace a mount's source with a link to the
-//! radiator's files are paused from the last check of that source until the engine has mounted it.
+//! The engine mounts by path, and follows links. So the containers that could replace a mount's source with a link to
+//! the radiator's files are paused from the last check of that source until the engine has mounted it.
 
 use super::folders::{file_sources, make_mountable};
 use super::label::FoundPart;
@@ -27,11 +27,13 @@ fn contested_volumes(own: &Path, binds: &[BindMount], of_app: &[BindMount]) -> B
     binds.iter().filter(|bind| bind.host != own || is_nested(bind)).map(|bind| bind.host.clone()).collect()
 }
 
-/// The containers that write anywhere in a mount that encloses one of these: a folder can be moved while it is mounted.
+/// The containers that write anywhere in a mount that encloses one of `binds`. All of them count, because a folder
+/// can be moved while it is mounted.
 fn writers_around(binds: &[BindMount], containers: &BTreeMap<String, Vec<BindMount>>) -> Vec<String> {
     let outer = containers.values().flatten().filter(|outer| binds.iter().any(|bind| encloses(outer, bind)));
     let outer: Vec<PathBuf> = outer.map(BindMount::source).collect();
-    let writes = |bind: &BindMount| !bind.read_only && outer.iter().any(|it| bind.source().starts_with(it));
+    let writes =
+        |bind: &BindMount| !bind.read_only && outer.iter().any(|source| bind.source().starts_with(source));
     containers.iter().filter(|(_, theirs)| theirs.iter().any(writes)).map(|(id, _)| id.clone()).collect()
 }
 
@@ -50,8 +52,8 @@ fn has_ended(pid: u32) -> bool {
 }
 
 impl Engine {
-    /// Starts a container of the app that has these `parts`. The lease is checked last. No other start pauses the container
-    /// until the result is dropped, and the app's lock must not be awaited until then.
+    /// Starts a container of the app that has these `parts`. The lease is checked last. No other start pauses the
+    /// container until the result is dropped, and the app's lock must not be awaited until then.
     pub(super) async fn start_on_checked_mounts(
         &self,
         plan: &AppPlan,
@@ -65,34 +67,39 @@ impl Engine {
         for part in parts {
             of_app.extend(planned_mounts(&part.inspected)?);
         }
-        let mut turns = Vec::new();
+
+        let mut volume_locks = Vec::new();
         let mut pauses = Vec::new();
         // A container that started at the same time would not be paused.
         for volume in contested_volumes(&plan.folder, &binds, &of_app) {
             let key = volume.display().to_string();
-            turns.push(self.apps.lock(key).await);
+            volume_locks.push(self.apps.lock(key).await);
         }
-        if !turns.is_empty() {
+        if !volume_locks.is_empty() {
             let _folders = self.lock_shared_folders(plan).await;
             pauses = self.pause_writers_around(plan, &binds).await?;
             let files = file_sources(plan);
             blocking(move || make_mountable(&binds, &files)).await?;
         }
+
         demand_lease(&plan.service, has_lease())?;
         let started = self.start_inspected(container, shown).await;
-        // Without an answer, the engine may have yet to mount.
+
+        // Without a response, the engine may have yet to mount.
         let mut is_safe = pauses.is_empty() || !started.as_ref().is_err_and(EngineError::is_temporary);
         for (pid, pause) in pauses {
             is_safe &= matches!(pause.end().await, Ok(true)) || has_ended(pid);
         }
-        if is_safe {
-            return started.map(|()| turns);
+        if !is_safe {
+            self.kill_named(&container.id, shown).await?;
+            started?;
+            return Err(EngineError::NotPaused { why: io::Error::other("the pause ended too early") });
         }
-        self.kill_named(&container.id, shown).await?;
-        started.and(Err(EngineError::NotPaused { why: io::Error::other("the pause ended too early") }))
+        started?;
+        Ok(volume_locks)
     }
 
-    /// Returns each pause after the pid of its container.
+    /// Pauses the containers that could replace a source of `binds`. Returns the pid and the pause of each.
     async fn pause_writers_around(
         &self,
         plan: &AppPlan,
@@ -105,8 +112,11 @@ impl Engine {
         };
         let containers: BTreeMap<String, Vec<BindMount>> = listed
             .iter()
-            .filter_map(|it| Some((it.id.clone(), serde_json::from_str(it.label(LABEL_MOUNTS)?).ok()?)))
+            .filter_map(|container| {
+                Some((container.id.clone(), serde_json::from_str(container.label(LABEL_MOUNTS)?).ok()?))
+            })
             .collect();
+
         let mut pauses = Vec::new();
         for id in writers_around(binds, &containers) {
             let running = self.inspect_named(&id).await?.filter(|found| found.state.running);
@@ -114,10 +124,8 @@ impl Engine {
             let paused = async {
                 let guard_dir = self.config.guard_dir.as_deref();
                 let group = own_group(pid, &id)?;
-                io::Result::Ok((
-                    pid,
-                    PausedCgroup::begin(guard_dir, &group, 2 * self.config.limits.act).await?,
-                ))
+                let pause = PausedCgroup::begin(guard_dir, &group, 2 * self.config.limits.act).await?;
+                io::Result::Ok((pid, pause))
             };
             match paused.await {
                 Ok(pause) => pauses.push(pause),
@@ -147,9 +155,11 @@ mod tests {
             ("elsewhere".to_owned(), mounts("/wiki", "folder", false)),
             ("reader".to_owned(), mounts("/media", "folder", true)),
         ]);
+
         let series = mounts("/media", "folder/tv/series", true);
         assert_eq!(writers_around(&series, &containers), ["above", "beside"]);
         assert!(writers_around(&mounts("/media", "folder", false), &containers).is_empty());
+
         containers.remove("above");
         assert!(writers_around(&series, &containers).is_empty());
     }

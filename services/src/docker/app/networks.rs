@@ -9,11 +9,12 @@ use thermidor_model::spec::{AppNetwork, AppSpec, AppSubnet};
 use thermidor_network::{KernelRoute, Subnet, free_subnet_of};
 use tokio::sync::OwnedMutexGuard;
 
-/// What the bridges of restore tests begin with. They lead nowhere, and the firewall does not know which of them exist.
+/// The prefix of the bridges of restore tests. They lead nowhere, and the firewall does not know which of them exist.
 const TRIAL_BRIDGES: &str = "br-try";
 
 impl Engine {
-    /// The app's networks, by their keys. Those that have changed are created again, so no container may use them.
+    /// Creates the app's networks where needed, and returns them by their keys. A network that has changed is created
+    /// again, so no container may be using it.
     pub(super) async fn ensure_app_networks(
         &self,
         plan: &AppPlan,
@@ -29,8 +30,11 @@ impl Engine {
                 && (key_of(network).is_some()
                     || network.label(owner).is_some_and(|owner| owner == plan.service.as_str()))
         });
-        // All apps wait for each listing, so a new one does not ask twice.
+
+        // All apps wait for each listing, so a new app reuses this one.
         let mut listed = found.is_empty().then_some(others);
+
+        // Keep the networks that are as planned, and remove the rest.
         for network in found {
             let key = key_of(&network);
             match key.filter(|key| network.label(LABEL_PLAN) == Some(&plan.network_hash(key))) {
@@ -40,6 +44,7 @@ impl Engine {
                 None => self.remove_network(&network).await?,
             }
         }
+
         let mut missing: Vec<_> = plan.networks.iter().filter(|(key, _)| !own.contains_key(*key)).collect();
         // A subnet that is chosen must not take the place of one that is declared.
         missing.sort_by_key(|(_, declared)| declared.subnets.is_empty());
@@ -50,6 +55,7 @@ impl Engine {
             };
             let routes = routes()?;
             check_subnets(key, declared, &others, &routes)?;
+
             let wanted = self.new_app_network(plan, key, &used_subnets(&others, &routes))?;
             let what = format!("create the network {key} of {}", plan.service);
             let is_podman = self.facts().await?.is_podman;
@@ -58,8 +64,8 @@ impl Engine {
         Ok(own)
     }
 
-    /// The networks among the `old` ones of a Compose project that have a subnet of its app. Fails if anything else here
-    /// has one, because the app could not start after the project has stopped.
+    /// The networks among the `old` ones of a Compose project that have a subnet of its app. Fails if anything else
+    /// here has such a subnet, because the app could not start after the project has stopped.
     pub async fn networks_in_the_way(
         &self,
         service: &ServiceName,
@@ -70,20 +76,25 @@ impl Engine {
         let mut others = Vec::new();
         let mut routes = routes()?;
         for network in self.networks().await? {
-            let is_of_app = network.label(LABEL_SERVICE).is_some_and(|it| it == service.as_str())
-                || network.label(LABEL_SHARED).is_some_and(|name| app.shared_networks().any(|it| it == name));
+            let is_of_app = network.label(LABEL_SERVICE).is_some_and(|owner| owner == service.as_str())
+                || network
+                    .label(LABEL_SHARED)
+                    .is_some_and(|name| app.shared_networks().any(|shared| shared == name));
             if !is_of_app && !old.contains(&network.name) {
                 others.push(network);
                 continue;
             }
+
             routes.retain(|route| network.subnets().all(|(subnet, _)| !subnet.overlaps(route.to)));
-            if !is_of_app
-                && app.networks.values().flat_map(|it| &it.subnets).any(|it| network.overlaps(&it.subnet))
-            {
+            let mut declared = app.networks.values().flat_map(|network| &network.subnets);
+            if !is_of_app && declared.any(|wanted| network.overlaps(&wanted.subnet)) {
                 in_the_way.insert(network.name);
             }
         }
-        app.networks.iter().try_for_each(|(key, declared)| check_subnets(key, declared, &others, &routes))?;
+
+        for (key, declared) in &app.networks {
+            check_subnets(key, declared, &others, &routes)?;
+        }
         Ok(in_the_way)
     }
 
@@ -93,10 +104,10 @@ impl Engine {
         let [home, name] = self.owner_labels();
         for network in self.networks().await? {
             let owner = network.label(name).map(String::as_str);
-            let is_meant = network.label(home) == Some(&self.config.home)
+            let is_selected = network.label(home) == Some(&self.config.home)
                 && service.is_none_or(|service| owner == Some(service.as_str()));
             // The network of a service with that name has no such label.
-            if is_meant && network.label(LABEL_PLAN).is_some() {
+            if is_selected && network.label(LABEL_PLAN).is_some() {
                 self.remove_network(&network).await?;
             }
         }
@@ -128,6 +139,7 @@ impl Engine {
         if self.is_trial {
             bridge.replace_range(..TRIAL_BRIDGES.len(), TRIAL_BRIDGES);
         }
+
         let mut settings = plan.networks[key].clone();
         let is_ipv6 = |declared: &AppSubnet| declared.subnet.contains(':');
         if settings.subnets.iter().all(is_ipv6) {
@@ -135,16 +147,18 @@ impl Engine {
             let free = free.ok_or_else(|| EngineError::NoSubnet { service: service.to_string() })?;
             settings.subnets.insert(0, with_gateway(free));
         }
-        // Before version 27 Docker chooses none.
+        // Before version 27 Docker does not choose an IPv6 subnet itself.
         if settings.ipv6 && !settings.subnets.iter().any(is_ipv6) {
             settings.subnets.push(AppSubnet { subnet: private_ipv6(&bridge), ..AppSubnet::default() });
         }
+
         let mut labels = self.labels_of(service);
         labels.insert(LABEL_PLAN.to_owned(), plan.network_hash(key));
         if let Some(name) = &settings.shared {
             labels.remove(LABEL_SERVICE);
             labels.insert(LABEL_SHARED.to_owned(), name.clone());
         }
+
         let name = self.network_name(plan, key);
         let is_sealed = self.is_trial;
         Ok(NewNetwork { name, bridge, settings, has_name_server: !is_sealed, is_sealed, labels })
@@ -182,17 +196,17 @@ fn private_ipv6(bridge: &str) -> String {
     format!("fd{}:{}:{}::/64", &hex[..2], &hex[2..6], &hex[6..10])
 }
 
-/// Label of a network that belongs to no single app: the name that the Compose files give it.
+/// The label of a network that belongs to no single app. Its value is the name that the Compose files give it.
 const LABEL_SHARED: &str = "thermidor.shared";
 
 impl Engine {
-    /// Not the bare name, which a network of Docker Compose may have. It sorts after an app's own networks, so a part
-    /// that has one of those takes its default route from there.
+    /// The engine's name for a shared network. It is not the bare name, which a network of Docker Compose may have. It
+    /// sorts after an app's own networks, so a part that has one of those takes its default route from there.
     pub(super) fn shared_network_name(&self, name: &str) -> String {
         format!("thermidor.{}_{name}", self.config.home)
     }
 
-    /// Fails while a container runs on one that is to go.
+    /// Removes the shared networks that are not `kept`. Fails while a container runs on one of them.
     pub async fn remove_shared_networks_except(&self, kept: &BTreeSet<String>) -> Result<(), EngineError> {
         let _one_at_a_time = self.networking.lock().await;
         for network in self.networks().await? {
@@ -204,8 +218,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Keeps other apps from the mount sources in this app's shared folders: one must not start on a placeholder that
-    /// another is about to remove.
+    /// Keeps other apps from the mount sources in this app's shared folders. An app must not start on a placeholder
+    /// that another app is about to remove.
     pub(super) async fn lock_shared_folders(&self, plan: &AppPlan) -> Vec<OwnedMutexGuard<()>> {
         let mut held = Vec::new();
         for folder in plan.shared_folders() {

@@ -24,14 +24,17 @@ impl Engine {
         epoch: u64,
         has_lease: impl FnOnce() -> bool,
     ) -> Result<AttachedCommand, EngineError> {
-        let (service, shown) = (&plan.service, format!("{}/{name}", plan.service));
-        let _alone = self.apps.lock(self.container(service)).await;
+        let service = &plan.service;
+        let shown = format!("{}/{name}", plan.service);
+        let _app_lock = self.apps.lock(self.container(service)).await;
         let parts = self.found_parts(service).await?;
         let (Some(app), Some(part)) = (self.app_status(service, &parts), plan.any_part(name)) else {
             return Err(not_prepared(&shown));
         };
+
         self.ready_volume(plan, name, &app, &parts).await?;
         let id = self.create_one_off(plan, name, &with_command(part, command), epoch, &parts).await?;
+
         let starting = async {
             let found = self.inspect_named(&id).await?.ok_or_else(|| not_prepared(&shown))?;
             let binds = planned_mounts(&found)?;
@@ -39,25 +42,32 @@ impl Engine {
             for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
                 demand_mounted(service, bind.mountpoint.as_deref())?;
             }
+
             // No start of the app fills the unnamed volumes of such a part.
-            if let Some(own) = FoundPart::of(found.clone()).filter(|_| plan.on_demand.contains_key(name)) {
+            if let Some(own) = FoundPart::of(found.clone())
+                && plan.on_demand.contains_key(name)
+            {
                 for bind in &binds {
                     if bind.seed && subpath(bind).starts_with(format!("unnamed/{name}")) {
                         self.seed_part(plan, &own, bind).await?;
                     }
                 }
             }
+
             let folders = self.lock_shared_folders(plan).await;
             blocking(move || make_mountable(&binds, &files)).await?;
             drop(folders);
-            let all = AttachContainerOptionsBuilder::default().stdin(true).stdout(true).stderr(true);
+
+            let options = AttachContainerOptionsBuilder::default().stdin(true).stdout(true).stderr(true);
             let client = self.client().await?;
-            let all = all.stream(true).detach_keys(DETACH_KEYS).build();
-            let attaching = client.attach_container(&id, Some(all));
+            let options = options.stream(true).detach_keys(DETACH_KEYS).build();
+            let attaching = client.attach_container(&id, Some(options));
             let streams = self.call("attach to the command", self.config.limits.act, attaching).await?;
+
             self.start_on_checked_mounts(plan, &parts, &found, "the command", has_lease).await?;
             Ok::<_, EngineError>(AttachedCommand::new(CommandId::OneOff(id.clone()), streams))
         };
+
         let started = starting.await;
         if started.is_err()
             && let Err(e) = self.remove_named(&id, &shown, true).await
@@ -77,15 +87,16 @@ impl Engine {
     ) -> Result<String, EngineError> {
         let wiring = self.wire_one_off(plan, name, parts).await?;
         let ids = parts.iter().map(|part| (part.name.clone(), part.inspected.id.clone())).collect();
-        // Traefik would take it for a replica of the part.
+        // With the project's labels, Traefik would take the container for a replica of the part.
         let plan = &AppPlan { project: None, ..plan.clone() };
         let (new, image) = self.new_part(plan, name, part, &wiring, &ids).await?;
+
         let own_name = format!("{name}-run-{:x}", thermidor_host::clock::boottime_ns());
         let adjust = |body: &mut Value| {
             body["Labels"][LABEL_PART] = json!(own_name);
             body["Labels"][LABEL_ONE_OFF] = json!(epoch.to_string());
             body["Healthcheck"] = json!({ "Test": ["NONE"] });
-            // Its output may be a dump.
+            // The command's output may be a dump, which must not be logged.
             body["HostConfig"]["LogConfig"] = json!({ "Type": "none" });
             for key in ["OpenStdin", "StdinOnce", "AttachStdin", "AttachStdout", "AttachStderr"] {
                 body[key] = json!(true);
@@ -94,7 +105,8 @@ impl Engine {
         self.create_part(&new, &image, &own_name, adjust).await
     }
 
-    /// It has none of the part's names. Where addresses are fixed, it must not take that of a part that starts later.
+    /// Wires a one-off command like its part, but without the part's names. Where addresses are fixed, the command must
+    /// not take the address of a part that starts later.
     async fn wire_one_off(
         &self,
         plan: &AppPlan,
@@ -103,29 +115,37 @@ impl Engine {
     ) -> Result<PartWiring, EngineError> {
         let networks = self.ensure_app_networks(plan).await?;
         let facts = self.facts().await?;
+
         // A part of an inactive profile comes last, so that the others keep their addresses.
         let inactive =
             plan.on_demand.get_key_value(name).map(|(name, part)| (name, without_names_and_addresses(part)));
-        let mut ordered = Vec::from_iter(&plan.parts);
-        ordered.extend(inactive.as_ref().map(|(name, part)| (*name, part)));
+        let mut ordered: Vec<_> = plan.parts.iter().collect();
+        if let Some((name, part)) = &inactive {
+            ordered.push((*name, part));
+        }
         let mut wirings = wire_in_order(plan, &ordered, &networks, facts.is_podman)?;
-        let fixed = wirings.values().flat_map(|it| &it.endpoints).filter_map(|it| it.attachment.ipv4_address);
+
+        let endpoints = wirings.values().flat_map(|wiring| &wiring.endpoints);
+        let fixed = endpoints.filter_map(|endpoint| endpoint.attachment.ipv4_address);
         let joined = parts.iter().flat_map(|part| part.inspected.network_settings.networks.iter().flatten());
         let used = joined.filter_map(|(_, network)| network.ip_address.as_ref()?.parse().ok());
         let taken: Vec<Ipv4Addr> = fixed.chain(used).collect();
+
         let mut wiring = wirings.remove(name).unwrap_or_default();
         for endpoint in &mut wiring.endpoints {
             let network = networks.values().filter(|network| network.id == endpoint.network_id);
             let subnets = network.flat_map(|network| network.subnets());
-            let hosts = subnets.flat_map(|(subnet, gateway)| subnet.hosts().filter(move |it| *it != gateway));
+            let hosts =
+                subnets.flat_map(|(subnet, gateway)| subnet.hosts().filter(move |host| *host != gateway));
             let full = || EngineError::Unfit(format!("the network {} has no free address", endpoint.network));
             let free = || hosts.filter(|address| !taken.contains(address)).last().ok_or_else(full);
+
             // Only the engine knows the addresses of other apps, and its range has none that are fixed.
             let is_shared = networks
                 .iter()
-                .any(|(key, it)| it.id == endpoint.network_id && plan.shared_name(key).is_some());
+                .any(|(key, listed)| listed.id == endpoint.network_id && plan.shared_name(key).is_some());
             let is_fixed = endpoint.attachment.ipv4_address.is_some() && !is_shared;
-            let ipv4_address = is_fixed.then(free).transpose()?;
+            let ipv4_address = if is_fixed { Some(free()?) } else { None };
             endpoint.attachment = Attachment { ipv4_address, ..Attachment::default() };
         }
         Ok(wiring)
@@ -134,7 +154,10 @@ impl Engine {
     /// The one-off commands of all apps that have a container here.
     pub async fn one_offs(&self) -> Result<Vec<CommandId>, EngineError> {
         let all = self.labelled(LABEL_HOME).await?.into_iter();
-        Ok(all.filter(|it| it.label(LABEL_ONE_OFF).is_some()).map(|it| CommandId::OneOff(it.id)).collect())
+        Ok(all
+            .filter(|container| container.label(LABEL_ONE_OFF).is_some())
+            .map(|container| CommandId::OneOff(container.id))
+            .collect())
     }
 }
 
@@ -150,8 +173,10 @@ fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
     let mut part = part.clone();
     let container = &mut part.container;
     let options = &mut part.spec.options;
+
     if let Some(entrypoint) = &command.entrypoint {
-        (container.entrypoint, container.command) = (Some(vec![entrypoint.clone()]), None);
+        container.entrypoint = Some(vec![entrypoint.clone()]);
+        container.command = None;
     }
     if !command.words.is_empty() {
         container.command = Some(command.words.clone());
@@ -159,10 +184,13 @@ fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
     container.user = command.user.clone().or(container.user.take());
     container.working_dir = command.working_dir.clone().or(container.working_dir.take());
     container.environment.extend(command.environment.clone());
-    (options.tty, options.mac_address, options.logging) = (command.has_terminal, None, None);
+
+    options.tty = command.has_terminal;
+    options.mac_address = None;
+    options.logging = None;
     // The part's name must lead to the part, as in `pg_dump -h db`.
     container.hostname = options.hostname.clone().unwrap_or_else(|| "one-off".to_owned());
-    // A proxy that routes by labels must not find it.
+    // A proxy that routes by labels must not find the command.
     options.labels.clear();
     part
 }

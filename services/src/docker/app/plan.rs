@@ -9,7 +9,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::{AppNetwork, MountSource, PartName, PartNetwork, PartSpec, Restart};
 
-/// What a restore test keeps of `cap_add:`: these reach nothing outside of the container.
+/// The capabilities of `cap_add:` that a restore test keeps. They reach nothing outside of the container.
 const HARMLESS_CAPABILITIES: [&str; 16] = [
     "AUDIT_WRITE",
     "CHOWN",
@@ -39,20 +39,21 @@ pub struct AppPlan {
     pub parts: BTreeMap<PartName, PartPlan>,
     /// The parts of inactive profiles, for one-off commands.
     pub on_demand: BTreeMap<PartName, PartPlan>,
-    /// For Compose's labels. It is in no hash, so containers from before an upgrade stay.
+    /// The project name for Compose's labels. It is in no hash, so containers from before an upgrade stay.
     pub project: Option<String>,
-    /// They are in no hash either.
+    /// The sources of the host names that Compose gives. They are in no hash either.
     pub compose_names: ComposeNames,
     pub networks: BTreeMap<String, AppNetwork>,
     /// The root of its volume.
     pub folder: PathBuf,
-    /// What must be mounted before a part starts; `None`: no mount is needed.
+    /// What must be mounted before a part starts, or `None` if no mount is needed.
     pub mountpoint: Option<PathBuf>,
-    /// The folder with the certificates that its parts trust. It is in no hash, so containers from before an upgrade stay.
+    /// The folder with the certificates that its parts trust. It is in no hash, so containers from before an upgrade
+    /// stay.
     pub trusted_roots: Option<PathBuf>,
     /// The paths in the volume that are single files.
     pub files: BTreeSet<String>,
-    /// The least that this radiator must find in each folder under `host:`; `None`: the home does not know that yet.
+    /// The least that this radiator must find in each folder under `host:`, or `None` until the home knows that.
     pub host_folders: BTreeMap<String, Option<FolderLook>>,
     /// Whether its volume is mounted with `sync`.
     pub sync_writes: bool,
@@ -62,7 +63,7 @@ pub struct AppPlan {
 pub struct PartPlan {
     /// What a part has in common with a service. Its mounts are those of the app's volume.
     pub container: ContainerSpec,
-    /// As declared.
+    /// The part as it is declared.
     pub spec: PartSpec,
     /// A hash of the settings files that it mounts.
     pub settings: String,
@@ -115,24 +116,34 @@ impl AppPlan {
             pre_stop: Vec::new(),
             ..part.spec.clone()
         };
-        // It gets that name when it starts.
+        // The container gets this name only when it starts.
         spec.options.container_name = None;
+
         let networks: Vec<_> = part.networks().map(|key| self.network_hash(key)).collect();
         let hash = short_hash(&(part.container.hash(), spec, &part.settings, networks));
         // The option is set when a part starts.
         if self.sync_writes { short_hash(&(hash, "sync_writes")) } else { hash }
     }
 
-    /// The same without its variables, command, health test, labels and log driver, which concern no other part.
+    /// Like [`Self::part_hash`], but without the variables, command, health test, labels and log driver, which concern
+    /// no other part.
     pub(super) fn surroundings_hash(&self, part: &PartPlan) -> String {
         let mut bare = part.clone();
+
         let container = &mut bare.container;
+        container.environment = Default::default();
+        container.command = None;
+        container.entrypoint = None;
+        container.healthcheck = None;
+
         let spec = &mut bare.spec;
-        (container.environment, container.command, container.entrypoint, container.healthcheck) =
-            Default::default();
-        (spec.environment, spec.command, spec.entrypoint, spec.healthcheck) = Default::default();
+        spec.environment = Default::default();
+        spec.command = None;
+        spec.entrypoint = None;
+        spec.healthcheck = None;
         spec.options.labels.clear();
         spec.options.logging = None;
+
         self.part_hash(&bare)
     }
 
@@ -151,8 +162,9 @@ impl AppPlan {
         if self.shared_name(key).is_some() {
             return SHARED_PREFIX;
         }
+
         let members = self.parts.values().filter(|part| part.networks().any(|joined| joined == key)).count();
-        // The subnet's own address, the gateway and broadcast.
+        // The subnet itself, its gateway and broadcast take three more addresses.
         let addresses = (members + 3).next_power_of_two().max(32);
         32 - addresses.trailing_zeros() as u8
     }
@@ -165,18 +177,21 @@ impl AppPlan {
                 if let PartNetwork::Joined(joined) = &mut part.spec.network
                     && let Some(attachment) = joined.get_mut(key)
                 {
-                    (attachment.ipv4_address, attachment.ipv6_address) = (None, None);
+                    attachment.ipv4_address = None;
+                    attachment.ipv6_address = None;
                 }
             }
         }
     }
 
-    /// The same app with nothing of the radiator, on networks that lead nowhere. Declared subnets and addresses are left
-    /// out, because the app itself has them.
+    /// The same app with nothing of the radiator, on networks that lead nowhere. Declared subnets and addresses are
+    /// left out, because the app itself has them.
     pub fn for_test_restore(mut self) -> Self {
-        (self.host_folders, self.sync_writes) = (BTreeMap::new(), false);
+        self.host_folders = BTreeMap::new();
+        self.sync_writes = false;
         self.project = None;
         self.leave_out_subnets(|_| true);
+
         for part in self.parts.values_mut() {
             let spec = &mut part.spec;
             spec.mounts.retain(|mount| {
@@ -186,6 +201,7 @@ impl AppPlan {
                 spec.network = PartNetwork::Joined(BTreeMap::from([("host".to_owned(), Default::default())]));
                 self.networks.entry("host".to_owned()).or_default();
             }
+
             let options = &mut spec.options;
             options.privileged = false;
             options.devices.clear();
@@ -195,14 +211,18 @@ impl AppPlan {
             options.cap_add.retain(|name| {
                 HARMLESS_CAPABILITIES.contains(&name.to_uppercase().trim_start_matches("CAP_"))
             });
+
             let modes = [&mut options.pid, &mut options.ipc, &mut options.uts, &mut options.cgroup];
             for mode in modes {
                 mode.take_if(|mode| *mode == "host");
             }
-            // A proxy of the radiator that routes by labels must not find it.
+
+            // A proxy of the radiator that routes by labels must not find the test.
             options.labels.clear();
-            (options.container_name, options.logging) = (None, None);
+            options.container_name = None;
+            options.logging = None;
         }
+
         for network in self.networks.values_mut() {
             *network = AppNetwork { internal: true, ..AppNetwork::default() };
         }

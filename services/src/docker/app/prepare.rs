@@ -38,7 +38,8 @@ impl Engine {
         self.prepare_app_locked(plan, std::future::ready(())).await
     }
 
-    /// The same, holding what `lock_volumes` returns while folders are created in its volumes, but not during a download.
+    /// Like [`Self::prepare_app`], but holds what `lock_volumes` returns while folders are created in the app's
+    /// volumes. It is not held during a download.
     pub async fn prepare_app_locked(&self, plan: &AppPlan, lock_volumes: impl Future) -> Readiness {
         readiness(self.try_prepare_app(plan, lock_volumes).await)
     }
@@ -52,20 +53,22 @@ impl Engine {
         if let Some(found) = self.find_app(service).await?
             && self.is_app_current(&found, plan).await
         {
-            // Earlier versions have left folders there.
+            // Earlier versions have left folders in the mountpoint.
             crate::docker::subpath::clear_unmounted(&plan.folder);
             return Ok(Readiness::Ready);
         }
-        if let Some(why) = unknown_folder(plan) {
-            return Ok(Readiness::Preparing(why));
+
+        if let Some(reason) = unknown_folder(plan) {
+            return Ok(Readiness::Preparing(reason));
         }
         self.check_needs(plan).await?;
         for part in plan.parts.values() {
             self.ensure_image(&part.container.image).await?;
         }
-        // In the order in which a start takes them.
+
+        // The locks are taken in the same order as in a start.
         let _volumes = lock_volumes.await;
-        let _alone = self.apps.lock(self.container(service)).await;
+        let _app_lock = self.apps.lock(self.container(service)).await;
         let found = self.find(service).await?;
         if let Some(found) = &found {
             if found.running {
@@ -76,14 +79,16 @@ impl Engine {
                 self.remove_earlier_service(found).await?;
             }
         }
+
         self.mark_test_restore().await?;
         match self.renew_parts(plan, found.map(|found| found.parts).unwrap_or_default()).await {
-            // 403: other apps have yet to leave a shared network that has changed.
-            Err(e) if e.is_status(403) && plan.networks.values().any(|it| it.shared.is_some()) => {
+            // The engine responds with 403 while other apps have yet to leave a shared network that has changed.
+            Err(e) if e.is_status(403) && plan.networks.values().any(|network| network.shared.is_some()) => {
                 Ok(Readiness::Preparing(e.to_string()))
             }
             Err(e) if e.is_status(409) || e.is_name_in_use() => Ok(Readiness::Preparing(e.to_string())),
-            renewed => renewed.map(|()| Readiness::Ready),
+            Err(e) => Err(e),
+            Ok(()) => Ok(Readiness::Ready),
         }
     }
 
@@ -98,6 +103,7 @@ impl Engine {
         }
     }
 
+    /// Removes the containers that are stale or wired differently, and creates those that are missing.
     async fn renew_parts(
         &self,
         plan: &AppPlan,
@@ -114,10 +120,12 @@ impl Engine {
             }
             stale.insert(name);
         }
-        stale
-            .extend(found.iter().filter(|part| part.one_off_epoch().is_some()).map(|part| part.name.clone()));
-        // Podman removes no network that a container uses.
+        let one_offs = found.iter().filter(|part| part.one_off_epoch().is_some());
+        stale.extend(one_offs.map(|part| part.name.clone()));
+
+        // Stale containers go before the networks change, because Podman removes no network that a container uses.
         self.remove_with_sharers(&plan.service, &mut found, stale).await?;
+
         let networks = self.ensure_app_networks(plan).await?;
         let facts = self.facts().await?;
         let wirings = wire(plan, &networks, facts.is_podman)?;
@@ -137,6 +145,7 @@ impl Engine {
             let id = self.create_part(&new, &image, name, |_| {}).await?;
             ids.insert(name.clone(), id);
         }
+
         for older in replaced {
             self.remove_replaced_image(older);
         }
@@ -155,10 +164,12 @@ impl Engine {
         let group = self.facts().await?.group_of_app(&self.app_id(&plan.service), configured);
         // The weight of a restore test only counts beside other containers.
         let cgroup_parent = if self.is_trial { configured.map(String::from) } else { Some(group) };
+
         let image = self.local_name(&part.container.image).await?;
         let config = self.image_facts(&image).await?.config.clone();
         let image = self.name_with_tag(&part.container.image, image).await?;
         let image = LocalImage { name: image, config };
+
         let mut binds = part.container.mounts.clone();
         let mut lent = Vec::new();
         for (lender, _) in &part.spec.volumes_from {
@@ -184,25 +195,20 @@ impl Engine {
         let what = format!("create {name}");
         let version = client.client_version();
         let api = format!("/v{}.{}", version.major_version, version.minor_version);
-        for mount in &new.part.spec.mounts {
-            if let MountSource::Remote { name, options } = &mount.source {
-                let name = self.remote_volume(service, name, options);
-                let volume = json!({ "Name": name, "Driver": "local", "DriverOpts": options });
-                let what = format!("create the volume {name}");
-                let path = format!("{api}/volumes/create");
-                self.post::<IgnoredAny>(&what, &path, &volume).await?;
-            }
-        }
+
+        self.create_remote_volumes(new, &api).await?;
+
         let mut body = self.part_body(new)?;
         let further: Vec<_> = new
             .wiring
             .endpoints
             .iter()
             .skip(1)
-            .map(|it| (it.network.clone(), it.settings(new.further_name(it))))
+            .map(|endpoint| (endpoint.network.clone(), endpoint.settings(new.further_name(endpoint))))
             .collect();
         let has_holder =
             gets_holder(new.plan, part) && self.give_holder(service, &name, &mut body, &further).await?;
+
         let mut body = serde_json::to_value(body)
             .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
         body["Image"] = json!(image.name);
@@ -211,58 +217,81 @@ impl Engine {
         if options.mac_address.is_some() && (version.major_version, version.minor_version) < MAC_BY_NETWORK {
             body["MacAddress"] = json!(options.mac_address);
         }
+
         let mut path = format!("{api}/containers/create?name={}", quoted(&name));
         if let Some(platform) = &options.platform {
             path = format!("{path}&platform={}", quoted(platform));
         }
+
+        // The sources of all mounts must exist while the engine creates the container.
         let _folders = self.lock_shared_folders(new.plan).await;
         let binds = new.binds.clone();
         let files = file_sources(new.plan);
-        let holders = blocking(move || place_holders(&binds, &files)).await?;
-        let made = self.create_with_log_driver(new, &what, &path, body).await;
-        blocking(move || remove_holders(&holders)).await?;
-        let made = made?;
-        for warning in made["Warnings"].as_array().into_iter().flatten() {
+        let placeholders = blocking(move || place_holders(&binds, &files)).await?;
+        let created = self.create_with_log_driver(new, &what, &path, body).await;
+        blocking(move || remove_holders(&placeholders)).await?;
+        let created = created?;
+
+        for warning in created["Warnings"].as_array().into_iter().flatten() {
             tracing::warn!(%service, part = new.name, "{warning}");
         }
         let no_id = || EngineError::Garbled { what: what.clone(), why: "it has no id".into() };
-        let id = made["Id"].as_str().ok_or_else(no_id)?.to_owned();
+        let id = created["Id"].as_str().ok_or_else(no_id)?.to_owned();
         if !has_holder {
             self.join_networks(&id, &name, &further).await?;
         }
         Ok(id)
     }
+
+    /// Creates the engine's records of the volumes of other machines that a part mounts.
+    async fn create_remote_volumes(&self, new: &NewPart<'_>, api: &str) -> Result<(), EngineError> {
+        for mount in &new.part.spec.mounts {
+            if let MountSource::Remote { name, options } = &mount.source {
+                let name = self.remote_volume(&new.plan.service, name, options);
+                let volume = json!({ "Name": name, "Driver": "local", "DriverOpts": options });
+                let what = format!("create the volume {name}");
+                let path = format!("{api}/volumes/create");
+                self.post::<IgnoredAny>(&what, &path, &volume).await?;
+            }
+        }
+        Ok(())
+    }
 }
 
-/// A part without a container; those whose name spaces or volumes it shares have one.
+/// Returns a part that has no container yet, while the parts whose name spaces or volumes it shares have one.
 fn next_to_create<'a>(
     plan: &'a AppPlan,
     ids: &BTreeMap<PartName, String>,
 ) -> Result<Option<&'a PartName>, EngineError> {
     let missing = || plan.parts.iter().filter(|(name, _)| !ids.contains_key(*name));
-    match (missing().find(|(_, part)| part.owners().all(|owner| ids.contains_key(owner))), missing().next()) {
-        (Some((name, _)), _) => Ok(Some(name)),
-        (None, Some((name, _))) => Err(EngineError::Unfit(format!(
+    if let Some((name, _)) = missing().find(|(_, part)| part.owners().all(|owner| ids.contains_key(owner))) {
+        return Ok(Some(name));
+    }
+    match missing().next() {
+        Some((name, _)) => Err(EngineError::Unfit(format!(
             "{name} shares a name space or volumes with a part that can't be created"
         ))),
-        (None, None) => Ok(None),
+        None => Ok(None),
     }
 }
 
 impl Engine {
-    /// The paths that an image declares as volumes, which no Compose file shows; `None`: it is not on this machine.
+    /// The paths that an image declares as volumes, which no Compose file shows. Returns `None` if the image is not on
+    /// this machine.
     pub async fn volumes_of_image(&self, image: &str) -> Result<Option<Vec<String>>, EngineError> {
         // Not every engine takes a tag beside a digest.
-        let name =
-            image.split_once('@').map_or_else(|| image.to_owned(), |(_, digest)| with_digest(image, digest));
+        let name = match image.split_once('@') {
+            Some((_, digest)) => with_digest(image, digest),
+            None => image.to_owned(),
+        };
+
         let Some((_, found)) = self.find_image(&name).await? else { return Ok(None) };
         let facts = self.image_facts(&found.id).await?;
-        Ok(Some(
-            facts.config["Volumes"].as_object().into_iter().flatten().map(|(path, _)| path.clone()).collect(),
-        ))
+        let volumes = facts.config["Volumes"].as_object().into_iter().flatten();
+        Ok(Some(volumes.map(|(path, _)| path.clone()).collect()))
     }
 
-    /// For each part with a container here: paths in that container, and their places in the app's volume.
+    /// Maps the paths of unnamed volumes to their places in the app's volume, for each part that has a container here.
     pub async fn unnamed_volumes(
         &self,
         app: &ServiceName,

@@ -24,11 +24,13 @@ impl Engine {
                 names.insert(part.name);
             }
         }
+
         let spares_one = found.parts.iter().any(|(name, part)| part.running && !names.contains(name));
-        Ok(if spares_one && self.is_app_current(&replaced, plan).await { names } else { BTreeSet::new() })
+        if spares_one && self.is_app_current(&replaced, plan).await { Ok(names) } else { Ok(BTreeSet::new()) }
     }
 
-    /// The app's containers, after that of a stopped part was replaced if it is one of [`Self::parts_to_replace`].
+    /// Replaces the container of a stopped part if it is one of [`Self::parts_to_replace`], and returns the app's
+    /// containers.
     pub(super) async fn with_part_replaced(
         &self,
         plan: &AppPlan,
@@ -41,18 +43,20 @@ impl Engine {
         let Some(old) = stopped.filter(|part| is_replaceable(plan, part, &status(part))) else {
             return Ok(parts);
         };
+
         let networks = self.ensure_app_networks(plan).await?;
         let facts = self.facts().await?;
         let wirings = wire(plan, &networks, facts.is_podman)?;
         let ids = parts.iter().map(|part| (part.name.clone(), part.inspected.id.clone())).collect();
         let (new, image) = self.new_part(plan, name, &plan.parts[name], &wirings[name], &ids).await?;
+
         self.remove_part(service, old).await?;
         self.create_part(&new, &image, name, |_| {}).await?;
         self.found_parts(service).await
     }
 }
 
-/// Whether it has changed, and in nothing that concerns another part.
+/// Whether a part has changed, but in nothing that concerns another part.
 pub(super) fn is_replaceable(plan: &AppPlan, found: &FoundPart, status: &ContainerStatus) -> bool {
     let Some(part) = plan.parts.get(&found.name) else { return false };
     let is_shared = plan.parts.values().any(|other| other.owners().any(|owner| owner == found.name));

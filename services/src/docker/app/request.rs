@@ -27,7 +27,7 @@ pub(super) struct NewPart<'a> {
     pub plan: &'a AppPlan,
     pub name: &'a str,
     pub part: &'a PartPlan,
-    /// Those of its plan, and those for the volumes that its image declares.
+    /// The mounts of the part's plan, and those for the volumes that its image declares.
     pub binds: Vec<BindMount>,
     pub wiring: &'a PartWiring,
     /// The containers of the other parts.
@@ -36,36 +36,42 @@ pub(super) struct NewPart<'a> {
 }
 
 impl NewPart<'_> {
-    /// A name space as the engine takes it.
-    fn shared(&self, mode: &Option<String>) -> Option<String> {
+    /// Translates the mode of a name space for the engine: `service:PART` becomes `container:ID`.
+    fn namespace_mode(&self, mode: &Option<String>) -> Option<String> {
         let mode = mode.as_ref()?;
         let owner = mode.strip_prefix("service:").and_then(|owner| self.ids.get(owner));
-        Some(owner.map_or_else(|| mode.clone(), |id| format!("container:{id}")))
+        match owner {
+            Some(id) => Some(format!("container:{id}")),
+            None => Some(mode.clone()),
+        }
     }
 
-    /// A one-off command has none of its part's names.
+    /// The `container_name:` that a part with a network holder needs as an alias. A one-off command has none of its
+    /// part's names.
     pub(super) fn further_name(&self, endpoint: &PartEndpoint) -> Option<&String> {
         let is_held = gets_holder(self.plan, self.name) && !endpoint.attachment.names.is_empty();
-        self.part.spec.options.container_name.as_ref().filter(|_| is_held)
+        if is_held { self.part.spec.options.container_name.as_ref() } else { None }
     }
 
     fn network_mode(&self) -> Option<String> {
         match (&self.part.spec.network, self.wiring.endpoints.first()) {
             (PartNetwork::Host, _) => Some("host".into()),
-            (PartNetwork::OfPart(owner), _) => self.shared(&Some(format!("service:{owner}"))),
+            (PartNetwork::OfPart(owner), _) => self.namespace_mode(&Some(format!("service:{owner}"))),
             (_, Some(endpoint)) => Some(endpoint.network.clone()),
             (_, None) => Some("none".into()),
         }
     }
 
-    /// They publish nothing, but a proxy without a label for the port takes the lowest. The engine refuses them for a
-    /// part on another's network.
+    /// The ports to expose. They publish nothing, but a proxy without a label for the port takes the lowest. The engine
+    /// refuses them for a part on another part's network.
     fn exposed_ports(&self) -> Option<Vec<String>> {
         let spec = &self.part.spec;
         let published = spec.ports.iter().map(|port| (port.target, if port.udp { "udp" } else { "tcp" }));
         let all: BTreeSet<_> = published.chain(spec.inner_ports.iter().map(|port| (*port, "tcp"))).collect();
-        (matches!(spec.network, PartNetwork::Joined(_)) && !all.is_empty())
-            .then(|| all.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect())
+        if !matches!(spec.network, PartNetwork::Joined(_)) || all.is_empty() {
+            return None;
+        }
+        Some(all.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect())
     }
 
     fn label(&self) -> PartLabel {
@@ -75,6 +81,7 @@ impl NewPart<'_> {
             MountSource::HostIfThere(path) => Some(path),
             _ => None,
         });
+
         PartLabel {
             needs: spec.depends_on.keys().cloned().chain(self.part.owners().map(String::from)).collect(),
             owners: self.part.owners().filter_map(|owner| self.ids.get(owner).cloned()).collect(),
@@ -95,31 +102,37 @@ impl NewPart<'_> {
 
 impl Engine {
     pub(super) fn part_body(&self, new: &NewPart<'_>) -> Result<ContainerCreateBody, EngineError> {
-        let (spec, options) = (&new.part.spec, &new.part.spec.options);
+        let spec = &new.part.spec;
+        let options = &spec.options;
         let container = ContainerSpec { mounts: new.binds.clone(), ..new.part.container.clone() };
         let mut body = body(&container, self.part_labels(new)?, &self.config)?;
+
         let mut host = with_options(body.host_config.take().unwrap_or_default(), options)?;
         for mount in &spec.mounts {
             host.mounts.get_or_insert_default().extend(self.other_mount(&new.plan.service, mount)?);
         }
         host.cgroup_parent = new.cgroup_parent.clone();
         host.network_mode = new.network_mode();
-        host.pid_mode = new.shared(&options.pid);
-        host.ipc_mode = new.shared(&options.ipc);
-        host.extra_hosts = given(&new.wiring.extra_hosts);
+        host.pid_mode = new.namespace_mode(&options.pid);
+        host.ipc_mode = new.namespace_mode(&options.ipc);
+        host.extra_hosts = non_empty(&new.wiring.extra_hosts);
         if self.is_trial {
-            (host.cpu_shares, host.oom_score_adj) = (Some(CPU_SHARES), Some(OOM_SCORE));
+            host.cpu_shares = Some(CPU_SHARES);
+            host.oom_score_adj = Some(OOM_SCORE);
         }
-        // On another's network it has that one's name, too.
+
+        // A part that shares another's network shares its host name too.
         if matches!(spec.network, PartNetwork::Host | PartNetwork::OfPart(_)) || options.uts.is_some() {
             body.hostname = options.hostname.clone();
         }
+
         // Before version 1.44 of the API a container is created with one network only.
         let networking_config = new.wiring.endpoints.first().map(|endpoint| {
             let mut settings = endpoint.settings(new.further_name(endpoint));
             settings.mac_address = options.mac_address.clone();
             NetworkingConfig { endpoints_config: Some(HashMap::from([(endpoint.network.clone(), settings)])) }
         });
+
         Ok(ContainerCreateBody {
             domainname: options.domainname.clone(),
             exposed_ports: new.exposed_ports(),
@@ -140,11 +153,13 @@ impl Engine {
         {
             *name = in_engine;
         }
+
         // Compose takes a container for its own only if that also has its `config-hash`.
         if let Some(project) = &new.plan.project {
             labels.entry(compose_project::LABEL_PROJECT.into()).or_insert_with(|| project.clone());
             labels.entry(compose_project::LABEL_PART.into()).or_insert_with(|| new.name.to_owned());
         }
+
         labels.extend(self.labels_of(&new.plan.service));
         let creation = serde_json::to_string(&new.label())
             .map_err(|e| EngineError::Garbled { what: "describe a part".into(), why: e.to_string() })?;
@@ -156,14 +171,18 @@ impl Engine {
             (LABEL_IMAGE_VERSION, new.part.container.image.version().unwrap_or_default().to_owned()),
         ];
         labels.extend(own.map(|(name, value)| (name.to_owned(), value)));
-        let networks: Vec<&str> = new.wiring.endpoints.iter().map(|one| one.network_id.as_str()).collect();
-        labels.extend((!networks.is_empty()).then(|| (LABEL_NETWORK.to_owned(), networks.join(","))));
+
+        let networks: Vec<&str> =
+            new.wiring.endpoints.iter().map(|endpoint| endpoint.network_id.as_str()).collect();
+        if !networks.is_empty() {
+            labels.insert(LABEL_NETWORK.to_owned(), networks.join(","));
+        }
         Ok(labels)
     }
 
-    /// A mount of something else than the app's volume.
+    /// The engine's mount for a source other than the app's volume or a shared folder.
     fn other_mount(&self, service: &ServiceName, mount: &PartMount) -> Result<Option<Mount>, EngineError> {
-        let of = |typ, source: String| Mount {
+        let mount_of = |typ, source: String| Mount {
             typ: Some(typ),
             source: Some(source),
             target: Some(mount.path.clone()),
@@ -173,24 +192,27 @@ impl Engine {
         Ok(match &mount.source {
             MountSource::Volume { .. } | MountSource::Shared { .. } => None,
             MountSource::Host { path, propagation } => {
-                let propagation = parsed("propagation", propagation)?;
+                let propagation = parse_option("propagation", propagation)?;
                 let options = MountBindOptions { propagation, ..Default::default() };
                 let bind_options = options.propagation.is_some().then_some(options);
-                Some(Mount { bind_options, ..of(MountType::BIND, path.clone()) })
+                Some(Mount { bind_options, ..mount_of(MountType::BIND, path.clone()) })
             }
-            MountSource::HostIfThere(path) => device_number(path).map(|_| of(MountType::BIND, path.clone())),
+            MountSource::HostIfThere(path) => {
+                device_number(path).map(|_| mount_of(MountType::BIND, path.clone()))
+            }
             MountSource::EngineSocket => {
-                Some(of(MountType::BIND, self.config.socket.to_string_lossy().into_owned()))
+                Some(mount_of(MountType::BIND, self.config.socket.to_string_lossy().into_owned()))
             }
             MountSource::Remote { name, options } => Some(Mount {
                 // Otherwise each standby would mount it, and write to it, when it creates the container.
                 volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..Default::default() }),
-                ..of(MountType::VOLUME, self.remote_volume(service, name, options))
+                ..mount_of(MountType::VOLUME, self.remote_volume(service, name, options))
             }),
         })
     }
 
-    /// The engine's name for a volume of another machine. It can't change the options of one that it has.
+    /// The engine's name for a volume of another machine. The name depends on the options, because the engine can't
+    /// change those of an existing volume.
     pub(super) fn remote_volume(
         &self,
         service: &ServiceName,
@@ -207,6 +229,7 @@ fn with_options(host: HostConfig, options: &EngineOptions) -> Result<HostConfig,
     let (unmasked, security): (Vec<String>, Vec<String>) =
         options.security_opt.iter().cloned().partition(|option| UNMASKED.contains(&option.as_str()));
     let no_paths = || (!unmasked.is_empty()).then(Vec::new);
+
     let devices = options.devices.iter().map(|device| DeviceMapping {
         path_on_host: Some(device.host.clone()),
         path_in_container: Some(device.path.clone()),
@@ -215,8 +238,8 @@ fn with_options(host: HostConfig, options: &EngineOptions) -> Result<HostConfig,
     let requests = options.device_requests.iter().map(|request| DeviceRequest {
         driver: request.driver.clone(),
         count: request.count.or(request.device_ids.is_empty().then_some(-1)),
-        device_ids: given(&request.device_ids),
-        capabilities: Some(vec![given(&request.capabilities).unwrap_or_else(|| vec!["gpu".into()])]),
+        device_ids: non_empty(&request.device_ids),
+        capabilities: Some(vec![non_empty(&request.capabilities).unwrap_or_else(|| vec!["gpu".into()])]),
         options: None,
     });
     let ulimits = options.ulimits.iter().map(|(name, (soft, hard))| ResourcesUlimits {
@@ -224,28 +247,29 @@ fn with_options(host: HostConfig, options: &EngineOptions) -> Result<HostConfig,
         soft: Some(*soft),
         hard: Some(*hard),
     });
+
     let limit = host.memory.unwrap_or(i64::MAX);
     Ok(HostConfig {
         privileged: Some(options.privileged),
-        cap_add: given(&options.cap_add),
-        cap_drop: given(&options.cap_drop),
-        security_opt: given(&security),
+        cap_add: non_empty(&options.cap_add),
+        cap_drop: non_empty(&options.cap_drop),
+        security_opt: non_empty(&security),
         masked_paths: no_paths(),
         readonly_paths: no_paths(),
-        group_add: given(&options.group_add),
+        group_add: non_empty(&options.group_add),
         devices: Some(devices.collect()),
-        device_cgroup_rules: given(&options.device_cgroup_rules),
-        device_requests: given(&requests.collect::<Vec<_>>()),
+        device_cgroup_rules: non_empty(&options.device_cgroup_rules),
+        device_requests: non_empty(&requests.collect::<Vec<_>>()),
         runtime: options.runtime.clone(),
         sysctls: Some(options.sysctls.clone().into_iter().collect()),
-        ulimits: given(&ulimits.collect::<Vec<_>>()),
+        ulimits: non_empty(&ulimits.collect::<Vec<_>>()),
         shm_size: bytes(options.shm_size_bytes),
-        dns: given(&options.dns),
-        dns_search: given(&options.dns_search),
-        dns_options: given(&options.dns_opt),
+        dns: non_empty(&options.dns),
+        dns_search: non_empty(&options.dns_search),
+        dns_options: non_empty(&options.dns_opt),
         uts_mode: options.uts.clone(),
         userns_mode: options.userns_mode.clone(),
-        cgroupns_mode: parsed("cgroup", &options.cgroup)?,
+        cgroupns_mode: parse_option("cgroup", &options.cgroup)?,
         memory_reservation: bytes(options.memory_reserved_bytes).map(|reserved| reserved.min(limit)),
         memory_swap: options.memory_and_swap_bytes,
         memory_swappiness: options.mem_swappiness.map(i64::from),
@@ -258,12 +282,13 @@ fn with_options(host: HostConfig, options: &EngineOptions) -> Result<HostConfig,
     })
 }
 
-/// An empty list leaves the engine's default.
-fn given<T: Clone>(list: &[T]) -> Option<Vec<T>> {
+/// Returns `None` for an empty list, which leaves the engine's default.
+fn non_empty<T: Clone>(list: &[T]) -> Option<Vec<T>> {
     (!list.is_empty()).then(|| list.to_vec())
 }
 
-fn parsed<T: std::str::FromStr>(key: &str, word: &Option<String>) -> Result<Option<T>, EngineError> {
+fn parse_option<T: std::str::FromStr>(key: &str, word: &Option<String>) -> Result<Option<T>, EngineError> {
     let Some(word) = word else { return Ok(None) };
-    word.parse().map(Some).map_err(|_| EngineError::Unfit(format!("the engine knows no `{key}: {word}`")))
+    let unknown = |_| EngineError::Unfit(format!("the engine knows no `{key}: {word}`"));
+    word.parse().map(Some).map_err(unknown)
 }

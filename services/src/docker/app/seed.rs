@@ -1,5 +1,5 @@
-//! Fills an empty folder of an app's volume from a part's image, owners included, as Docker does with volumes. The files
-//! are unpacked among Thermidor's records as they arrive, and then take the folder's place with one rename.
+//! Fills an empty folder of an app's volume from a part's image, owners included, as Docker does with volumes. The
+//! files are unpacked among Thermidor's records as they arrive, and then take the folder's place with one rename.
 
 use super::folders::{VolumeEntry, plain, subpath};
 use super::label::FoundPart;
@@ -20,13 +20,14 @@ use thermidor_host::threads::blocking;
 use thermidor_model::spec::APP_RECORDS;
 use tokio::sync::mpsc;
 
-/// Among the records: a mark for each folder that an image has been asked for, so that one that stays empty delays only
-/// the first start.
+/// The folder among the records that has a mark for each folder that was looked up in an image. So a folder that
+/// stays empty delays only the first start.
 const MARKS: &str = "from-images";
-/// Among the records: what is being unpacked.
+/// The folder among the records into which an archive is unpacked.
 const UNPACKED: &str = "from-image.new";
 
-/// How many pieces of an archive may wait to be unpacked.
+/// How many chunks of an archive may wait to be unpacked.
+#[deprecated = "PIECES_MAX=>CHUNKS_MAX"]
 pub(in crate::docker) const PIECES_MAX: usize = 16;
 /// How many links in an image are followed to a folder.
 const LINKS_MAX: usize = 8;
@@ -42,7 +43,7 @@ pub(super) struct Seeding {
 /// What an image has at a path.
 #[derive(Debug, PartialEq)]
 pub(super) enum InImage {
-    /// Where it is unpacked.
+    /// A folder, with the path at which it is unpacked.
     Folder(PathBuf),
     Link(PathBuf),
     NoFolder,
@@ -56,21 +57,25 @@ impl Seeding {
     }
 
     pub(super) fn is_due(&self) -> io::Result<bool> {
-        Ok(!self.mark.try_exists()?
-            && match VolumeEntry::at(&self.bind.host, subpath(&self.bind))?.kind()? {
-                Some(FileType::Directory) => fs::read_dir(self.bind.source())?.next().is_none(),
-                kind => kind.is_none(),
-            })
+        if self.mark.try_exists()? {
+            return Ok(false);
+        }
+        match VolumeEntry::at(&self.bind.host, subpath(&self.bind))?.kind()? {
+            Some(FileType::Directory) => Ok(fs::read_dir(self.bind.source())?.next().is_none()),
+            kind => Ok(kind.is_none()),
+        }
     }
 
     /// Unpacks an archive that has one entry at its top.
     pub(super) fn unpack(&self, archive: impl Read) -> io::Result<InImage> {
         create_below(&self.bind.host, &Path::new(APP_RECORDS).join(MARKS))?;
         self.discard()?;
+
         let mut archive = tar::Archive::new(archive);
         archive.set_preserve_permissions(true);
         archive.set_preserve_ownerships(true);
         archive.unpack(&self.unpacked)?;
+
         let Some(top) = fs::read_dir(&self.unpacked)?.next().transpose()? else {
             return Ok(InImage::NoFolder);
         };
@@ -101,26 +106,27 @@ impl Seeding {
     }
 }
 
-/// The pieces of a download, for a thread that blocks.
+/// Reads the chunks of a download, on a thread that may block.
+#[deprecated = "ArchivePieces=>ArchiveChunks"]
 pub(in crate::docker) struct ArchivePieces {
-    coming: mpsc::Receiver<Bytes>,
-    present: Bytes,
+    receiver: mpsc::Receiver<Bytes>,
+    current: Bytes,
 }
 
 impl ArchivePieces {
-    pub(in crate::docker) fn new(coming: mpsc::Receiver<Bytes>) -> Self {
-        Self { coming, present: Bytes::new() }
+    pub(in crate::docker) fn new(receiver: mpsc::Receiver<Bytes>) -> Self {
+        Self { receiver, current: Bytes::new() }
     }
 }
 
 impl Read for ArchivePieces {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.present.is_empty() {
-            let Some(next) = self.coming.blocking_recv() else { return Ok(0) };
-            self.present = next;
+        while self.current.is_empty() {
+            let Some(next) = self.receiver.blocking_recv() else { return Ok(0) };
+            self.current = next;
         }
-        let length = buffer.len().min(self.present.len());
-        self.present.copy_to_slice(&mut buffer[..length]);
+        let length = buffer.len().min(self.current.len());
+        self.current.copy_to_slice(&mut buffer[..length]);
         Ok(length)
     }
 }
@@ -135,10 +141,11 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let image = plan.parts.get(&part.name).map(|planned| planned.container.image.name());
         let seeding = Seeding::new(bind, &image.unwrap_or_default());
-        let asked = seeding.clone();
-        if !blocking(move || asked.is_due()).await.map_err(|e| seeding.failed(e))? {
+        let checked = seeding.clone();
+        if !blocking(move || checked.is_due()).await.map_err(|e| seeding.failed(e))? {
             return Ok(());
         }
+
         let name = format!("{}_seed", self.container(&plan.service));
         let what = format!("read {} of the image of {}/{}", bind.path, plan.service, part.name);
         let labels = if self.is_trial { self.trial_labels() } else { HashMap::new() };
@@ -146,6 +153,7 @@ impl Engine {
         let found = self.unpack_folder(&name, &what, &seeding).await;
         self.remove_named(&name, &name, true).await?;
         let found = found?;
+
         let finished = seeding.clone();
         blocking(move || finished.finish(&found)).await.map_err(|e| seeding.failed(e))
     }
@@ -158,17 +166,18 @@ impl Engine {
     ) -> Result<InImage, EngineError> {
         let mut path = Path::new("/").join(plain(&seeding.bind.path));
         for _ in 0..LINKS_MAX {
-            let (pieces, coming) = mpsc::channel(PIECES_MAX);
-            let archive = ArchivePieces::new(coming);
+            let (sender, receiver) = mpsc::channel(PIECES_MAX);
+            let archive = ArchivePieces::new(receiver);
             let unpacking = seeding.clone();
             let (downloaded, unpacked) = tokio::join!(
-                self.download(container, what, &path, pieces),
+                self.download(container, what, &path, sender),
                 blocking(move || unpacking.unpack(archive))
             );
             match downloaded {
                 Err(e) if e.is_status(404) => {}
                 downloaded => downloaded?,
             }
+
             match unpacked.map_err(|e| seeding.failed(e))? {
                 InImage::Link(target) => {
                     path.pop();
@@ -176,7 +185,10 @@ impl Engine {
                 }
                 InImage::Folder(copy) => {
                     let owners = self.missing_owners(container, &path, what).await?;
-                    let given = blocking(move || owners.give(&copy).map(|()| InImage::Folder(copy)));
+                    let given = blocking(move || -> io::Result<InImage> {
+                        owners.give(&copy)?;
+                        Ok(InImage::Folder(copy))
+                    });
                     return given.await.map_err(|e| seeding.failed(e));
                 }
                 InImage::NoFolder => return Ok(InImage::NoFolder),
@@ -190,16 +202,16 @@ impl Engine {
         container: &str,
         what: &str,
         path: &Path,
-        pieces: mpsc::Sender<Bytes>,
+        sender: mpsc::Sender<Bytes>,
     ) -> Result<(), EngineError> {
         let client = self.client().await?;
         let options = DownloadFromContainerOptionsBuilder::default().path(&path.to_string_lossy()).build();
         let mut archive = client.download_from_container(container, Some(options));
         loop {
             let next = async { archive.next().await.transpose() };
-            let Some(piece) = self.call(what, self.config.limits.act, next).await? else { return Ok(()) };
-            // The other end has read the archive's end, or reports why not.
-            if pieces.send(piece).await.is_err() {
+            let Some(chunk) = self.call(what, self.config.limits.act, next).await? else { return Ok(()) };
+            // The reader has reached the archive's end, or it reports its own error.
+            if sender.send(chunk).await.is_err() {
                 return Ok(());
             }
         }

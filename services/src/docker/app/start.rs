@@ -14,11 +14,11 @@ use thermidor_model::ServiceName;
 use thermidor_volume::file_system::set_sync_writes;
 
 /// How long a start waits for the commands of `post_start:`.
-const POST_START_MAX: Duration = Duration::from_secs(120);
+const POST_START_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Engine {
-    /// Starts a prepared part in an epoch, runs its `post_start:`, and returns the whole app. Succeeds if the part already
-    /// runs in that epoch, and fails if any part runs in another. The app's volume must be mounted. After
+    /// Starts a prepared part in an epoch, runs its `post_start:`, and returns the whole app. Succeeds if the part
+    /// already runs in that epoch, and fails if any part runs in another. The app's volume must be mounted. After
     /// [`EngineError::Hook`] the part goes on running, as with Compose.
     pub async fn start_part(
         &self,
@@ -29,7 +29,8 @@ impl Engine {
         self.start_leased_part(plan, part, epoch, || true).await
     }
 
-    /// The same under a lease, which is checked last: filling the app's folders may take minutes.
+    /// Like [`Self::start_part`], but under a lease. The lease is checked last, because filling the app's folders may
+    /// take minutes.
     pub async fn start_leased_part(
         &self,
         plan: &AppPlan,
@@ -39,13 +40,14 @@ impl Engine {
     ) -> Result<ContainerStatus, EngineError> {
         let shown = format!("{}/{part}", plan.service);
         if let Some((found, parts)) = self.ready_to_start(plan, part, epoch).await? {
-            // The parts that are due too go first: the engine would not describe this one to them during its start.
+            // Let the other parts that are due go first: the engine would not describe this one during its start.
             drop(self.apps.lock(self.container(&plan.service)).await);
             self.name_as_declared(plan, &found).await?;
             let holder = self.claim_holder(&found.inspected).await?;
             let started =
                 self.start_on_checked_mounts(plan, &parts, &found.inspected, &shown, has_lease).await;
             drop(holder);
+
             if started.as_ref().is_err_and(EngineError::is_temporary) {
                 let before = found.inspected.started_at().cloned();
                 self.apps.unanswered_starts.lock().insert(found.inspected.id.clone(), before);
@@ -53,11 +55,12 @@ impl Engine {
             if matches!(started, Err(EngineError::Refused { .. })) {
                 self.suspend_log_driver(&plan.service, &found);
             }
-            // The engine runs no hook in a paused container.
-            let _turns = started?;
+
+            // The locks keep other starts from pausing the container, in which the engine would then run no hook.
+            let _volume_locks = started?;
             if let Some(planned) = plan.parts.get(part) {
                 let hooks = &planned.spec.post_start;
-                self.run_hooks("post_start", hooks, &found.inspected, &shown, POST_START_MAX).await?;
+                self.run_hooks("post_start", hooks, &found.inspected, &shown, POST_START_TIMEOUT).await?;
             }
         }
         self.find_app(&plan.service).await?.ok_or_else(|| not_prepared(&shown))
@@ -65,31 +68,33 @@ impl Engine {
 
     /// Brings the container of a part up to date as a start would, without starting it.
     pub async fn renew_part(&self, plan: &AppPlan, part: &str) -> Result<(), EngineError> {
-        let _alone = self.apps.lock(self.container(&plan.service)).await;
+        let _app_lock = self.apps.lock(self.container(&plan.service)).await;
         self.with_part_replaced(plan, part).await.map(drop)
     }
 
     /// Whether a folder that was empty when this client last started the part has something now, as after a database's
-    /// first start. One that stays empty says nothing.
+    /// first start. A folder that stays empty proves nothing.
     pub async fn has_filled_a_folder(&self, service: &ServiceName, part: &str) -> bool {
         let were_empty = self.apps.were_empty.lock().get(&self.part_container(service, part)).cloned();
         blocking(move || !were_empty.unwrap_or_default().iter().all(is_empty_folder)).await
     }
 
-    /// Whether the engine has carried out a start that it did not answer. A job may have completed since, and must not run
-    /// again. Unlike a list, an inspection waits for a start that is under way.
+    /// Whether the engine has carried out a start to which it did not respond. A job may have completed since, and must
+    /// not run again. Unlike a list, an inspection waits for a start that is under way.
     async fn has_started_late(&self, id: &str) -> Result<bool, EngineError> {
         let before = self.apps.unanswered_starts.lock().get(id).cloned();
         let Some(before) = before else { return Ok(false) };
         let found = self.inspect_named(id).await?;
         self.apps.unanswered_starts.lock().remove(id);
+
         // A run that was killed, such as at the end of a lease, has to be repeated.
         const KILLED: i64 = 137;
         Ok(found
             .is_some_and(|found| found.started_at() != before.as_ref() && found.state.exit_code != KILLED))
     }
 
-    /// Does all that precedes a start, for one part at a time. Returns it and all parts; `None`: it has started already.
+    /// Does all that precedes a start, for one part at a time. Returns the part and all parts of the app, or `None` if
+    /// the part has started already.
     async fn ready_to_start(
         &self,
         plan: &AppPlan,
@@ -97,12 +102,13 @@ impl Engine {
         epoch: u64,
     ) -> Result<Option<(FoundPart, Vec<FoundPart>)>, EngineError> {
         let service = &plan.service;
-        let _alone = self.apps.lock(self.container(service)).await;
+        let _app_lock = self.apps.lock(self.container(service)).await;
         let parts = self.with_part_replaced(plan, name).await?;
         let part = parts.iter().find(|part| part.name == name);
         let (Some(app), Some(part)) = (self.app_status(service, &parts), part) else {
             return Err(not_prepared(&format!("{service}/{name}")));
         };
+
         if let Some(other) = app.parts.values().find(|other| other.running && other.epoch != epoch) {
             return Err(EngineError::OtherEpoch {
                 service: service.to_string(),
@@ -113,6 +119,7 @@ impl Engine {
         if self.has_started_late(&part.inspected.id).await? || part.inspected.state.running {
             return Ok(None);
         }
+
         self.ready_volume(plan, name, &app, &parts).await?;
         let binds = planned_mounts(&part.inspected)?;
         let files = file_sources(plan);
@@ -120,6 +127,7 @@ impl Engine {
         for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
             demand_mounted(service, bind.mountpoint.as_deref())?;
         }
+
         let _folders = self.lock_shared_folders(plan).await;
         let empty = blocking(move || -> Result<Vec<BindMount>, EngineError> {
             make_mountable(&binds, &files)?;
@@ -161,24 +169,30 @@ impl Engine {
                 other.inspected.lift_quota();
             }
         }
+
         self.check_folders_of(plan, name).await?;
-        if let Some(mountpoint) = plan.mountpoint.clone().filter(|_| !self.is_trial) {
+        if let Some(mountpoint) = plan.mountpoint.clone()
+            && !self.is_trial
+        {
             let wanted = plan.sync_writes;
             let what = format!("can't apply `sync_writes` to the volume of {service}");
-            let set = blocking(move || set_sync_writes(&mountpoint, wanted)).await;
-            set.map_err(|source| EngineError::Files { what, source })?;
+            let applied = blocking(move || set_sync_writes(&mountpoint, wanted)).await;
+            applied.map_err(|source| EngineError::Files { what, source })?;
         }
         Ok(())
     }
 
-    /// A folder is filled before those in it, and of the parts that share one, by the first to start that has files there.
+    /// Fills the app's empty folders from the images. A folder is filled before those in it. If parts share a folder,
+    /// it is filled by the first part to start that has files there.
     async fn seed_app(&self, plan: &AppPlan, parts: &[FoundPart]) -> Result<(), EngineError> {
+        // A part ranks after all that it needs. As many passes as there are parts cover the longest chain.
         let mut ranks: BTreeMap<&str, usize> = BTreeMap::new();
         for part in parts.iter().cycle().take(parts.len() * parts.len()) {
             let before = part.label.needs.iter().filter_map(|other| ranks.get(other.as_str())).max();
             let rank = before.map_or(0, |rank| rank + 1);
             ranks.insert(&part.name, rank);
         }
+
         let mut due = Vec::new();
         for part in parts {
             let binds = planned_mounts(&part.inspected)?;
@@ -187,6 +201,7 @@ impl Engine {
         due.sort_by_key(|(part, bind)| {
             (subpath(bind).to_owned(), ranks[part.name.as_str()], part.name.clone())
         });
+
         for (part, bind) in &due {
             self.seed_part(plan, part, bind).await?;
         }

@@ -17,8 +17,8 @@ impl Engine {
         blake3::hash(self.container(service).as_bytes()).to_hex().to_string()
     }
 
-    /// Whether every part is as planned, in the version of its image that the home runs, and this radiator has what they
-    /// need. An app that runs is not stopped for a device that has gone.
+    /// Whether every part is as planned, in the version of its image that the home runs, and this radiator has what the
+    /// parts need. An app that runs is not stopped for a device that has gone.
     pub async fn is_app_current(&self, found: &ContainerStatus, plan: &AppPlan) -> bool {
         if !found.parts.keys().eq(plan.parts.keys()) {
             return false;
@@ -28,7 +28,8 @@ impl Engine {
                 return false;
             }
         }
-        // If the engine does not answer, no container should be replaced for that.
+
+        // No container should be replaced only because the engine does not respond.
         found.running
             || !matches!(self.check_needs(plan).await, Err(EngineError::Unfit(_) | EngineError::Lacks(_)))
     }
@@ -88,11 +89,11 @@ impl Engine {
 
     async fn inspect_parts(&self, mut listed: Vec<Listed>) -> Result<Vec<FoundPart>, EngineError> {
         listed.retain(|container| container.label(LABEL_PART).is_some());
-        let asked: Vec<_> = listed.into_iter().map(|container| self.inspect_part(container)).collect();
-        Ok(try_join_all(asked).await?.into_iter().flatten().collect())
+        let inspections: Vec<_> = listed.into_iter().map(|container| self.inspect_part(container)).collect();
+        Ok(try_join_all(inspections).await?.into_iter().flatten().collect())
     }
 
-    /// A standby's parts have usually never run, so they cost no further question.
+    /// Inspects a listed part. A standby's parts have usually never run, so they cost no further request.
     async fn inspect_part(&self, listed: Listed) -> Result<Option<FoundPart>, EngineError> {
         match listed.if_never_started().and_then(FoundPart::of).filter(FoundPart::has_all_networks) {
             Some(part) => Ok(Some(part)),
@@ -100,11 +101,12 @@ impl Engine {
         }
     }
 
-    /// `None` if there is no part.
+    /// Describes the parts as one container. Returns `None` if there is no part.
     pub(super) fn app_status(&self, service: &ServiceName, found: &[FoundPart]) -> Option<ContainerStatus> {
         if found.is_empty() {
             return None;
         }
+
         let epochs = AppEpochs::read(&self.epochs, service);
         let mut parts = BTreeMap::new();
         let mut one_offs = Vec::new();
@@ -116,19 +118,22 @@ impl Engine {
                 one_offs.push(ContainerStatus { epoch, address: None, ..status });
                 continue;
             }
+
             status.epoch = epochs.of(&status);
             status.addresses = if status.running { addresses(part, found) } else { Vec::new() };
             status.address = status.addresses.first().copied();
-            // Its only volumes are those of other machines.
+            // A part's only engine volumes are those of other machines.
             status.unkept.clear();
             status.folders.clone_from(&part.label.folders);
+
             let is_outdated = !app_runs && self.has_outdated_layer(&status);
             if is_outdated || !is_intact(part, found) || self.has_wrong_log_driver(service, part, found) {
                 status.plan_hash.clear();
             }
             parts.insert(part.name.clone(), status);
         }
-        Some(whole(service.clone(), self.app_id(service), parts, &one_offs))
+
+        Some(combined_status(service.clone(), self.app_id(service), parts, &one_offs))
     }
 }
 
@@ -140,7 +145,9 @@ fn is_intact(part: &FoundPart, all: &[FoundPart]) -> bool {
     has_owners && (app_runs || (part.has_all_networks() && has_paths()))
 }
 
+/// The addresses at which a part can be reached, IPv4 first.
 fn addresses<'a>(mut part: &'a FoundPart, all: &'a [FoundPart]) -> Vec<IpAddr> {
+    // Follow `network_of` to the part that owns the network. The number of parts bounds the chain.
     for _ in all {
         let Some(owner) = all.iter().find(|other| part.label.network_of.as_ref() == Some(&other.name)) else {
             break;
@@ -150,6 +157,7 @@ fn addresses<'a>(mut part: &'a FoundPart, all: &'a [FoundPart]) -> Vec<IpAddr> {
     if part.label.is_on_host {
         return vec![Ipv4Addr::LOCALHOST.into()];
     }
+
     let joined = part.inspected.network_settings.networks.as_ref();
     let networks = part.label.networks.iter().filter_map(|name| joined?.get(name));
     let texts = networks.flat_map(|network| [&network.ip_address, &network.ipv6_address]).flatten();
@@ -158,7 +166,8 @@ fn addresses<'a>(mut part: &'a FoundPart, all: &'a [FoundPart]) -> Vec<IpAddr> {
     addresses
 }
 
-fn whole(
+/// Combines the statuses of the parts into that of the app.
+fn combined_status(
     service: ServiceName,
     id: String,
     parts: BTreeMap<PartName, ContainerStatus>,
@@ -169,23 +178,21 @@ fn whole(
     let last_epoch = parts.values().map(|part| part.epoch).max().unwrap_or(0);
     let last_run = || parts.values().filter(|part| part.epoch == last_epoch);
     let worst_code = last_run().filter_map(|part| part.exit_code).max_by_key(|code| *code != 0);
+
+    let error = parts.values().map(|part| &part.error).find(|error| !error.is_empty());
+
     ContainerStatus {
         // One part of an earlier epoch is enough for the app to be stopped.
         epoch: running().map(|part| part.epoch).min().unwrap_or(last_epoch),
         plan_hash: hash_of_parts(parts.iter().map(|(name, part)| (name, part.plan_hash.clone()))),
         running: oldest.is_some(),
         pid: oldest.and_then(|part| part.pid),
-        exit_code: worst_code.filter(|_| oldest.is_none()),
+        exit_code: if oldest.is_none() { worst_code } else { None },
         oom: oldest.is_none() && last_run().any(|part| part.oom),
         started_at: last_run().filter_map(|part| part.started_at.clone()).min(),
         healthy: running().filter_map(|part| part.healthy).min(),
         address: running().find_map(|part| part.address),
-        error: parts
-            .values()
-            .map(|part| &part.error)
-            .find(|error| !error.is_empty())
-            .cloned()
-            .unwrap_or_default(),
+        error: error.cloned().unwrap_or_default(),
         is_cut_off: running().any(|part| part.is_cut_off),
         folders: parts.values().flat_map(|part| part.folders.iter().cloned()).collect(),
         parts,

@@ -16,15 +16,16 @@ use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppSpec, PartName};
 
-/// Docker's, for a container that names none.
-const USUAL_GRACE_S: u64 = 10;
+/// Docker's default grace period, for a container that sets none.
+const DEFAULT_GRACE_S: u64 = 10;
 
-/// Among the epochs of restore tests: there may be networks to remove. No service has such a name.
+/// The file among the epochs of restore tests which says that there may be networks to remove. No service has such a
+/// name.
 const TESTS_MARK: &str = "_apps";
 
 impl Engine {
-    /// Stops every part with its own signal and grace period, after the `pre_stop:` that the declaration gives it. Parts
-    /// that don't depend on each other stop at the same time. Succeeds if nothing runs.
+    /// Stops every part with its own signal and grace period, after the `pre_stop:` that the declaration gives it.
+    /// Parts that don't depend on each other stop at the same time. Succeeds if nothing runs.
     pub async fn stop_app(&self, service: &ServiceName, app: Option<&AppSpec>) -> Result<(), EngineError> {
         if self.stop_parts(service, app, Duration::MAX).await? {
             return Ok(());
@@ -34,7 +35,7 @@ impl Engine {
         self.stop_named(&single.id, service.as_str(), Some(&single), own_grace(&single)).await
     }
 
-    /// The same for one part.
+    /// Like [`Self::stop_app`], but for one part.
     pub async fn stop_part(
         &self,
         service: &ServiceName,
@@ -47,7 +48,7 @@ impl Engine {
         }
     }
 
-    /// Returns whether there are any parts.
+    /// Stops all parts of an app, and returns whether there are any.
     pub(in crate::docker) async fn stop_parts(
         &self,
         service: &ServiceName,
@@ -72,8 +73,10 @@ impl Engine {
         if !inspected.state.running {
             return Ok(());
         }
-        // Its next start is a new one, and no retry.
+
+        // The part's next start is a new one, not a retry.
         self.apps.unanswered_starts.lock().remove(&inspected.id);
+
         let shown = format!("{service}/{}", part.name);
         let grace = own_grace(inspected).min(grace_max);
         if let Some(declared) = app.and_then(|app| app.parts.get(&part.name)) {
@@ -84,6 +87,7 @@ impl Engine {
                 Ok(()) => {}
             }
         }
+
         self.stop_named(&inspected.id, &shown, Some(inspected), grace).await
     }
 
@@ -101,6 +105,7 @@ impl Engine {
         if parts.is_empty() {
             return Ok(());
         }
+
         let all: BTreeSet<PartName> = parts.iter().map(|part| part.name.clone()).collect();
         self.remove_with_sharers(service, &mut parts, all).await?;
         if let Err(e) = remove_app_group(self.app_id(service)).await {
@@ -116,19 +121,21 @@ impl Engine {
         parts: &mut Vec<FoundPart>,
         names: BTreeSet<PartName>,
     ) -> Result<(), EngineError> {
-        let mut gone: Vec<FoundPart> = Vec::new();
+        let mut removed: Vec<FoundPart> = Vec::new();
         while let Some(at) = parts.iter().position(|part| {
             names.contains(&part.name)
-                || gone.iter().any(|owner| part.label.owners.contains(&owner.inspected.id))
+                || removed.iter().any(|owner| part.label.owners.contains(&owner.inspected.id))
         }) {
-            gone.push(parts.swap_remove(at));
+            removed.push(parts.swap_remove(at));
         }
-        let removals = gone.iter().map(|part| (part, self.remove_part(service, part).boxed()));
+
+        let removals = removed.iter().map(|part| (part, self.remove_part(service, part).boxed()));
         let removals: Vec<_> = removals.collect();
         dependents_first(removals).await
     }
 
-    /// Removes a part's container, once its layer is set aside and its log is kept. That of a one-off command is meant to go.
+    /// Removes a part's container, once its layer is set aside and its log is kept. Nothing is kept of a one-off
+    /// command.
     pub(super) async fn remove_part(
         &self,
         service: &ServiceName,
@@ -162,6 +169,7 @@ impl Engine {
         if !self.is_trial || !mark.exists() {
             return Ok(());
         }
+
         for service in self.services().await? {
             self.remove(&service).await?;
         }
@@ -172,35 +180,37 @@ impl Engine {
 
 pub(super) fn own_grace(container: &Inspected) -> Duration {
     let seconds = container.config.stop_timeout.and_then(|seconds| u64::try_from(seconds).ok());
-    Duration::from_secs(seconds.unwrap_or(USUAL_GRACE_S))
+    Duration::from_secs(seconds.unwrap_or(DEFAULT_GRACE_S))
 }
 
-/// Something that is to be done to a part.
+/// A part, and an action on it.
 pub(super) type PartStep<'a> = (&'a FoundPart, BoxFuture<'a, Result<(), EngineError>>);
 
-/// Takes each step once those of the parts that need its part have ended. A refusal holds no other step up, but silence
-/// of the engine ends all.
+/// Runs each step once the steps of the parts that need its part have ended. A refusal holds no other step up, but
+/// a temporary error of the engine ends them all.
 pub(super) async fn dependents_first(mut waiting: Vec<PartStep<'_>>) -> Result<(), EngineError> {
-    let mut left: Vec<&FoundPart> = waiting.iter().map(|(part, _)| *part).collect();
-    let mut begun = FuturesUnordered::new();
+    let mut unfinished: Vec<&FoundPart> = waiting.iter().map(|(part, _)| *part).collect();
+    let mut running = FuturesUnordered::new();
     let mut result = Ok(());
+
     loop {
         let free = waiting
             .iter()
-            .position(|(part, _)| !left.iter().any(|other| other.label.needs.contains(&part.name)));
+            .position(|(part, _)| !unfinished.iter().any(|other| other.label.needs.contains(&part.name)));
         // Containers of different declarations may need each other in a circle.
-        let any = (begun.is_empty() && !waiting.is_empty()).then_some(0);
-        if let Some(at) = free.or(any) {
+        let fallback = (running.is_empty() && !waiting.is_empty()).then_some(0);
+        if let Some(at) = free.or(fallback) {
             let (part, step) = waiting.swap_remove(at);
             let name = part.name.clone();
-            begun.push(async move { (name, step.await) }.boxed());
+            running.push(async move { (name, step.await) }.boxed());
             continue;
         }
-        match begun.next().await {
+
+        match running.next().await {
             None => return result,
             Some((_, Err(e))) if e.is_temporary() => return Err(e),
             Some((name, done)) => {
-                left.retain(|part| part.name != name);
+                unfinished.retain(|part| part.name != name);
                 result = result.and(done);
             }
         }

@@ -85,10 +85,10 @@ fn request(engine: &Engine, plan: &AppPlan, name: &str) -> ContainerCreateBody {
 }
 
 fn found(name: &str, started_at: Option<&str>, running: bool) -> FoundPart {
-    let said = json!({ "Id": name, "State": { "Running": running, "StartedAt": started_at } });
+    let inspection = json!({ "Id": name, "State": { "Running": running, "StartedAt": started_at } });
     FoundPart {
         name: name.into(),
-        inspected: serde_json::from_value(said).unwrap(),
+        inspected: serde_json::from_value(inspection).unwrap(),
         label: PartLabel::default(),
     }
 }
@@ -114,6 +114,7 @@ fn changed_settings_change_only_the_parts_that_mount_them() {
     };
     let changed =
         |other: Vec<String>| hashes("1", "a").iter().zip(&other).map(|(a, b)| a != b).collect::<Vec<_>>();
+
     assert_eq!(changed(hashes("2", "a")), [false, true, false]);
     assert_eq!(changed(hashes("1", "b")), [false, false, true]);
 }
@@ -126,9 +127,11 @@ fn a_built_image_has_a_valid_name_and_serves_the_parts_that_name_it() {
         BuildSpec { context: ".".into(), dockerfile: "Dockerfile".into(), args: BTreeMap::new(), hash };
     part(&mut app, "_My__App.").build = Some(build);
     let name = |app: &AppSpec, part: &str| planned(app).parts[part].container.image.name();
+
     let whole = name(&app, "_My__App.");
     assert!(whole.starts_with("thermidor/mail.my-app:"), "{whole}");
     assert_eq!(name(&app, "worker"), whole);
+
     part(&mut app, "_My__App.").build_target = Some("test".into());
     assert_ne!(name(&app, "worker"), whole);
 }
@@ -160,6 +163,7 @@ fn traefik_finds_the_port_and_the_network_of_a_part() {
     let web = part(&mut app, "web");
     web.inner_ports = vec![8000];
     web.options.labels.insert(label.into(), "project_default".into());
+
     let engine = engine(dir.path());
     let plan = planned(&app);
     let body = serde_json::to_value(request(&engine, &plan, "web")).unwrap();
@@ -175,12 +179,15 @@ fn a_part_gets_what_compose_gives_and_keeps_our_labels_and_logs() {
     web.network = PartNetwork::OfPart("db".into());
     web.options.pid = Some("service:db".into());
     web.options.oom_score_adj = Some(-1000);
-    (web.options.memory_max_bytes, web.options.cpus_max) = (Some(64 << 20), Some(0.5));
+    web.options.memory_max_bytes = Some(64 << 20);
+    web.options.cpus_max = Some(0.5);
     web.options.labels =
         [LABEL_HOME, "thermidor.trial", "own"].map(|name| (name.to_owned(), "x".to_owned())).into();
+
     let body = request(&engine(dir.path()), &planned(&app), "web");
     let host = body.host_config.unwrap();
     let labels = body.labels.unwrap();
+
     assert_eq!((host.cap_drop, host.security_opt, body.hostname), (None, None, None));
     assert_eq!([host.network_mode.as_deref(), host.pid_mode.as_deref()], [Some("container:f00d"); 2]);
     assert_eq!((host.memory, host.nano_cpus), (Some(64 << 20), Some(500_000_000)));
@@ -204,8 +211,10 @@ fn a_restore_test_has_nothing_of_the_radiator() {
         path: "/socket".into(),
         read_only: false,
     });
+
     let plan = planned(&app).for_test_restore();
     assert!(plan.networks.values().all(|network| network.internal));
+
     let body = request(&engine(dir.path()).for_test_restores(), &plan, "hub");
     let host = body.host_config.unwrap();
     assert_eq!((host.privileged, host.pid_mode, host.mounts), (Some(false), None, Some(vec![])));
@@ -221,8 +230,10 @@ fn beside_a_fixed_address_every_part_has_one() {
     let networks = BTreeMap::from([("default".to_owned(), network("10.0.0.0/24"))]);
     let wired =
         |app: &AppSpec, in_hosts| wire(&planned(app), &networks, in_hosts).unwrap().remove("a").unwrap();
+
     assert_eq!(wired(&app, false).endpoints[0].attachment.ipv4_address, None);
     assert_eq!(wired(&app, true).extra_hosts, ["radiator:10.0.0.1", "a:10.0.0.2", "b:10.0.0.3"]);
+
     let fixed = Attachment { ipv4_address: Some([10, 0, 0, 2].into()), ..Attachment::default() };
     part(&mut app, "b").network = PartNetwork::Joined([("default".to_owned(), fixed)].into());
     assert_eq!(wired(&app, false).endpoints[0].attachment.ipv4_address, Some([10, 0, 0, 3].into()));
@@ -247,6 +258,7 @@ fn each_part_has_the_epoch_of_its_own_last_start() {
     let status =
         |db, job| engine.app_status(&mail(), &[found("db", db, true), found("job", job, false)]).unwrap();
     let epochs = |db, job| status(db, job).parts.values().map(|part| part.epoch).collect::<Vec<_>>();
+
     assert_eq!(epochs(Some("1"), None), [0, 0], "nothing is recorded");
     AppEpochs::begin(&engine.epochs, &status(None, None), 7).unwrap();
     assert_eq!(epochs(Some("1"), None), [7, 0]);
@@ -262,6 +274,7 @@ async fn a_part_stops_after_those_that_need_it_even_if_one_is_refused() {
     let mut parts = ["db", "app", "web"].map(|name| found(name, None, true));
     parts[1].label.needs.insert("db".into());
     parts[2].label.needs.insert("app".into());
+
     let stopped = parking_lot::Mutex::new(Vec::<String>::new());
     let mut steps: Vec<PartStep<'_>> = Vec::new();
     for part in &parts {
@@ -272,6 +285,7 @@ async fn a_part_stops_after_those_that_need_it_even_if_one_is_refused() {
         };
         steps.push((part, step.boxed()));
     }
+
     assert_eq!(dependents_first(steps).await.unwrap_err().to_string(), "no");
     assert_eq!(*stopped.lock(), ["web", "app", "db"]);
 }
@@ -279,8 +293,8 @@ async fn a_part_stops_after_those_that_need_it_even_if_one_is_refused() {
 #[test]
 fn a_health_test_is_read_in_all_its_forms() {
     let command = |test: &[&str]| {
-        let said = json!({ "Config": { "Healthcheck": { "Test": test } } });
-        health_test(&serde_json::from_value::<Inspected>(said).unwrap().config)
+        let inspection = json!({ "Config": { "Healthcheck": { "Test": test } } });
+        health_test(&serde_json::from_value::<Inspected>(inspection).unwrap().config)
             .map(|(words, _)| words.join("|"))
     };
     assert_eq!(command(&["CMD", "a", "b"]).as_deref(), Some("a|b"));
@@ -293,6 +307,7 @@ fn volumes_of_an_image_are_kept_unless_the_part_mounts_that_very_path() {
     let mut app = app(&["db"]);
     part(&mut app, "db").mounts.push(in_volume("volumes/db", "/var/db"));
     part(&mut app, "db").options.tmpfs.insert("/run".into(), String::new());
+
     let plan = planned(&app);
     let declared = json!({ "/var/db/": {}, "/var/db/data": {}, "/run": {}, "../logs": {} });
     let binds = image_volumes(&plan, "db", &plan.parts["db"], &declared, &[]);
@@ -305,8 +320,10 @@ fn volumes_from_shares_the_volumes_of_the_others_image() {
     let mut app = app(&["php", "web"]);
     part(&mut app, "web").volumes_from.push(("php".into(), true));
     part(&mut app, "web").mounts.push(in_volume("folder/logs", "/logs"));
+
     let plan = planned(&app);
     assert_eq!(plan.parts["web"].owners().collect::<Vec<_>>(), ["php"]);
+
     let of_php = image_volumes(&plan, "php", &plan.parts["php"], &json!({ "/www": {}, "/logs": {} }), &[]);
     let binds =
         image_volumes(&plan, "web", &plan.parts["web"], &json!({ "/www": {}, "/cache": {} }), &[of_php]);
@@ -322,6 +339,7 @@ fn place_holders_leave_nothing_and_a_start_needs_its_files_and_follows_no_link()
     let site = BindMount { read_only: true, ..bind(root, "folder/site", "/site") };
     let binds = [site, bind(root, "folder/data", "/site/data"), bind(root, "folder/app.conf", "/app.conf")];
     let files = BTreeSet::from([root.join("folder/app.conf")]);
+
     let holders = place_holders(&binds, &files).unwrap();
     assert!(binds.iter().all(|bind| bind.source().exists()));
     remove_holders(&holders).unwrap();
@@ -391,10 +409,11 @@ fn parts_in_a_chain_get_a_network_holder_unless_it_could_be_noticed() {
         part(&mut app, "web").depends_on.insert("db".into(), dependency);
         change(&mut app);
         let plan = planned(&app);
-        let names = Vec::from_iter(app.parts.into_keys().filter(|name| gets_holder(&plan, name)));
+        let names: Vec<_> = app.parts.into_keys().filter(|name| gets_holder(&plan, name)).collect();
         assert_eq!(plan.wants_holder(), !names.is_empty());
         names.join(" ")
     };
+
     assert_eq!(held(|_| {}), "db web");
     assert_eq!(held(|app| part(app, "web").network = PartNetwork::Host), "db");
     assert_eq!(held(|app| part(app, "alone").network = PartNetwork::OfPart("web".into())), "db");

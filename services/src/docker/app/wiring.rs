@@ -10,14 +10,14 @@ use std::net::Ipv4Addr;
 use thermidor_model::spec::{Attachment, PartName, PartNetwork};
 use thermidor_network::Subnet;
 
-/// In `extra_hosts:`, the radiator.
+/// The address in `extra_hosts:` that stands for the radiator.
 const HOST_GATEWAY: &str = "host-gateway";
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct PartWiring {
-    /// Those that lead outside come first.
+    /// The part's endpoints. Those that lead outside come first.
     pub endpoints: Vec<PartEndpoint>,
-    /// `NAME:ADDRESS`
+    /// Entries for `/etc/hosts`, as `NAME:ADDRESS`.
     pub extra_hosts: Vec<String>,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct PartEndpoint {
 }
 
 impl PartEndpoint {
-    /// With a network holder, the name of the container resolves only as an alias.
+    /// The engine's settings for the endpoint. With a network holder, the container's name resolves only as an alias.
     pub(super) fn settings(&self, container_name: Option<&String>) -> EndpointSettings {
         let Attachment { names, ipv4_address, ipv6_address } = &self.attachment;
         let fixed = EndpointIpamConfig {
@@ -47,8 +47,8 @@ impl PartEndpoint {
     }
 }
 
-/// With `in_hosts_file` the parts' names are also written into `/etc/hosts`. Podman's name server is a package of its
-/// own, and with CNI it serves no internal network.
+/// Decides the wiring of all parts. With `in_hosts_file` their names are also written into `/etc/hosts`, because
+/// Podman's name server is a package of its own, and with CNI it serves no internal network.
 pub(super) fn wire(
     plan: &AppPlan,
     networks: &BTreeMap<String, ListedNetwork>,
@@ -57,7 +57,7 @@ pub(super) fn wire(
     wire_in_order(plan, &Vec::from_iter(&plan.parts), networks, in_hosts_file)
 }
 
-/// The same for these parts. They get free addresses in this order.
+/// Like [`wire`], but for these parts. They get free addresses in this order.
 pub(super) fn wire_in_order(
     plan: &AppPlan,
     parts: &[(&PartName, &PartPlan)],
@@ -68,6 +68,7 @@ pub(super) fn wire_in_order(
     ordered.sort_by_key(|(key, _)| {
         plan.networks.get(*key).map(|declared| (declared.internal, &declared.shared))
     });
+
     let mut all = BTreeMap::new();
     for &(name, part) in parts {
         let first = ordered.iter().find(|(key, _)| part.networks().any(|joined| joined == *key));
@@ -77,24 +78,32 @@ pub(super) fn wire_in_order(
             PartWiring { endpoints: Vec::new(), extra_hosts: extra_hosts(part, gateway) },
         );
     }
+
     for (key, network) in ordered {
         let members = members(plan, parts, key, network, in_hosts_file)?;
         let mut hosts = Vec::new();
-        for (_, attachment) in members.iter().filter(|_| in_hosts_file) {
-            let Some(address) = attachment.ipv4_address else { continue };
-            hosts.extend(attachment.names.iter().map(|name| format!("{name}:{address}")));
+        if in_hosts_file {
+            for (_, attachment) in &members {
+                let Some(address) = attachment.ipv4_address else { continue };
+                hosts.extend(attachment.names.iter().map(|name| format!("{name}:{address}")));
+            }
         }
+
         for (name, attachment) in members {
             let wiring = all.entry(name).or_default();
             wiring.extra_hosts.extend(hosts.iter().cloned());
-            let (network, network_id) = (network.name.clone(), network.id.clone());
-            wiring.endpoints.push(PartEndpoint { network, network_id, attachment });
+            wiring.endpoints.push(PartEndpoint {
+                network: network.name.clone(),
+                network_id: network.id.clone(),
+                attachment,
+            });
         }
     }
     Ok(all)
 }
 
-/// Docker takes its default bridge for the radiator, and older versions of Podman don't know the word.
+/// A part's `extra_hosts:`, with [`HOST_GATEWAY`] resolved. Docker would take its default bridge for the radiator,
+/// and older versions of Podman don't know the keyword.
 fn extra_hosts(part: &PartPlan, gateway: Option<Ipv4Addr>) -> Vec<String> {
     let radiator = gateway.unwrap_or(Ipv4Addr::LOCALHOST);
     let entry = |entry: &String| match entry.split_once(':') {
@@ -121,16 +130,19 @@ fn members(
             members.push((name.clone(), Attachment { names, ..attachment.clone() }));
         }
     }
+
     let mut taken: Vec<Ipv4Addr> = members.iter().filter_map(|(_, member)| member.ipv4_address).collect();
     // Only the engine knows which addresses other apps have.
     if plan.shared_name(key).is_some() || (taken.is_empty() && !needs_addresses) {
         return Ok(members);
     }
+
     taken.extend(network.subnets().map(|(_, gateway)| gateway));
     let declared = plan.networks.get(key).into_iter().flat_map(|declared| &declared.subnets);
     let ranges = declared.filter_map(|subnet| Subnet::parse(subnet.ip_range.as_ref()?));
     let ranges = ranges.chain(network.subnets().map(|(subnet, _)| subnet));
     let mut free = ranges.flat_map(Subnet::hosts);
+
     for (_, member) in members.iter_mut().filter(|(_, member)| member.ipv4_address.is_none()) {
         let full =
             || EngineError::Unfit(format!("the subnet of its network {key} is too small for its parts"));

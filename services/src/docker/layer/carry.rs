@@ -1,5 +1,5 @@
-//! Copies the data of a replaced container into the volume that its successor mounts there, before that first starts. So
-//! adding the volume is all that a person has to do.
+//! Copies the data of a replaced container into the volume that its successor mounts there, before the successor first
+//! starts. So adding the volume is all that a person has to do.
 
 use super::set_aside::SetAside;
 use super::tree::{Transfer, entries_below, inside, place};
@@ -21,8 +21,8 @@ pub(in crate::docker) struct Carry {
 }
 
 impl Engine {
-    /// Finds the data that waits for these containers, and records which of their folders are empty and get it. To be
-    /// called before those are filled from the image.
+    /// Finds the data that waits for these containers, and records which of their folders are empty and get it. Call
+    /// this before those folders are filled from the image.
     pub(in crate::docker) async fn begin_carrying(
         &self,
         service: &ServiceName,
@@ -32,7 +32,8 @@ impl Engine {
         if self.is_trial || !rules.keeps(Path::new("/")) {
             return Ok(Vec::new());
         }
-        let mounts = containers.iter().map(|it| Ok((it.part(), planned_mounts(it)?)));
+
+        let mounts = containers.iter().map(|container| Ok((container.part(), planned_mounts(container)?)));
         let mounts = mounts.collect::<Result<Vec<_>, EngineError>>()?;
 
         let folder = self.set_aside_folder().join(service.as_str());
@@ -41,8 +42,11 @@ impl Engine {
             let begin = |aside: SetAside| {
                 let own = mounts.iter().find(|(part, _)| *part == aside.part);
                 // If the service has run elsewhere since, only a person knows whether the files are still wanted.
-                let own = own.filter(|_| aside.epoch >= rules.outdated_before);
-                Carry::begin(aside, own.map(|(_, binds)| binds.clone()).unwrap_or_default())
+                let binds = match own {
+                    Some((_, binds)) if aside.epoch >= rules.outdated_before => binds.clone(),
+                    _ => Vec::new(),
+                };
+                Carry::begin(aside, binds)
             };
             all.into_iter().filter(|aside| aside.awaits_start).map(begin).collect()
         })
@@ -51,7 +55,7 @@ impl Engine {
 }
 
 impl Carry {
-    /// Blocks.
+    /// Records which of the mounts are empty and have data waiting. Blocks.
     fn begin(mut aside: SetAside, binds: Vec<BindMount>) -> Result<Self, EngineError> {
         for bind in binds.iter().filter(|bind| !bind.read_only) {
             let is_below = |file: &String| *file != bind.path && Path::new(file).starts_with(&bind.path);
@@ -59,12 +63,14 @@ impl Carry {
             if !aside.data.iter().any(is_below) || !aside.path_of(&bind.path).is_dir() {
                 continue;
             }
+
             demand_mounted(&aside.service, bind.mountpoint.as_deref())?;
             subpath::create(bind)?;
             if populate_volume::is_empty(&bind.source())? {
                 aside.carried.insert(bind.path.clone());
             }
         }
+
         aside.write().map_err(|e| files("write to", &aside.folder, e))?;
         Ok(Self { aside, binds })
     }
@@ -101,6 +107,7 @@ impl Carry {
             aside.at_ms = unix_ms();
             tracing::info!(service = %aside.service, path = %bind.path, "filled the new volume from the former container");
         }
+
         aside.awaits_start = false;
         aside.write()
     }
@@ -130,6 +137,7 @@ mod tests {
         fs::set_permissions(aside.path_of("/app/data"), fs::Permissions::from_mode(0o750)).unwrap();
         write(&volume.join("own/notes"), "given");
         write(&volume.join("conf"), "given");
+
         let binds = [
             ("/app/data", "data"),
             ("/app/own", "own"),

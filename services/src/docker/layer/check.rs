@@ -17,20 +17,20 @@ use thermidor_model::spec::PartName;
 /// For how many examples in one container a folder is sought.
 const EXAMPLES_MAX: usize = 16;
 
-/// A folder counts as free of the image's files once so many entries in it were looked at.
+/// A folder counts as free of the image's files once this many of its entries were inspected.
 const SEARCHED_MAX: usize = 10_000;
 
-/// How the names of the files begin with which images mark an empty folder for data.
+/// The prefixes of the names of the files with which images mark an empty folder for data.
 const PLACEHOLDERS: [&str; 3] = [".", "index.htm", "README"];
 
 /// Data that a container keeps outside its volumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LooseData {
-    /// `None` for a service.
+    /// The part of an app, or `None` for a service.
     pub part: Option<PartName>,
     /// One of its files.
     pub file: String,
-    /// Where a volume would keep it; `None`: it lies among files of the image.
+    /// The folder at which a volume would keep the data, or `None` if the data lies among files of the image.
     pub folder: Option<String>,
 }
 
@@ -39,7 +39,7 @@ pub struct LooseData {
 pub struct LayerFindings {
     pub data: Vec<LooseData>,
     pub has_started_slowly: bool,
-    /// The service is stopped, and this radiator has never seen it run.
+    /// Whether the service is stopped, and this radiator has never seen it run.
     pub is_unknown: bool,
 }
 
@@ -54,7 +54,7 @@ impl LayerFindings {
 }
 
 impl Engine {
-    /// Looks into the layers of a service's container, or of an app's.
+    /// Inspects the layer of a service's container, or the layers of an app's containers.
     pub async fn check_layers(&self, found: &ContainerStatus) -> Result<LayerFindings, EngineError> {
         let rules = (self.layer_rules)(&found.service);
         let containers = if found.parts.is_empty() { vec![found] } else { found.parts.values().collect() };
@@ -63,8 +63,8 @@ impl Engine {
         let mut has_unknown = false;
 
         for status in containers.into_iter().filter(|status| status.started_at.is_some()) {
-            // Otherwise its record could be written while it is set aside.
-            let alone = self.lock_layer(&status.id).await;
+            // Without the lock, the container's record could be written while its layer is set aside.
+            let layer_lock = self.lock_layer(&status.id).await;
             let Some(container) = self.inspect_alone(&status.id).await? else { continue };
             if !container.has_used_layer() {
                 continue;
@@ -74,7 +74,7 @@ impl Engine {
             let rules = rules.clone();
             let app_runs = found.running;
             let checked = blocking(move || {
-                let _alone = alone;
+                let _layer_lock = layer_lock;
                 check(&file, &container, &rules, app_runs).map_err(|e| files("update", &file, e))
             });
             match checked.await? {
@@ -91,7 +91,8 @@ impl Engine {
     }
 }
 
-/// `None`: it has only run before this radiator kept records. Blocks.
+/// Inspects one layer and updates its record. Returns `None` if the container has only run before this radiator kept
+/// records. Blocks.
 fn check(
     file: &Path,
     container: &Inspected,
@@ -105,20 +106,26 @@ fn check(
 
     let now = unix_ms();
     let mut record = LayerRecord::updated(known, container, now)?;
-    let view = container.running_pid().map(|pid| ContainerView::of(pid, container)).transpose()?.flatten();
+    let view = match container.running_pid() {
+        Some(pid) => ContainerView::of(pid, container)?,
+        None => None,
+    };
     let entries = match (&record.upper, &view) {
         (Some(upper), _) => Some(entries_below(upper, Path::new("/"), &|path| rules.keeps(path))?),
         (None, Some(view)) => Some(view.changed_entries(rules)?),
         (None, None) => None,
     };
+
     let is_job = container.part().is_some_and(|part| rules.jobs.contains(&part));
-    if let Some(entries) = entries.filter(|_| !is_job) {
+    if let Some(entries) = entries
+        && !is_job
+    {
         record.judge(&entries, LayerEntry::changed_ms);
         record.judge_start(&entries, container, now);
     }
 
     let data = loose_data(&record, container.part(), rules, view.as_ref());
-    record.folders = data.iter().map(|one| (one.file.clone(), one.folder.clone())).collect();
+    record.folders = data.iter().map(|loose| (loose.file.clone(), loose.folder.clone())).collect();
     record.write(file)?;
     Ok(Some(LayerFindings { data, has_started_slowly: record.has_started_slowly, is_unknown: false }))
 }
@@ -133,16 +140,17 @@ fn loose_data(
     let mut data: Vec<LooseData> = Vec::new();
     for file in record.data.iter().filter(|file| rules.keeps(Path::new(file))) {
         let path = Path::new(file);
-        let is_covered = data.iter().filter_map(|it| it.folder.as_ref()).any(|it| path.starts_with(it));
+        let is_covered =
+            data.iter().filter_map(|loose| loose.folder.as_ref()).any(|folder| path.starts_with(folder));
         if is_covered || data.len() == EXAMPLES_MAX {
             continue;
         }
 
         let text = |folder: &Path| folder.to_string_lossy().into_owned();
         let folder = match (view, record.folders.get(file)) {
-            (Some(view), _) => folder_to_mount(path, |it| view.has_image_files(it)).map(text),
+            (Some(view), _) => folder_to_mount(path, |candidate| view.has_image_files(candidate)).map(text),
             (None, Some(known)) => known.clone(),
-            (None, None) => folder_to_mount(path, |it| Some(it) != path.parent()).map(text),
+            (None, None) => folder_to_mount(path, |candidate| Some(candidate) != path.parent()).map(text),
         };
         data.push(LooseData { part: part.clone(), file: file.clone(), folder });
     }
@@ -157,7 +165,7 @@ struct ContainerView {
 }
 
 impl ContainerView {
-    /// `None`: it has just ended.
+    /// Returns `None` if the container has just ended.
     fn of(pid: i64, container: &Inspected) -> io::Result<Option<Self>> {
         let mounts = match mountinfo::of_process(pid) {
             // A process that nobody has waited for yet gives the second error.
@@ -173,7 +181,8 @@ impl ContainerView {
         }))
     }
 
-    /// For stores without an overlay, such as btrfs and ZFS. It reads the folders of the whole image.
+    /// Finds the changed entries in a store without an overlay, such as btrfs or ZFS. This reads the folders of the
+    /// whole image.
     fn changed_entries(&self, rules: &LayerRules) -> io::Result<Vec<LayerEntry>> {
         let is_wanted = |path: &Path| rules.keeps(path) && !self.mounts.contains(path);
         let mut entries = entries_below(&self.root, Path::new("/"), &is_wanted)?;
@@ -181,15 +190,19 @@ impl ContainerView {
         Ok(entries)
     }
 
-    /// A folder that can't be read counts as having some, so that no volume is proposed there.
+    /// Whether a folder has files of the image. A folder that can't be read counts as having some, so that no volume is
+    /// proposed there.
     fn has_image_files(&self, folder: &Path) -> bool {
         let is_wanted = |path: &Path| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             !self.mounts.contains(path) && !PLACEHOLDERS.iter().any(|start| name.starts_with(start))
         };
+
         let mut folders = vec![folder.to_owned()];
         let mut searched = 0;
-        while let Some(folder) = folders.pop().filter(|_| searched < SEARCHED_MAX) {
+        while let Some(folder) = folders.pop()
+            && searched < SEARCHED_MAX
+        {
             let Ok(entries) = children(&self.root, &folder, &is_wanted) else { return true };
             // Images give their files to another user when they start, so the time of the last change says nothing.
             if entries.iter().any(|entry| entry.has_content() && entry.modified_ms() < self.created_ms) {
@@ -215,8 +228,9 @@ mod tests {
             ["/app/data/2027/photo", "/app/data/db", "/app/settings", "/srv/new/db"].map(String::from).into();
         record.folders.insert("/app/data/2027/photo".into(), Some("/app/data".into()));
         record.folders.insert("/app/settings".into(), None);
+
         let data = loose_data(&record, None, &LayerRules::default(), None);
-        let folders = Vec::from_iter(data.iter().map(|one| one.folder.as_deref()));
+        let folders: Vec<_> = data.iter().map(|loose| loose.folder.as_deref()).collect();
         assert_eq!(folders, [Some("/app/data"), None, Some("/srv/new")]);
     }
 
@@ -232,9 +246,13 @@ mod tests {
                 File::open(&file).unwrap().set_modified(UNIX_EPOCH).unwrap();
             }
         }
+
         let mounts = [PathBuf::from("/app/data/volume")].into();
         let mut view = ContainerView { root: root.path().into(), mounts, created_ms: 1000 };
-        assert_eq!(["/app", "/app/data"].map(|it| view.has_image_files(Path::new(it))), [true, false]);
+        assert_eq!(
+            ["/app", "/app/data"].map(|folder| view.has_image_files(Path::new(folder))),
+            [true, false]
+        );
 
         let changed = |view: &ContainerView| -> Vec<PathBuf> {
             let entries = view.changed_entries(&LayerRules::default()).unwrap();

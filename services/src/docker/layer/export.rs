@@ -1,5 +1,5 @@
-//! Gets the files of a stopped container from the engine, if its upper folder is not known. The engine copies single paths
-//! only while the container's volumes are there, so the whole container is exported, and read as far as necessary.
+//! Gets the files of a stopped container from the engine, if its upper folder is not known. The engine copies single
+//! paths only while the container's volumes are there, so the whole container is exported and read as far as necessary.
 
 use super::tree::ensure_room;
 use crate::docker::app::seed::{ArchivePieces, PIECES_MAX};
@@ -34,13 +34,16 @@ impl Engine {
         folder: &Path,
     ) -> Result<(), EngineError> {
         let what = format!("read the files of the container {id:.12}");
-        let limit = self.config.limits.image_silence;
+        let timeout = self.config.limits.image_silence;
         let changes: Option<Vec<LayerChange>> =
-            self.get_within(&what, &format!("/containers/{id}/changes"), limit).await?;
-        let kept = changes.into_iter().flatten().filter(|it| it.kind != DELETED && rules.keeps(&it.path));
+            self.get_within(&what, &format!("/containers/{id}/changes"), timeout).await?;
+        let kept = changes
+            .into_iter()
+            .flatten()
+            .filter(|change| change.kind != DELETED && rules.keeps(&change.path));
         let wanted: BTreeSet<PathBuf> = kept.map(|change| change.path).collect();
 
-        let (pieces, coming) = mpsc::channel(PIECES_MAX);
+        let (sender, receiver) = mpsc::channel(PIECES_MAX);
         let client = self.client().await?;
         let has_wanted = !wanted.is_empty();
         let download = async move {
@@ -48,19 +51,20 @@ impl Engine {
                 return Ok(());
             }
             let mut archive = client.export_container(id);
-            while let Some(piece) =
-                self.call(&what, limit, async { archive.next().await.transpose() }).await?
+            while let Some(chunk) =
+                self.call(&what, timeout, async { archive.next().await.transpose() }).await?
             {
-                // The other end has all that it wants, or reports why not.
-                if pieces.send(piece).await.is_err() {
+                // The reader has all that it wants, or it reports its own error.
+                if sender.send(chunk).await.is_err() {
                     break;
                 }
             }
             Ok::<(), EngineError>(())
         };
+
         let to = folder.to_owned();
         let (downloaded, unpacked) =
-            tokio::join!(download, blocking(move || unpack(ArchivePieces::new(coming), wanted, &to)));
+            tokio::join!(download, blocking(move || unpack(ArchivePieces::new(receiver), wanted, &to)));
         downloaded?;
         unpacked.map_err(|e| files("fill", folder, e))
     }
@@ -79,6 +83,7 @@ fn unpack(archive: impl Read, mut wanted: BTreeSet<PathBuf>, folder: &Path) -> i
         if !wanted.remove(&Path::new("/").join(entry.path()?)) {
             continue;
         }
+
         let kind = entry.header().entry_type();
         let has_target = entry.link_name()?.is_some_and(|target| folder.join(target).exists());
         if kind.is_file() || kind.is_dir() || kind.is_symlink() || (kind.is_hard_link() && has_target) {

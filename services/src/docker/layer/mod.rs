@@ -1,7 +1,8 @@
 //! Looks after the files that containers write outside their volumes. [`thermidor_model::layer`] has the rules.
 //!
-//! The files are read from the upper folder of the container's overlay, and nothing is written there. The engine's own list of
-//! changes is only the last resort: it compares the whole image, and meanwhile answers no question about that container.
+//! The files are read from the upper folder of the container's overlay, and nothing is written there. The engine's own
+//! list of changes is only the last resort: it compares the whole image, and meanwhile responds to no request about
+//! that container.
 
 mod carry;
 mod check;
@@ -19,11 +20,11 @@ use std::sync::Arc;
 use thermidor_model::ServiceName;
 use thermidor_model::layer::LayerRules;
 
-/// Gives the rules that the home has for a service at that moment.
+/// A function that returns the rules that the home has for a service at that moment.
 pub(super) type RulesOf = Arc<dyn Fn(&ServiceName) -> LayerRules + Send + Sync>;
 
 impl Engine {
-    /// The same engine, which follows these rules. Without them no layer is outdated.
+    /// Makes the engine follow these rules. Without them no layer is outdated.
     pub fn with_layer_rules(
         self,
         rules: impl Fn(&ServiceName) -> LayerRules + Send + Sync + 'static,
@@ -41,7 +42,7 @@ impl Engine {
 }
 
 impl Inspected {
-    /// Whether it has run, and could write to its layer.
+    /// Whether the container has run, and could write to its layer.
     fn has_used_layer(&self) -> bool {
         self.started_at().is_some() && self.host_config.readonly_rootfs != Some(true)
     }

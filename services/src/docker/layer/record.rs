@@ -15,14 +15,14 @@ use thermidor_model::ServiceName;
 use thermidor_model::layer::{StartWindows, examples_of};
 use thermidor_model::name::UnixMs;
 
-/// What a container writes so soon after it has become ready belongs to its start.
+/// What a container writes within this time after it has become ready belongs to its start.
 const SETTLING_TIME: Duration = Duration::from_secs(120);
 
-/// A start also covers so much time before it, in which one may have failed that nobody has seen.
+/// A start also covers this much time before it, in which an earlier start may have failed unseen.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 
-/// A container counts as ready after this time, also if its health check has no result yet.
-const READY_LIMIT: Duration = Duration::from_secs(600);
+/// A container counts as ready after this time, even if its health check has no result yet.
+const READY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A first start is slow if it takes longer than this, and installs more than [`INSTALLED_MIN_BYTES`].
 const SLOW_START: Duration = Duration::from_secs(60);
@@ -68,7 +68,7 @@ impl Inspected {
         (self.state.running && self.state.pid > 0).then_some(self.state.pid)
     }
 
-    /// Blocks.
+    /// The upper folder of the container's overlay, from the engine or else from the table of its mounts. Blocks.
     fn upper_folder(&self) -> Option<PathBuf> {
         let named = self.graph_driver["Data"]["UpperDir"].as_str().map(PathBuf::from);
         named.or_else(|| {
@@ -81,14 +81,16 @@ impl Inspected {
 }
 
 impl LayerRecord {
-    /// `None`: this container has none yet. One that is damaged is begun again.
+    /// Reads a container's record. Returns `None` if it has none yet, or a damaged one, which is then begun again.
     pub(super) fn read(file: &Path, container: &Inspected) -> io::Result<Option<Self>> {
         let record = read_if_there(file)?.and_then(|bytes| serde_json::from_slice::<Self>(&bytes).ok());
         Ok(record.filter(|record| record.container == container.id))
     }
 
     pub(super) fn write(&self, file: &Path) -> io::Result<()> {
-        file.parent().map_or(Ok(()), make_dir)?;
+        if let Some(folder) = file.parent() {
+            make_dir(folder)?;
+        }
         write_if_changed(file, &serde_json::to_vec(self)?).map(drop)
     }
 
@@ -100,14 +102,13 @@ impl LayerRecord {
         record.upper = upper.filter(|folder| folder.is_absolute() && folder.is_dir());
         let settling_ms = SETTLING_TIME.as_millis() as u64;
 
-        // It may have run for months before this radiator first looks. Its oldest entry then dates its first start.
+        // The container may have run for months before its first check. Its oldest entry then dates its first start.
         if is_new {
             record.starts.add(container.created_ms(), container.created_ms() + settling_ms);
             let top = record.upper.as_deref().map(|upper| children(upper, Path::new("/"), &|_| true));
             let top = top.transpose()?.unwrap_or_default();
-            if let Some(first) =
-                top.iter().filter_map(|entry| entry.about.created().ok()).min().map(unix_ms_of)
-            {
+            let oldest = top.iter().filter_map(|entry| entry.about.created().ok()).min();
+            if let Some(first) = oldest.map(unix_ms_of) {
                 record.starts.add(first, first + settling_ms);
             }
         }
@@ -118,7 +119,7 @@ impl LayerRecord {
         Ok(record)
     }
 
-    /// Takes what is in the layer now. `time_of` says when an entry has changed.
+    /// Updates the examples of data from the entries that the layer has now. `time_of` says when an entry has changed.
     pub(super) fn judge(&mut self, entries: &[LayerEntry], time_of: fn(&LayerEntry) -> UnixMs) {
         let files = || entries.iter().filter(|entry| entry.may_be_data());
         let known = files().filter(|file| self.data.contains(&*file.path.to_string_lossy()));
@@ -126,20 +127,22 @@ impl LayerRecord {
         self.data = examples_of(known.chain(late).map(|file| file.path.as_path()));
     }
 
+    /// Updates whether the container starts slowly, which counts only while its layer is large.
     pub(super) fn judge_start(&mut self, entries: &[LayerEntry], container: &Inspected, now: UnixMs) {
-        let bytes: u64 = entries.iter().filter(|it| it.may_be_data()).map(|it| it.about.len()).sum();
+        let bytes: u64 =
+            entries.iter().filter(|entry| entry.may_be_data()).map(|entry| entry.about.len()).sum();
         let is_slow = starting_for_ms(container, now) > stretched_ms(SLOW_START);
         self.has_started_slowly = (self.has_started_slowly || is_slow) && bytes > INSTALLED_MIN_BYTES;
     }
 }
 
-/// How long it has been waiting for the first result of its health check; 0 if it is not.
+/// How long a container has been waiting for the first result of its health check, or 0 if it is not waiting.
 fn starting_for_ms(container: &Inspected, now: UnixMs) -> u64 {
     let health = container.state.health.as_ref().and_then(|health| health.status.as_deref());
     if !container.state.running || health != Some("starting") {
         return 0;
     }
-    now.saturating_sub(parse_ms(container.started_at())).min(stretched_ms(READY_LIMIT))
+    now.saturating_sub(parse_ms(container.started_at())).min(stretched_ms(READY_TIMEOUT))
 }
 
 #[cfg(test)]

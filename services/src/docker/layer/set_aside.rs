@@ -21,14 +21,15 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::spec::PartName;
 use tokio::sync::OwnedMutexGuard;
 
-/// In the folder of a [`SetAside`]: the container's files, and the record that is written last.
+/// The folder below that of a [`SetAside`] which has the container's files.
 const FILES: &str = "files";
+/// The record in the folder of a [`SetAside`]. It is written last.
 const ABOUT: &str = "about.json";
 
 /// The files of a container that has been removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetAside {
-    /// Deleting it dismisses them.
+    /// The folder with the files and their record. Deleting it dismisses them.
     #[serde(skip)]
     pub folder: PathBuf,
     pub service: ServiceName,
@@ -36,28 +37,36 @@ pub struct SetAside {
     /// The epoch in which the container was last started.
     pub epoch: u64,
     pub at_ms: UnixMs,
-    /// Examples of the data among them. While there are any, only a person deletes the files.
+    /// Examples of the data among the files. While there are any, only a person deletes the files.
     pub data: BTreeSet<String>,
-    /// The service has not started here since, so a new volume may still get the data.
+    /// Whether the service has not started here since, so that a new volume may still get the data.
     pub awaits_start: bool,
-    /// The paths in the container whose new volumes are being filled from it.
+    /// The paths in the container whose new volumes are being filled from these files.
     #[serde(default)]
     pub(super) carried: BTreeSet<String>,
 }
 
 impl SetAside {
-    /// One with no data, of a service's container. It has not been written.
+    /// A record for a service's container that has no data, and has not been written.
     pub fn new(folder: PathBuf, service: ServiceName, epoch: u64) -> Self {
-        let (data, carried) = Default::default();
-        Self { folder, service, part: None, epoch, at_ms: unix_ms(), data, awaits_start: false, carried }
+        Self {
+            folder,
+            service,
+            part: None,
+            epoch,
+            at_ms: unix_ms(),
+            data: BTreeSet::new(),
+            awaits_start: false,
+            carried: BTreeSet::new(),
+        }
     }
 
-    /// Where it has what the container had at this path.
+    /// The path of the copy of what the container had at `path`.
     pub fn path_of(&self, path: &str) -> PathBuf {
         inside(&self.folder.join(FILES), Path::new(path))
     }
 
-    /// `None`: it is not complete.
+    /// Reads the record in a folder. Returns `None` if the copy is not complete.
     fn read(folder: &Path) -> io::Result<Option<Self>> {
         let Some(bytes) = read_if_there(&folder.join(ABOUT))? else { return Ok(None) };
         Ok(Some(Self { folder: folder.to_owned(), ..serde_json::from_slice::<Self>(&bytes)? }))
@@ -67,7 +76,7 @@ impl SetAside {
         write_atomic(&self.folder.join(ABOUT), &serde_json::to_vec(self)?)
     }
 
-    /// All that are in the folder of one service.
+    /// Reads the records of all complete copies in the folder of one service.
     pub(super) fn all_in(folder: &Path) -> io::Result<Vec<Self>> {
         folders_in(folder)?.iter().filter_map(|own| Self::read(own).transpose()).collect()
     }
@@ -78,18 +87,19 @@ fn folders_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl Engine {
-    /// It has a folder for each service.
+    /// The folder in which layers are set aside. It has a folder for each service.
     pub fn set_aside_folder(&self) -> PathBuf {
         self.config.layers.join("set-aside")
     }
 
-    /// Held while a container's layer is read.
+    /// Takes the lock that is held while a container's layer is read.
     pub(super) async fn lock_layer(&self, id: &str) -> OwnedMutexGuard<()> {
         self.apps.lock(format!("layer.{id}")).await
     }
 
-    /// Saves what a stopped container has outside its volumes. Fails only if that may be data, and the container must then
-    /// stay: a full disk should not keep every service from being prepared.
+    /// Saves what a stopped container has outside its volumes. Fails only if that may be data, and the container must
+    /// then stay. Otherwise a failure is only logged, so that a full disk does not keep every service from being
+    /// prepared.
     pub(in crate::docker) async fn set_layer_aside(
         &self,
         service: &ServiceName,
@@ -120,8 +130,8 @@ impl Engine {
                 if e.is_temporary() || record.is_none_or(|record| !record.data.is_empty()) {
                     return Err(e);
                 }
-                let why = thermidor_host::error_chain::chain(&e);
-                tracing::warn!(%service, "what its container has written at its starts is not set aside: {why}");
+                let reason = thermidor_host::error_chain::chain(&e);
+                tracing::warn!(%service, "what its container has written at its starts is not set aside: {reason}");
             }
             Ok(())
         })
@@ -135,9 +145,10 @@ impl Engine {
         container: Inspected,
         rules: LayerRules,
     ) -> Result<(), EngineError> {
-        let alone = self.lock_layer(&container.id).await;
+        let layer_lock = self.lock_layer(&container.id).await;
         let folder = aside.folder.clone();
         let failed = |e: io::Error| files("set files aside in", &folder, e);
+
         let id = container.id.clone();
         let own_folder = folder.clone();
         let own_file = file.clone();
@@ -146,15 +157,18 @@ impl Engine {
             if SetAside::read(&own_folder)?.is_some() {
                 return Ok(None);
             }
-            LayerRecord::updated(LayerRecord::read(&own_file, &container)?, &container, unix_ms()).map(Some)
+            let known = LayerRecord::read(&own_file, &container)?;
+            LayerRecord::updated(known, &container, unix_ms()).map(Some)
         });
         let Some(mut record) = record.await.map_err(failed)? else { return Ok(()) };
+
+        // Without an upper folder, the files have to come from the engine.
         if record.upper.is_none()
             && let Err(e) = self.export_changes(&id, &rules, &folder.join(FILES)).await
         {
             let partial = folder.clone();
             blocking(move || {
-                let _alone = alone;
+                let _layer_lock = layer_lock;
                 discard(&partial);
             })
             .await;
@@ -163,7 +177,7 @@ impl Engine {
 
         // The lock goes with the work, which goes on if the caller gives up.
         let saving = blocking(move || {
-            let _alone = alone;
+            let _layer_lock = layer_lock;
             save(&mut aside, &mut record, &file, &rules)
         });
         saving.await.map_err(failed)
@@ -182,10 +196,11 @@ impl Engine {
         remove_if_there(&file).map(drop).map_err(|e| files("remove", &file, e))
     }
 
-    /// Deletes what has been set aside for long enough, and returns that which has data.
+    /// Deletes the copies that have been set aside for long enough, and returns those that have data.
+    #[deprecated = "tend_set_aside=>maintain_set_aside"]
     pub async fn tend_set_aside(&self) -> Result<Vec<SetAside>, EngineError> {
         let folder = self.set_aside_folder();
-        blocking(move || tend(&folder, unix_ms()).map_err(|e| files("clean up", &folder, e))).await
+        blocking(move || remove_expired(&folder, unix_ms()).map_err(|e| files("clean up", &folder, e))).await
     }
 }
 
@@ -200,23 +215,26 @@ fn save(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &Lay
     fill(aside, record, file, rules).inspect_err(|_| discard(&aside.folder))
 }
 
-/// Without an upper folder, the files have been exported to their place already.
+/// Copies the layer's files and writes their record. Without an upper folder, the files have been exported to their
+/// place already.
 fn fill(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &LayerRules) -> io::Result<()> {
     let copy = aside.folder.join(FILES);
     let upper = record.upper.clone();
     let entries = entries_below(upper.as_ref().unwrap_or(&copy), Path::new("/"), &|path| rules.keeps(path))?;
-    if !aside.part.as_ref().is_some_and(|part| rules.jobs.contains(part)) {
+    let is_job = aside.part.as_ref().is_some_and(|part| rules.jobs.contains(part));
+    if !is_job {
         let time_of: fn(&LayerEntry) -> UnixMs =
             if upper.is_some() { LayerEntry::changed_ms } else { LayerEntry::modified_ms };
         record.judge(&entries, time_of);
     }
+
     let Some(first) = entries.iter().find(|entry| entry.has_content()) else {
         return remove_dir_if_there(&aside.folder).map(drop);
     };
     record.write(file)?;
 
     if let Some(upper) = upper {
-        // An interrupted attempt may have left a part.
+        // An interrupted attempt may have left a partial copy.
         remove_dir_if_there(&copy)?;
         make_dir(&copy)?;
         if !can_link(&inside(&upper, &first.path), &copy)? {
@@ -227,6 +245,7 @@ fn fill(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &Lay
             place(&upper.join(&below), &entry.about, &copy, &below, Transfer::Link)?;
         }
     }
+
     if !record.data.is_empty() {
         rustix::fs::syncfs(File::open(&copy)?)?;
     }
@@ -235,7 +254,8 @@ fn fill(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &Lay
     aside.write()
 }
 
-fn tend(all: &Path, now: UnixMs) -> io::Result<Vec<SetAside>> {
+/// Deletes the copies that have expired, and returns those that have data, oldest first.
+fn remove_expired(all: &Path, now: UnixMs) -> io::Result<Vec<SetAside>> {
     let mut with_data = Vec::new();
     for of_service in folders_in(all)? {
         let mut by_part: BTreeMap<Option<PartName>, Vec<SetAside>> = BTreeMap::new();
@@ -245,13 +265,14 @@ fn tend(all: &Path, now: UnixMs) -> io::Result<Vec<SetAside>> {
                     by_part.entry(aside.part.clone()).or_default().push(aside)
                 }
                 Some(aside) => with_data.push(aside),
-                // Its container stayed, and was removed by other means.
+                // The copy is incomplete: its container stayed, and was removed by other means.
                 None if now.saturating_sub(unix_ms_of(folder.metadata()?.modified()?)) > SET_ASIDE_MS => {
                     remove_dir_if_there(&folder)?;
                 }
                 None => {}
             }
         }
+
         for copies in by_part.values() {
             let expired = expired_copies(&copies.iter().map(|aside| aside.at_ms).collect(), now);
             for aside in copies.iter().filter(|aside| expired.contains(&aside.at_ms)) {
@@ -259,6 +280,7 @@ fn tend(all: &Path, now: UnixMs) -> io::Result<Vec<SetAside>> {
             }
         }
     }
+
     with_data.sort_by_key(|aside| aside.at_ms);
     Ok(with_data)
 }
@@ -277,29 +299,33 @@ mod tests {
             fs::create_dir_all(upper.join(path).parent().unwrap()).unwrap();
             fs::write(upper.join(path), "rows").unwrap();
         }
+
         // No start is on record, so the file is data unless a job has written it.
         let rules = LayerRules { jobs: ["seed".to_owned()].into(), ..LayerRules::default() };
-        let [web, seed] = ["web", "seed"].map(|part| {
+        let save_part = |part: &str| {
             let mut record = LayerRecord::default();
             record.upper = Some(upper.clone());
             let mut aside = SetAside::new(all.join("wiki").join(part), "wiki".parse().unwrap(), 3);
             aside.part = Some(part.into());
             save(&mut aside, &mut record, &dir.path().join("record"), &rules).unwrap();
             aside
-        });
+        };
+        let web = save_part("web");
+        let seed = save_part("seed");
+
         fs::remove_dir_all(&upper).unwrap();
         assert_eq!(Vec::from_iter(&web.data), ["/app/db"]);
         assert_eq!(fs::read_to_string(web.path_of("/app/db.log")).unwrap(), "rows");
         assert!(!web.path_of("/tmp").exists());
 
-        assert_eq!(tend(&all, unix_ms()).unwrap(), std::slice::from_ref(&web));
+        assert_eq!(remove_expired(&all, unix_ms()).unwrap(), std::slice::from_ref(&web));
         assert_eq!(fs::read_to_string(seed.path_of("/app/db")).unwrap(), "rows");
-        assert_eq!(tend(&all, unix_ms() + SET_ASIDE_MS).unwrap(), std::slice::from_ref(&web));
+        assert_eq!(remove_expired(&all, unix_ms() + SET_ASIDE_MS).unwrap(), std::slice::from_ref(&web));
         assert!(!seed.folder.exists());
         assert_eq!(fs::read_to_string(web.path_of("/app/db")).unwrap(), "rows");
 
         fs::remove_dir_all(&web.folder).unwrap();
-        assert!(tend(&all, unix_ms()).unwrap().is_empty());
+        assert!(remove_expired(&all, unix_ms()).unwrap().is_empty());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use thermidor_model::name::UnixMs;
 /// overlayfs marks a file with this if only its owner or mode has changed. Its contents are still in the image.
 const METADATA_ONLY: &str = "trusted.overlay.metacopy";
 
-/// A copy leaves so much of its disk free, for the home's log and the volumes.
+/// A copy leaves this much of its disk free, for the home's log and the volumes.
 const RESERVE_BYTES: u64 = 128 << 20;
 const BLOCK_BYTES: u64 = 4096;
 
@@ -24,6 +24,7 @@ const BLOCK_BYTES: u64 = 4096;
 pub(super) struct LayerEntry {
     /// Its absolute path in the container.
     pub path: PathBuf,
+    #[deprecated = "about=>metadata"]
     pub about: Metadata,
 }
 
@@ -40,7 +41,8 @@ impl LayerEntry {
         self.about.modified().map_or(0, unix_ms_of)
     }
 
-    /// When it was last written or put in its place. A program can't set this time, as `cp -p` does with the other one.
+    /// When the entry was last written or put in its place. A program can't set this time, as `cp -p` does with the
+    /// time of modification.
     pub(super) fn changed_ms(&self) -> UnixMs {
         // An interrupted attempt to set it aside has linked it, which counts as a change.
         if self.about.is_file() && self.about.nlink() > 1 {
@@ -59,7 +61,7 @@ pub(super) fn inside(root: &Path, path: &Path) -> PathBuf {
     root.join(path.strip_prefix("/").unwrap_or(path))
 }
 
-/// `None` if the container has just deleted or replaced it.
+/// Turns the error for a path that the container has just deleted or replaced into `None`.
 fn unless_gone<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
         Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
@@ -67,7 +69,7 @@ fn unless_gone<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// What is directly in a folder and is wanted, sorted.
+/// The wanted entries that are directly in a folder, sorted.
 pub(super) fn children(
     root: &Path,
     folder: &Path,
@@ -80,6 +82,7 @@ pub(super) fn children(
         if !is_wanted(&path) {
             continue;
         }
+
         let Some(about) = unless_gone(found.metadata())? else { continue };
         let is_own_file = about.is_file() && lgetxattr(found.path(), METADATA_ONLY, &mut [0u8; 128]).is_err();
         if is_own_file || about.is_dir() || about.is_symlink() {
@@ -90,7 +93,7 @@ pub(super) fn children(
     Ok(entries)
 }
 
-/// All that is wanted below a folder, each folder before its contents.
+/// All wanted entries below a folder, each folder before its contents.
 pub(super) fn entries_below(
     root: &Path,
     folder: &Path,
@@ -105,7 +108,8 @@ pub(super) fn entries_below(
         }
         next += 1;
     }
-    // Otherwise a container that has ended meanwhile would seem to have nothing.
+
+    // Without this check, a container that has ended meanwhile would seem to have no files.
     fs::metadata(root)?;
     Ok(entries)
 }
@@ -118,6 +122,7 @@ pub(super) fn ensure_room(folder: &Path, sizes: impl IntoIterator<Item = u64>) -
     if needed <= free {
         return Ok(());
     }
+
     let missing = (needed - free).div_ceil(1 << 20);
     Err(io::Error::new(
         io::ErrorKind::StorageFull,
@@ -131,7 +136,8 @@ pub(super) fn can_link(file: &Path, folder: &Path) -> io::Result<bool> {
     if fs::hard_link(file, &link).is_err() {
         return Ok(false);
     }
-    fs::remove_file(link).map(|()| true)
+    fs::remove_file(link)?;
+    Ok(true)
 }
 
 /// How the contents of a file get to its new place.
@@ -142,42 +148,44 @@ pub(super) enum Transfer {
     Copy,
 }
 
-/// Gives `to_root` an entry at `below`, with its owner and mode. Only a folder is merged with what is there.
+/// Creates a copy of `from` at `below` in `to_root`, with the same owner and mode. Only a folder is merged with what is
+/// there.
 pub(super) fn place(
     from: &Path,
-    about: &Metadata,
+    metadata: &Metadata,
     to_root: &Path,
     below: &Path,
     transfer: Transfer,
 ) -> io::Result<()> {
-    let adopt = |file: &File| {
-        fchown(file, Some(about.uid()), Some(about.gid()))?;
-        file.set_permissions(about.permissions())
+    let set_owner_and_mode = |file: &File| {
+        fchown(file, Some(metadata.uid()), Some(metadata.gid()))?;
+        file.set_permissions(metadata.permissions())
     };
     let Some((above, name)) = below.parent().zip(below.file_name()) else {
-        return adopt(&File::from(create_below(to_root, below)?));
+        return set_owner_and_mode(&File::from(create_below(to_root, below)?));
     };
 
     let folder = create_below(to_root, above)?;
     let to = Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name);
     match unless_gone(fs::symlink_metadata(&to))? {
-        Some(there) if there.is_dir() && !about.is_dir() => fs::remove_dir_all(&to)?,
-        Some(there) if !there.is_dir() => fs::remove_file(&to)?,
+        Some(existing) if existing.is_dir() && !metadata.is_dir() => fs::remove_dir_all(&to)?,
+        Some(existing) if !existing.is_dir() => fs::remove_file(&to)?,
         _ => {}
     }
 
-    if about.is_dir() {
-        return adopt(&File::from(create_below(to_root, below)?));
+    if metadata.is_dir() {
+        return set_owner_and_mode(&File::from(create_below(to_root, below)?));
     }
-    if about.is_symlink() {
+    if metadata.is_symlink() {
         symlink(fs::read_link(from)?, &to)?;
-        return lchown(&to, Some(about.uid()), Some(about.gid()));
+        return lchown(&to, Some(metadata.uid()), Some(metadata.gid()));
     }
     if transfer == Transfer::Link && fs::hard_link(from, &to).is_ok() {
         return Ok(());
     }
+
     let mut copy = File::create_new(&to)?;
     io::copy(&mut File::open(from)?, &mut copy)?;
-    adopt(&copy)?;
-    copy.set_modified(about.modified()?)
+    set_owner_and_mode(&copy)?;
+    copy.set_modified(metadata.modified()?)
 }
