@@ -12,8 +12,8 @@ use std::task::{Context, Poll, ready};
 use thermidor_host::error_chain::chain;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The status line and the header fields of an answer may have this many bytes.
-const HEAD_MAX: usize = 64 << 10;
+/// The most bytes that the status line and the header fields of a response may have.
+const HEAD_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
@@ -39,25 +39,26 @@ impl From<hyper::Error> for HttpError {
     }
 }
 
-/// The status of the answer. The body is not read, so it need not end.
+/// Sends the request and returns the status of the response. The body is not read, so it need not end.
 pub async fn status(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Bytes>,
 ) -> Result<StatusCode, HttpError> {
-    exchange(stream, request, |answer| std::future::ready(Ok(answer.status()))).await
+    exchange(stream, request, |response| std::future::ready(Ok(response.status()))).await
 }
 
-/// The whole answer. Reading stops as soon as the body has more than `body_max` bytes.
+/// Sends the request and returns the whole response. Reading stops once the body has more than `body_max` bytes.
+#[deprecated = "answer=>send"]
 pub async fn answer(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Bytes>,
     body_max: usize,
 ) -> Result<Response<Bytes>, HttpError> {
-    exchange(stream, request, |answer| whole(answer, body_max)).await
+    exchange(stream, request, |response| read_whole(response, body_max)).await
 }
 
-async fn whole(answer: Response<Incoming>, body_max: usize) -> Result<Response<Bytes>, HttpError> {
-    let (head, body) = answer.into_parts();
+async fn read_whole(response: Response<Incoming>, body_max: usize) -> Result<Response<Bytes>, HttpError> {
+    let (head, body) = response.into_parts();
     match Limited::new(body, body_max).collect().await {
         Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
         Err(e) if e.is::<LengthLimitError>() => Err(HttpError::TooLong(body_max)),
@@ -65,7 +66,8 @@ async fn whole(answer: Response<Incoming>, body_max: usize) -> Result<Response<B
     }
 }
 
-/// No task is spawned, so the connection is closed when the caller stops waiting.
+/// Sends the request and passes the response to `read`. No task is spawned, so the connection is closed when the
+/// caller stops waiting.
 async fn exchange<T, F: Future<Output = Result<T, HttpError>>>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Bytes>,
@@ -76,25 +78,26 @@ async fn exchange<T, F: Future<Output = Result<T, HttpError>>>(
         .allow_spaces_after_header_name_in_responses(true)
         .allow_obsolete_multiline_headers_in_responses(true)
         .ignore_invalid_headers_in_responses(true)
-        .max_buf_size(HEAD_MAX)
+        .max_buf_size(HEAD_BYTES_MAX)
         .handshake(TokioIo::new(WritesFirst { stream, has_written: false }))
         .await?;
-    let asking = async { read(sender.send_request(request.map(Full::new)).await?).await };
-    let driving = async {
-        // An error that spoils the answer also reaches its reader.
+
+    let request_and_read = async { read(sender.send_request(request.map(Full::new)).await?).await };
+    let drive_connection = async {
+        // An error that spoils the response also reaches its reader.
         if let Err(e) = connection.await {
             tracing::trace!("an HTTP connection has ended: {}", chain(&e));
         }
         std::future::pending().await
     };
     tokio::select! {
-        result = asking => result,
-        never = driving => never,
+        result = request_and_read => result,
+        never = drive_connection => never,
     }
 }
 
-/// A stream that is not read before it is written to. Simple servers answer without waiting for the request, and hyper
-/// refuses an answer that comes first.
+/// A stream that is not read before it is written to. Simple servers respond without waiting for the request, and
+/// hyper refuses a response that comes first.
 struct WritesFirst<S> {
     stream: S,
     has_written: bool,
@@ -134,20 +137,20 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, join, repeat, sink};
 
-    /// The server has sent its answer before it is asked.
+    /// Reads the body from a server that has sent its response before it gets the request.
     async fn body_from(server: impl AsyncRead + Unpin) -> Result<Bytes, HttpError> {
         Ok(answer(join(server, sink()), Request::default(), 100).await?.into_body())
     }
 
     #[tokio::test]
     async fn a_body_ends_with_its_length_its_last_chunk_or_the_connection() {
-        for sent in [
+        for response in [
             "HTTP/1.0 200 OK\r\n\r\nwarm",
             "HTTP/1.0 200\nServer : odd\nno colon\n\nwarm",
             "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nwarmer",
             "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nwarm\r\n0\r\n\r\n",
         ] {
-            assert_eq!(body_from(sent.as_bytes()).await.unwrap(), "warm", "{sent:?}");
+            assert_eq!(body_from(response.as_bytes()).await.unwrap(), "warm", "{response:?}");
         }
     }
 

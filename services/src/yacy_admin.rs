@@ -1,4 +1,4 @@
-//! Asks and steers a running YaCy through its own pages.
+//! Queries and controls a running YaCy through its own pages.
 
 use crate::docker::{Engine, ExecError};
 use crate::http_client::{self, HttpError};
@@ -16,19 +16,21 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::spec::CrawledSite;
 use tokio::net::TcpStream;
 
-/// A crawl is started only after its first page was loaded.
-const ANSWER_MAX: Duration = Duration::from_secs(60);
-/// The viewer has indexed a page within this time, ms.
+/// The timeout is long, because YaCy starts a crawl only after it has loaded the first page.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The viewer has indexed a page within this time.
 const VIEWING_MS: u64 = 300_000;
-const BODY_MAX: usize = 8 << 20;
-/// In letters.
-const REASON_MAX: usize = 240;
+
+const BODY_BYTES_MAX: usize = 8 << 20;
+/// The most characters of a reason that are quoted.
+const REASON_CHARS_MAX: usize = 240;
+
 /// What the names of our crawls' collections begin with. Those of a person's crawls are `user`, or their own.
 const COLLECTION: &str = "thermidor";
-/// The same for pages that YaCy has indexed in passing, as its viewer does.
-const VIEWED: &str = "robot_snippet";
-/// The index also has an entry for each address that could not be loaded.
-const LOADED: &str = "+httpstatus_i:200";
+/// The prefix of the collection of pages that YaCy has indexed in passing, as its viewer does.
+const VIEWED_COLLECTION: &str = "robot_snippet";
+/// Selects the pages that were loaded. The index also has an entry for each address that could not be loaded.
+const LOADED_FILTER: &str = "+httpstatus_i:200";
 
 #[derive(Debug, thiserror::Error)]
 pub enum YacyError {
@@ -40,7 +42,7 @@ pub enum YacyError {
     Http(#[from] HttpError),
     #[error(transparent)]
     Request(#[from] hyper::http::Error),
-    #[error("it has not answered in {} s", ANSWER_MAX.as_secs())]
+    #[error("it has not answered in {} s", REQUEST_TIMEOUT.as_secs())]
     Silent,
     #[error("{page} answers with status {code}")]
     Status { page: String, code: u16 },
@@ -58,11 +60,11 @@ pub struct CrawlerStatus {
 }
 
 impl CrawlerStatus {
-    /// Of the crawls that began at the host of this address.
+    /// Returns the handles of the crawls that began at the host of this address.
     pub fn handles(&self, url: &str) -> Vec<String> {
         let scope = CrawlScope::below(url);
-        let is_its = |host: &str| CrawlScope::below(&format!("http://{host}")).host() == scope.host();
-        self.alive.iter().filter(|(host, _)| is_its(host)).map(|(_, handle)| handle.clone()).collect()
+        let is_same_host = |host: &str| CrawlScope::below(&format!("http://{host}")).host() == scope.host();
+        self.alive.iter().filter(|(host, _)| is_same_host(host)).map(|(_, handle)| handle.clone()).collect()
     }
 }
 
@@ -71,7 +73,7 @@ impl CrawlerStatus {
 pub struct CrawlEntrance {
     /// Where the redirects of the site's address end.
     pub url: String,
-    /// `None` if that is another site or a login.
+    /// What is crawled; `None` if the redirects end at another site or at a login.
     pub scope: Option<CrawlScope>,
 }
 
@@ -88,7 +90,7 @@ pub struct UnwantedPages {
     pub within: BTreeSet<CrawlScope>,
     pub except: BTreeSet<CrawlScope>,
     pub loaded_before_ms: Option<UnixMs>,
-    /// Only what this crawl can have loaded, instead of our collections.
+    /// If set, selects only what this crawl can have loaded, instead of our collections.
     pub unmarked: Option<UnmarkedCrawl>,
 }
 
@@ -100,17 +102,21 @@ impl UnwantedPages {
                 loaded_since(started_ms),
                 depth + 1
             ),
-            None => format!("+collection_sxt:/({COLLECTION}|{VIEWED}).*/"),
+            None => format!("+collection_sxt:/({COLLECTION}|{VIEWED_COLLECTION}).*/"),
         };
+
         let mut clauses = vec![format!("{origin} +{}", any_of(&self.within))];
         clauses.extend(self.except.iter().map(|scope| format!("-sku:/{}/", scope.pattern())));
-        clauses.extend(self.loaded_before_ms.map(|ms| format!("-{}", loaded_since(ms))));
+        if let Some(ms) = self.loaded_before_ms {
+            clauses.push(format!("-{}", loaded_since(ms)));
+        }
         clauses.join(" ")
     }
 }
 
 fn any_of(scopes: &BTreeSet<CrawlScope>) -> String {
-    format!("sku:/({})/", Vec::from_iter(scopes.iter().map(CrawlScope::pattern)).join(")|("))
+    let patterns: Vec<_> = scopes.iter().map(CrawlScope::pattern).collect();
+    format!("sku:/({})/", patterns.join(")|("))
 }
 
 fn loaded_since(ms: UnixMs) -> String {
@@ -127,34 +133,37 @@ fn texts(xml: &str, start: &str, end: char) -> Vec<String> {
     all.map(|text| html_escape::decode_html_entities(text).into_owned()).collect()
 }
 
-/// A reason may quote a stranger's server.
+/// Shortens a reason and removes its control characters, since it may quote a stranger's server.
 fn reason(text: &str) -> String {
     text.trim_end_matches(['$', '/', '.'])
         .chars()
         .filter(|letter| !letter.is_control())
-        .take(REASON_MAX)
+        .take(REASON_CHARS_MAX)
         .collect()
 }
 
-/// `success` is always "true". The answer is filled into a template, so it need not be valid JSON.
-fn refusal(answer: &str) -> Result<Option<String>, YacyError> {
-    let comment = answer.split_once("\"comment\": \"").and_then(|(_, rest)| rest.rsplit_once('"'));
+/// Returns why YaCy has refused to start a crawl, if it has. Only the comment shows that: `success` is always "true".
+/// The response is filled into a template, so it need not be valid JSON.
+fn refusal(response: &str) -> Result<Option<String>, YacyError> {
+    let comment = response.split_once("\"comment\": \"").and_then(|(_, rest)| rest.rsplit_once('"'));
     let comment =
         html_escape::decode_html_entities(comment.ok_or(YacyError::Lacks("comment"))?.0).into_owned();
-    let why = comment.split_once(" Reason: ").map_or(comment.as_str(), |(_, why)| why);
-    Ok((!comment.ends_with("' started.")).then(|| reason(why)))
+    let text = comment.split_once(" Reason: ").map_or(comment.as_str(), |(_, text)| text);
+    Ok((!comment.ends_with("' started.")).then(|| reason(text)))
 }
 
-/// The list has the newest first. Its other categories are about links that were not followed, or not loaded.
+/// Finds why a loaded page in `scope` was rejected. The list has the newest first. Its other categories are about links
+/// that were not followed, or not loaded.
 fn rejection(list: &str, scope: &CrawlScope) -> Option<String> {
     list.rsplit("<tr").find_map(|row| {
         let url = texts(row, "<td><a href=\"", '"').pop()?;
-        let why = texts(row, "<td>FINAL_PROCESS_CONTEXT ", '<').pop()?;
-        scope.contains(&CrawlScope::below(&url)).then(|| reason(&why))
+        let text = texts(row, "<td>FINAL_PROCESS_CONTEXT ", '<').pop()?;
+        scope.contains(&CrawlScope::below(&url)).then(|| reason(&text))
     })
 }
 
-/// YaCy keeps the digest that HTTP's digest login is made from, so no password is needed, whoever has set it.
+/// A client for YaCy's administration pages. YaCy keeps the digest that HTTP's digest login is made from, so no
+/// password is needed, whoever has set it.
 pub struct YacyAdmin {
     pub address: SocketAddr,
     pub user: String,
@@ -173,7 +182,7 @@ fn element<'a>(xml: &'a str, name: &'static str) -> Result<&'a str, YacyError> {
     between(xml, &format!("<{name}>"), &format!("</{name}>")).ok_or(YacyError::Lacks(name))
 }
 
-/// YaCy groups digits as its language does.
+/// Parses a number and ignores its separators, since YaCy groups digits as its language does.
 fn number(text: &str) -> u64 {
     text.chars().filter(char::is_ascii_digit).collect::<String>().parse().unwrap_or(0)
 }
@@ -182,13 +191,14 @@ pub fn form(pairs: &[(&str, &str)]) -> String {
     form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
 }
 
-/// A page that needs no login.
+/// Fetches a page that needs no login.
 pub async fn public_page(address: SocketAddr, page: &str) -> Result<String, YacyError> {
     YacyAdmin { address, user: String::new(), digest: String::new() }.get(page).await
 }
 
 impl YacyAdmin {
-    /// The port that the container was started with counts, since home.yaml may name another by now.
+    /// Reads the login and the port from a service's container. The port that the container was started with counts,
+    /// since home.yaml may name another by now.
     pub async fn of(
         engine: &Engine,
         service: &ServiceName,
@@ -196,7 +206,8 @@ impl YacyAdmin {
     ) -> Result<Self, YacyError> {
         let script = format!("grep ^adminAccount {DATA}/SETTINGS/yacy.conf && echo port=${PORT_VARIABLE}");
         let read = ["sh", "-c", script.as_str()].map(String::from);
-        let settings = engine.run_tool(service, read.to_vec(), ANSWER_MAX).await?;
+        let settings = engine.run_tool(service, read.to_vec(), REQUEST_TIMEOUT).await?;
+
         let value =
             |key| settings.lines().find_map(|line| line.strip_prefix(key)).map(|it| it.trim().to_owned());
         if let Some(port) = value("port=").and_then(|port| port.parse::<u16>().ok()) {
@@ -214,51 +225,65 @@ impl YacyAdmin {
     ) -> Result<Response<Bytes>, YacyError> {
         let method = if form.is_some() { Method::POST } else { Method::GET };
         let mut request = Request::builder().method(method).uri(page).header(HOST, self.address.to_string());
-        let kind = form.map(|_| (CONTENT_TYPE, "application/x-www-form-urlencoded".to_owned()));
-        for (name, value) in kind.into_iter().chain(login.map(|login| (AUTHORIZATION, login))) {
-            request = request.header(name, value);
+        if form.is_some() {
+            request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        }
+        if let Some(login) = login {
+            request = request.header(AUTHORIZATION, login);
         }
         let request = request.body(Bytes::from(form.unwrap_or_default().to_owned()))?;
-        let asked = async {
-            Ok(http_client::answer(TcpStream::connect(self.address).await?, request, BODY_MAX).await?)
+
+        let exchange = async {
+            let stream = TcpStream::connect(self.address).await?;
+            Ok(http_client::answer(stream, request, BODY_BYTES_MAX).await?)
         };
-        tokio::time::timeout(ANSWER_MAX, asked).await.map_err(|_| YacyError::Silent)?
+        tokio::time::timeout(REQUEST_TIMEOUT, exchange).await.map_err(|_| YacyError::Silent)?
     }
 
-    async fn ask(&self, page: &str, form: Option<&str>) -> Result<Response<Bytes>, YacyError> {
-        let mut answer = self.send(page, form, None).await?;
-        let challenge = answer.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
-        if let Some((realm, nonce)) = challenge
-            .filter(|_| answer.status() == StatusCode::UNAUTHORIZED)
-            .and_then(|text| between(text, "realm=\"", "\"").zip(between(text, "nonce=\"", "\"")))
+    /// Requests a page, with a POST if there is a form, and logs in if YaCy demands it.
+    async fn request_page(&self, page: &str, form: Option<&str>) -> Result<Response<Bytes>, YacyError> {
+        let mut response = self.send(page, form, None).await?;
+        let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Some(challenge) = challenge
+            && let Some(realm) = between(challenge, "realm=\"", "\"")
+            && let Some(nonce) = between(challenge, "nonce=\"", "\"")
         {
-            let Self { user, digest, .. } = self;
-            let own = format!("{:016x}", rand::random::<u64>());
-            let of_request = md5_hex(&format!("{}:{page}", if form.is_some() { "POST" } else { "GET" }));
-            let response = md5_hex(&format!("{digest}:{nonce}:00000001:{own}:auth:{of_request}"));
-            let login = format!(
-                "Digest username=\"{user}\", realm=\"{realm}\", nonce=\"{nonce}\", uri=\"{page}\", cnonce=\"{own}\", \
-                 nc=00000001, qop=auth, response=\"{response}\", algorithm=MD5"
-            );
-            answer = self.send(page, form, Some(login)).await?;
+            let method = if form.is_some() { "POST" } else { "GET" };
+            let login = self.digest_login(method, page, realm, nonce);
+            response = self.send(page, form, Some(login)).await?;
         }
+
         let page = page.split('?').next().unwrap_or(page).to_owned();
-        let code = answer.status().as_u16();
-        if code < 400 { Ok(answer) } else { Err(YacyError::Status { page, code }) }
+        let code = response.status().as_u16();
+        if code < 400 { Ok(response) } else { Err(YacyError::Status { page, code }) }
+    }
+
+    /// The value of the `Authorization` header that meets a challenge of HTTP's digest login.
+    fn digest_login(&self, method: &str, page: &str, realm: &str, nonce: &str) -> String {
+        let Self { user, digest, .. } = self;
+        let cnonce = format!("{:016x}", rand::random::<u64>());
+        let request_hash = md5_hex(&format!("{method}:{page}"));
+        let response = md5_hex(&format!("{digest}:{nonce}:00000001:{cnonce}:auth:{request_hash}"));
+        format!(
+            "Digest username=\"{user}\", realm=\"{realm}\", nonce=\"{nonce}\", uri=\"{page}\", cnonce=\"{cnonce}\", \
+ nc=00000001, qop=auth, response=\"{response}\", algorithm=MD5"
+        )
     }
 
     pub async fn get(&self, page: &str) -> Result<String, YacyError> {
-        Ok(String::from_utf8_lossy(self.ask(page, None).await?.body()).into_owned())
+        Ok(String::from_utf8_lossy(self.request_page(page, None).await?.body()).into_owned())
     }
 
-    /// A filter can be too long for an address.
+    /// Sends a form in the body, because a filter can be too long for an address.
     async fn post(&self, page: &str, form: &str) -> Result<String, YacyError> {
-        Ok(String::from_utf8_lossy(self.ask(page, Some(form)).await?.body()).into_owned())
+        Ok(String::from_utf8_lossy(self.request_page(page, Some(form)).await?.body()).into_owned())
     }
 
     pub async fn crawler(&self) -> Result<CrawlerStatus, YacyError> {
         let xml = self.get("/api/status_p.xml").await?;
         let size = |queue| element(&xml, queue).and_then(|queue| element(queue, "size")).map(number);
+
         let crawls = xml
             .split("<crawl>")
             .skip(1)
@@ -274,21 +299,22 @@ impl YacyAdmin {
         })
     }
 
-    /// `None` until another peer has tried to reach it.
+    /// Whether other peers can reach this one; `None` until one has tried.
     pub async fn is_senior(&self) -> Result<Option<bool>, YacyError> {
         let xml = self.get("/Network.xml").await?;
         let kind = element(element(&xml, "your")?, "type")?;
         Ok((kind != "virgin").then_some(kind != "junior"))
     }
 
-    /// Its own crawler, and the one for other peers.
+    /// Pauses or resumes YaCy's own crawler, and the one that works for other peers.
     pub async fn set_paused(&self, is_paused: bool) -> Result<(), YacyError> {
-        let order = if is_paused { "pause" } else { "continue" };
-        self.get(&format!("/Crawler_p.html?{order}=remotecrawler")).await?;
-        self.get(&format!("/Crawler_p.html?{order}=localcrawler")).await.map(drop)
+        let command = if is_paused { "pause" } else { "continue" };
+        self.get(&format!("/Crawler_p.html?{command}=remotecrawler")).await?;
+        self.get(&format!("/Crawler_p.html?{command}=localcrawler")).await.map(drop)
     }
 
-    /// YaCy loads the page, not the daemon, which may reach addresses that the service must not.
+    /// Has YaCy's viewer show a page. The daemon does not load it, since it may reach addresses that the service must
+    /// not.
     /// `getpageinfo_p.xml` would not do: it closes most connections before it reads them.
     async fn view(&self, url: &str, mode: &str) -> Result<String, YacyError> {
         // This page decodes the address twice.
@@ -296,7 +322,8 @@ impl YacyAdmin {
         self.post("/ViewFile.html", &form(&[("url", url.as_str()), ("viewMode", mode)])).await
     }
 
-    /// A crawl has to begin behind the redirects, since YaCy forgets what it has visited only for the first server.
+    /// Follows a site's redirects. A crawl has to begin behind them, since YaCy forgets what it has visited only for
+    /// the first server.
     pub async fn entrance_of(&self, site: &CrawledSite) -> Result<CrawlEntrance, YacyError> {
         let page = self.view(&site.url, "parsed").await?;
         let own = CrawlScope::below(&site.url);
@@ -308,30 +335,32 @@ impl YacyAdmin {
                 scope: CrawlScope::by_name(&site.url).or(Some(own)),
             });
         };
+
         let mut scope = CrawlScope::despite_redirect(&site.url, &url);
         if scope.is_none() && own.may_move_to(&CrawlScope::below(&url)) {
             scope = Some(match CrawlScope::by_name(&url) {
                 Some(named) => named,
-                None => CrawlScope::by_links(
-                    &url,
-                    &texts(&self.view(&url, "links").await?, "<tt><a href=\"", '"'),
-                ),
+                None => {
+                    let links = texts(&self.view(&url, "links").await?, "<tt><a href=\"", '"');
+                    CrawlScope::by_links(&url, &links)
+                }
             });
         }
         Ok(CrawlEntrance { url, scope })
     }
 
-    /// Loads every page again: YaCy follows no link of one that it skips. This also ends a pause, and any other crawl of
-    /// that host. Returns YaCy's reason if it refuses.
+    /// Starts a crawl that loads every page again, since YaCy follows no link of a page that it skips. This also ends a
+    /// pause, and any other crawl of that host. Returns YaCy's reason if it refuses.
     pub async fn start_crawl(
         &self,
         site: &CrawledSite,
         url: &str,
         scope: &CrawlScope,
     ) -> Result<Option<String>, YacyError> {
-        // No failure is noted for an address that is still on this list.
+        // YaCy records no failure for an address that is still on this list.
         self.get("/IndexCreateParserErrors_p.html?clearRejected=1").await?;
-        let order = form(&[
+
+        let fields = form(&[
             ("crawlingstart", "1"),
             ("crawlingMode", "url"),
             ("crawlingURL", url.split('#').next().unwrap_or(url)),
@@ -349,20 +378,18 @@ impl YacyAdmin {
             ("indexText", "on"),
             ("obeyHtmlRobotsNoindex", "on"),
         ]);
-        refusal(&self.post("/Crawler_p.json", &order).await?)
+        refusal(&self.post("/Crawler_p.json", &fields).await?)
     }
 
     pub async fn end_crawl(&self, handle: &str) -> Result<(), YacyError> {
-        let order = form(&[("terminate", "1"), ("handle", handle)]);
-        self.get(&format!("/Crawler_p.html?{order}")).await.map(drop)
+        let fields = form(&[("terminate", "1"), ("handle", handle)]);
+        self.get(&format!("/Crawler_p.html?{fields}")).await.map(drop)
     }
 
     /// Why a page was loaded but not indexed, as with `noindex`. YaCy keeps that only among its last 1,000 rejections.
     pub async fn rejection_in(&self, scope: &CrawlScope) -> Result<Option<String>, YacyError> {
-        Ok(rejection(
-            &self.get("/IndexCreateParserErrors_p.html?moreRejected=1&showRejected=1000").await?,
-            scope,
-        ))
+        let list = self.get("/IndexCreateParserErrors_p.html?moreRejected=1&showRejected=1000").await?;
+        Ok(rejection(&list, scope))
     }
 
     /// Why the crawl's first page was not loaded.
@@ -382,9 +409,10 @@ impl YacyAdmin {
             ("wt", "xml"),
         ]);
         let xml = self.get(&format!("/solr/select?{query}")).await?;
-        // It begins with the name of its category.
+
+        // A reason begins with the name of its category.
         let last = texts(&xml, "<str name=\"failreason_s\">", '<').pop();
-        Ok(last.map(|text| reason(text.split_once(' ').map_or(text.as_str(), |(_, why)| why))))
+        Ok(last.map(|text| reason(text.split_once(' ').map_or(text.as_str(), |(_, rest)| rest))))
     }
 
     async fn count(&self, wanted: &str) -> Result<u64, YacyError> {
@@ -394,27 +422,33 @@ impl YacyAdmin {
     }
 
     pub async fn documents(&self) -> Result<u64, YacyError> {
-        self.count(LOADED).await
+        self.count(LOADED_FILTER).await
     }
 
     pub async fn documents_in(&self, scopes: &BTreeSet<CrawlScope>) -> Result<u64, YacyError> {
-        self.count(&format!("{LOADED} +{}", any_of(scopes))).await
+        self.count(&format!("{LOADED_FILTER} +{}", any_of(scopes))).await
     }
 
     pub async fn indexed_by(&self, site: &CrawledSite, since_ms: UnixMs) -> Result<u64, YacyError> {
-        self.count(&format!("{LOADED} +collection_sxt:{} +{}", collection(site), loaded_since(since_ms)))
-            .await
+        self.count(&format!(
+            "{LOADED_FILTER} +collection_sxt:{} +{}",
+            collection(site),
+            loaded_since(since_ms)
+        ))
+        .await
     }
 
     pub async fn delete(&self, pages: &UnwantedPages) -> Result<(), YacyError> {
         self.delete_all(&pages.query()).await
     }
 
-    /// The viewer indexes a first page even if it is a stranger's, or robots.txt forbids it.
+    /// Deletes what the viewer has indexed. It indexes a first page even if it is a stranger's, or robots.txt forbids
+    /// it.
     pub async fn delete_viewed(&self, page: &CrawlScope, at_ms: UnixMs) -> Result<(), YacyError> {
         let from = loaded_since(at_ms);
         let until = loaded_since(at_ms + VIEWING_MS);
-        let query = format!("+collection_sxt:{VIEWED}* +sku:/{}/ +{from} -{until}", page.pattern());
+        let query =
+            format!("+collection_sxt:{VIEWED_COLLECTION}* +sku:/{}/ +{from} -{until}", page.pattern());
         if self.count(&query).await? > 0 { self.delete_all(&query).await } else { Ok(()) }
     }
 
@@ -424,22 +458,23 @@ impl YacyAdmin {
         self.get("/ContentAnalysis_p.html").await.map(drop)
     }
 
-    /// After this it takes as long as it needs to save its index and its queue. After a signal it takes 30 s at most.
+    /// Tells YaCy to shut down. It then takes as long as it needs to save its index and its queue, whereas after a
+    /// signal it takes 30 s at most.
     pub async fn shut_down(&self) -> Result<(), YacyError> {
         self.submit("/Steering.html", &[("shutdown", "true")]).await
     }
 
-    /// For a form that needs the token of its page.
+    /// Submits a form that needs the token of its page.
     async fn submit(&self, page: &str, fields: &[(&str, &str)]) -> Result<(), YacyError> {
         const TOKEN: &str = "X-YaCy-Transaction-Token";
-        let blank = self.ask(page, None).await?;
+        let blank = self.request_page(page, None).await?;
         let token = blank
             .headers()
             .get(TOKEN)
             .and_then(|value| value.to_str().ok())
             .ok_or(YacyError::Lacks(TOKEN))?;
         let filled = format!("{}&{}", form(fields), form(&[("transactionToken", token)]));
-        self.ask(page, Some(&filled)).await.map(drop)
+        self.request_page(page, Some(&filled)).await.map(drop)
     }
 }
 
@@ -449,12 +484,12 @@ mod tests {
 
     #[test]
     fn only_the_comment_says_whether_a_crawl_has_started() {
-        let said = |end: &str| {
+        let refusal_of = |end: &str| {
             refusal(&format!(r#"{{"success": "true", "comment": "Crawling of 'http://a.lan/' {end}"}}"#))
                 .unwrap()
         };
-        assert_eq!(said("started."), None);
-        assert_eq!(said("failed. Reason: REJECTED '503\x1b'$/").as_deref(), Some("REJECTED '503'"));
+        assert_eq!(refusal_of("started."), None);
+        assert_eq!(refusal_of("failed. Reason: REJECTED '503\x1b'$/").as_deref(), Some("REJECTED '503'"));
     }
 
     #[test]
@@ -480,6 +515,7 @@ mod tests {
             unmarked: None,
         };
         assert_eq!(pages.query(), wanted);
+
         let earlier = UnwantedPages { unmarked: Some(UnmarkedCrawl { started_ms: 0, depth: 3 }), ..pages };
         assert!(
             earlier.query().contains("user +load_date_dt:[1970-01-01T00:00:00Z TO *] -crawldepth_i:[4 TO *]")

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// How a part of a login page's address may end, as in `wp-login.php` and `users/sign_in`.
-const LOGIN_ENDS: [&str; 7] = ["login", "logon", "signin", "sign_in", "sign-in", "auth", "oauth2"];
+const LOGIN_SUFFIXES: [&str; 7] = ["login", "logon", "signin", "sign_in", "sign-in", "auth", "oauth2"];
 
 /// A folder with all below it, as in `example.org:8080/docs`: by HTTP or HTTPS, with or without `www.`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -13,11 +13,12 @@ fn without_query(url: &str) -> &str {
     url.split(['?', '#']).next().unwrap_or(url)
 }
 
-/// In lower case, since YaCy's filters ignore the case.
+/// Decodes percent signs, and returns the text in lower case, since YaCy's filters ignore the case.
 fn decoded(text: &str) -> Vec<u8> {
     percent_encoding::percent_decode_str(text).map(|byte| byte.to_ascii_lowercase()).collect()
 }
 
+/// A pattern that matches a letter in both cases.
 fn in_any_case(letter: char) -> String {
     if letter.is_ascii_lowercase() {
         format!("[{letter}{}]", letter.to_ascii_uppercase())
@@ -26,11 +27,12 @@ fn in_any_case(letter: char) -> String {
     }
 }
 
+/// A pattern that matches the percent encoding of these bytes.
 fn encoded(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("%{byte:02x}").chars().map(in_any_case).collect::<String>()).collect()
 }
 
-/// YaCy keeps a link's spelling, so a sign may come plain or encoded.
+/// A pattern that matches a character, plain or encoded. YaCy keeps a link's spelling, so both may occur.
 fn spellings(letter: char) -> String {
     if letter.is_ascii_alphanumeric() {
         return in_any_case(letter);
@@ -40,7 +42,7 @@ fn spellings(letter: char) -> String {
 }
 
 impl CrawlScope {
-    /// Takes the whole path for a folder.
+    /// The scope in which the whole path of the address is the folder.
     pub fn below(url: &str) -> Self {
         let (scheme, rest) = without_query(url).split_once("://").unwrap_or_default();
         let mut parts = rest.split('/').filter(|part| !part.is_empty());
@@ -50,7 +52,7 @@ impl CrawlScope {
         Self(parts.fold(server.to_owned(), |path, part| path + "/" + part))
     }
 
-    /// Takes what follows the last slash for a page.
+    /// The scope in which what follows the last slash of the address is a page.
     pub fn around(url: &str) -> Self {
         let below = Self::below(url);
         match below.0.rsplit_once('/') {
@@ -59,14 +61,15 @@ impl CrawlScope {
         }
     }
 
-    /// `None` if only the page can tell, as for `/docs` and `/wiki/Main_Page`.
+    /// The scope as far as the address alone shows it; `None` if only the page can, as for `/docs` and
+    /// `/wiki/Main_Page`.
     pub fn by_name(url: &str) -> Option<Self> {
         let is_page = [".html", ".htm", ".php"].into_iter().any(|end| without_query(url).ends_with(end));
         let around = Self::around(url);
         (is_page || around == Self::below(url)).then_some(around)
     }
 
-    /// An address is a page if it has links, and none of them leads below it.
+    /// The scope as the page's links show it. An address is a page if it has links, and none of them leads below it.
     pub fn by_links(url: &str, links: &[String]) -> Self {
         let below = Self::below(url);
         let is_folder = links.is_empty() || links.iter().any(|link| below.contains(&Self::around(link)));
@@ -82,8 +85,9 @@ impl CrawlScope {
     /// Whether a redirect leads to the same site in another place, and not to a stranger or a login.
     pub fn may_move_to(&self, target: &Self) -> bool {
         let is_login = |scope: &Self| {
-            let is_word = |part: &str| part == "sso" || LOGIN_ENDS.iter().any(|end| part.ends_with(end));
-            scope.0.to_ascii_lowercase().split(['/', '.', ';']).any(is_word)
+            let is_login_part =
+                |part: &str| part == "sso" || LOGIN_SUFFIXES.iter().any(|end| part.ends_with(end));
+            scope.0.to_ascii_lowercase().split(['/', '.', ';']).any(is_login_part)
         };
         self.has_in_domain(target) && (is_login(self) || !is_login(target))
     }
@@ -99,7 +103,10 @@ impl CrawlScope {
 
     pub fn host(&self) -> &str {
         let server = self.0.split('/').next().unwrap_or_default();
-        server.rsplit_once(':').filter(|_| !server.ends_with(']')).map_or(server, |(host, _)| host)
+        match server.rsplit_once(':') {
+            Some((host, _)) if !server.ends_with(']') => host,
+            _ => server,
+        }
     }
 
     /// A regular expression that means the same to Java, for the crawler, and to Lucene, for the index.
@@ -108,6 +115,7 @@ impl CrawlScope {
         let server =
             parts.next().unwrap_or_default().replace('.', r"\.").replace('[', r"\[").replace(']', r"\]");
         let mut pattern = format!(r"https?:\/\/(www\.)?{server}");
+
         for part in parts {
             pattern.push_str(r"\/");
             for chunk in decoded(part).utf8_chunks() {

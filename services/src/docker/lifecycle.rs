@@ -18,22 +18,22 @@ use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 
-/// How often the engine is asked for a sign of life while it stops a container.
-const SILENCE_EVERY: Duration = Duration::from_secs(1);
+/// How often the engine is pinged while it stops a container.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a stop checks whether the container's first process has ended.
-const ENDED_EVERY: Duration = Duration::from_millis(10);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long the kernel may take to end what a failed start has left.
+/// How long the kernel may take to end the processes that a failed start has left.
 const LEFTOVER_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A container of this home, running or not, or an app as a whole. An app has the id of its control group, runs while any
-/// part does, and has the pid of the part that has run longest.
+/// A container of this home, running or not, or an app as a whole. An app has the id of its control group, runs while
+/// any part does, and has the pid of the part that has run longest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerStatus {
     pub service: ServiceName,
     pub id: String,
-    /// The epoch in which it was last started; 0: never, or unknown.
+    /// The epoch in which the container was last started; 0 if it never was, or if the epoch is unknown.
     pub epoch: u64,
     /// Hash of the plan it was created from; empty if it must be created again in any case.
     pub plan_hash: String,
@@ -50,9 +50,9 @@ pub struct ContainerStatus {
     pub oom: bool,
     /// Whether it is running without a network, because somebody has stopped its network holder.
     pub is_cut_off: bool,
-    /// When it was last started (RFC 3339); `None`: never.
+    /// When the container was last started (RFC 3339); `None` if it never was.
     pub started_at: Option<String>,
-    /// The result of Docker's health check; `None`: there is none, or no result yet.
+    /// The result of Docker's health check; `None` if there is no check, or no result yet.
     pub healthy: Option<bool>,
     /// Its address on its bridge, while it runs.
     pub address: Option<IpAddr>,
@@ -69,7 +69,7 @@ pub struct ContainerStatus {
 }
 
 impl ContainerStatus {
-    /// One that has never run, and of which nothing else is known.
+    /// Returns the status of a container that has never run, and of which nothing else is known.
     pub fn new(service: ServiceName, id: String) -> Self {
         Self {
             service,
@@ -102,7 +102,7 @@ impl Engine {
         self.start_leased(service, epoch, || true).await
     }
 
-    /// The same under a lease, which is checked last: filling a volume may take minutes.
+    /// Like [`Self::start`], but under a lease. The lease is checked last, because filling a volume may take minutes.
     pub async fn start_leased(
         &self,
         service: &ServiceName,
@@ -110,55 +110,69 @@ impl Engine {
         has_lease: impl FnOnce() -> bool,
     ) -> Result<ContainerStatus, EngineError> {
         let inspected = self.inspect(service).await?.ok_or_else(|| not_prepared(service))?;
-        let found = self.container_status(service.clone(), &inspected);
-        if found.running {
-            if found.epoch == epoch {
-                return Ok(found);
+        let status = self.container_status(service.clone(), &inspected);
+        if status.running {
+            if status.epoch == epoch {
+                return Ok(status);
             }
             return Err(EngineError::OtherEpoch {
                 service: service.to_string(),
-                running: found.epoch,
+                running: status.epoch,
                 wanted: epoch,
             });
         }
-        if self.has_outdated_layer(&found) {
+        if self.has_outdated_layer(&status) {
             return Err(not_prepared(service));
         }
 
         let name = self.container(service);
-        let is_new = found.started_at.is_none() && inspected.host_config.readonly_rootfs != Some(true);
+        let is_new = status.started_at.is_none() && inspected.host_config.readonly_rootfs != Some(true);
         let carries = if is_new { self.begin_carrying(service, &[&inspected]).await? } else { Vec::new() };
-        let mut binds = planned_mounts(&inspected)?;
-        // A volume's root is filled only while it is empty, so before there are folders in it.
-        binds.sort_by_key(|bind| bind.subpath.is_some());
-        for bind in binds {
-            demand_mounted(service, bind.mountpoint.as_deref())?;
-            subpath::create(&bind)?;
-            if bind.seed && populate_volume::is_empty(&bind.source())? {
-                self.seed(&name, HashMap::new(), &inspected, &bind).await?;
-            }
-        }
+        self.populate_mounts(service, &name, &inspected).await?;
         for carry in carries {
             carry.finish().await?;
         }
 
+        // The epoch is durable before the start, so that a restarted daemon knows it.
         let epochs = self.epochs.clone();
         let owner = service.clone();
-        let id = found.id.clone();
+        let id = status.id.clone();
         blocking(move || epochs.write(&owner, &id, epoch)).await?;
+
         let _holder = self.claim_holder(&inspected).await?;
         demand_lease(service, has_lease())?;
         self.start_inspected(&inspected, service.as_str()).await?;
         self.find(service).await?.ok_or_else(|| not_prepared(service))
     }
 
-    /// Asks the engine to start a container. An error calls it `shown`.
+    /// Checks that a container's volumes are mounted, creates the folders in them, and fills empty ones from the image.
+    async fn populate_mounts(
+        &self,
+        service: &ServiceName,
+        name: &str,
+        inspected: &Inspected,
+    ) -> Result<(), EngineError> {
+        let mut binds = planned_mounts(inspected)?;
+        // A volume's root is filled only while it is empty, so before there are folders in it.
+        binds.sort_by_key(|bind| bind.subpath.is_some());
+
+        for bind in binds {
+            demand_mounted(service, bind.mountpoint.as_deref())?;
+            subpath::create(&bind)?;
+            if bind.seed && populate_volume::is_empty(&bind.source())? {
+                self.seed(name, HashMap::new(), inspected, &bind).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts an inspected container. If the start has left processes or lacked a network, marks it as unstartable.
     pub(super) async fn start_inspected(
         &self,
         inspected: &Inspected,
-        shown: &str,
+        display_name: &str,
     ) -> Result<(), EngineError> {
-        let started = self.start_named(&inspected.id, shown).await;
+        let started = self.start_named(&inspected.id, display_name).await;
         if started.as_ref().is_err_and(|e| e.is_leftover_of(&inspected.id)) {
             self.unstartable.lock().insert(inspected.id.clone());
             kill_leftover(&inspected.id).await?;
@@ -168,16 +182,16 @@ impl Engine {
         started
     }
 
-    /// Starts the container of that name. An error calls it `shown`.
-    pub(super) async fn start_named(&self, name: &str, shown: &str) -> Result<(), EngineError> {
+    /// Starts the container of that name. Errors refer to it as `display_name`.
+    pub(super) async fn start_named(&self, name: &str, display_name: &str) -> Result<(), EngineError> {
         let client = self.client().await?;
         let started = client.start_container(name, None::<StartContainerOptions>);
-        self.call(&format!("start {shown}"), self.config.limits.act, started).await.map(drop)
+        self.call(&format!("start {display_name}"), self.config.limits.act, started).await.map(drop)
     }
 
     /// Stops the container, and kills what is left after the grace period. Succeeds if there is none, or if it has
-    /// ended. A container that ignores the signal is killed at once. Fails once the engine leaves a question unanswered
-    /// for [`Limits::ask`](super::Limits::ask), however long the grace period is.
+    /// ended. A container that ignores the signal is killed at once. Fails once the engine does not respond to a query
+    /// within its [time limit](super::Limits), however long the grace period is.
     ///
     /// An app's parts stop in their order, each within the shorter of this grace period and its own.
     pub async fn stop(&self, service: &ServiceName, grace: Duration) -> Result<(), EngineError> {
@@ -193,39 +207,41 @@ impl Engine {
         self.stop_named(&self.container(service), service.as_str(), inspected.as_ref(), grace).await
     }
 
-    /// Stops the container of that name. An error calls it `shown`.
+    /// Stops the container of that name. Errors refer to it as `display_name`.
     ///
     /// The engine's own stop is not used. Its timer would run on during a pause, and Podman lists a container that it
     /// stops as not running, which would mislead the next daemon if this one died meanwhile.
     pub(super) async fn stop_named(
         &self,
         name: &str,
-        shown: &str,
+        display_name: &str,
         inspected: Option<&Inspected>,
         grace: Duration,
     ) -> Result<(), EngineError> {
-        let found = match inspected {
-            Some(found) => Some(found.clone()),
+        let container = match inspected {
+            Some(container) => Some(container.clone()),
             None => self.inspect_alone(name).await?,
         };
-        let Some(found) = found.filter(|found| found.state.running) else { return Ok(()) };
-        let clock = self.clock_of(&found);
-        clock.wait_while_paused().await;
-        found.lift_quota();
+        let Some(container) = container.filter(|container| container.state.running) else { return Ok(()) };
 
-        let what = format!("stop {shown}");
+        let clock = self.clock_of(&container);
+        clock.wait_while_paused().await;
+        container.lift_quota();
+
+        let what = format!("stop {display_name}");
         let limit = self.config.limits.act;
         let signal_then_kill = async {
-            if !found.ignores_sigterm() {
-                self.signal_named(name, &found.stop_signal(), &what).await?;
+            if !container.ignores_sigterm() {
+                self.signal_named(name, &container.stop_signal(), &what).await?;
                 clock.sleep(grace).await;
             }
-            self.kill_named(name, shown).await?;
+            self.kill_named(name, display_name).await?;
             clock.sleep(limit).await;
             Err::<(), _>(EngineError::Slow { what: what.clone(), limit })
         };
+
         tokio::select! {
-            ended = self.wait_until_ended(&found) => ended,
+            ended = self.wait_until_ended(&container) => ended,
             failed = signal_then_kill => failed,
             silence = self.wait_until_silent() => Err(silence),
         }
@@ -237,14 +253,15 @@ impl Engine {
         guarded.map(|(guard_dir, service)| ServiceClock::new(guard_dir, service)).unwrap_or_default()
     }
 
-    /// Returns once the engine says that this run of the container is over.
+    /// Returns once the engine reports that this run of the container is over.
     async fn wait_until_ended(&self, container: &Inspected) -> Result<(), EngineError> {
         let process = format!("/proc/{}", container.state.pid);
         loop {
-            let ask_at = tokio::time::Instant::now() + SILENCE_EVERY;
-            tokio::time::sleep(ENDED_EVERY).await;
-            while Path::new(&process).exists() && tokio::time::Instant::now() < ask_at {
-                tokio::time::sleep(ENDED_EVERY).await;
+            // Watching the process is cheap, so the engine is queried only when it is gone, or after an interval.
+            let inspect_at = tokio::time::Instant::now() + PING_INTERVAL;
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+            while Path::new(&process).exists() && tokio::time::Instant::now() < inspect_at {
+                tokio::time::sleep(EXIT_POLL_INTERVAL).await;
             }
 
             match self.inspect_alone(&container.id).await {
@@ -257,10 +274,10 @@ impl Engine {
         }
     }
 
-    /// Returns once the engine does not answer any longer.
+    /// Pings the engine until it no longer responds, and returns that error.
     async fn wait_until_silent(&self) -> EngineError {
         loop {
-            tokio::time::sleep(SILENCE_EVERY).await;
+            tokio::time::sleep(PING_INTERVAL).await;
             if let Err(e) = self.ping().await
                 && e.is_temporary()
             {
@@ -278,9 +295,9 @@ impl Engine {
         }
     }
 
-    /// Returns whether there is a container of that name. An error calls it `shown`.
-    pub(super) async fn kill_named(&self, name: &str, shown: &str) -> Result<bool, EngineError> {
-        self.signal_named(name, "SIGKILL", &format!("kill {shown}")).await
+    /// Kills the container of that name, and returns whether it exists. Errors refer to it as `display_name`.
+    pub(super) async fn kill_named(&self, name: &str, display_name: &str) -> Result<bool, EngineError> {
+        self.signal_named(name, "SIGKILL", &format!("kill {display_name}")).await
     }
 
     /// Signals the container's first process, unless it has ended. Returns whether there is a container of that name.
@@ -301,42 +318,42 @@ impl Engine {
         self.remove_with(service, true).await
     }
 
-    /// The same unless its image keeps data in volumes of its own, which only this container leads to.
+    /// Like [`Self::remove`], unless the image keeps data in volumes of its own, which only this container leads to.
     pub async fn remove_unless_it_has_data(&self, service: &ServiceName) -> Result<(), EngineError> {
         match self.find(service).await? {
-            Some(found) if found.unkept.is_empty() => self.remove(service).await,
+            Some(status) if status.unkept.is_empty() => self.remove(service).await,
             _ => Ok(()),
         }
     }
 
-    /// The same for a container that another one replaces: data that its image keeps in volumes of its own may be the only
-    /// copy.
+    /// Removes a container that another one replaces. The volumes of its image stay, since they may have the only copy
+    /// of some data.
     pub(super) async fn remove_keeping_data(&self, service: &ServiceName) -> Result<(), EngineError> {
         self.remove_with(service, false).await
     }
 
     async fn remove_with(&self, service: &ServiceName, own_volumes: bool) -> Result<(), EngineError> {
-        if let Some(found) = self.inspect_alone(&self.container(service)).await? {
-            self.set_layer_aside(service, &found, self.epochs.read(service, &found.id)).await?;
-            self.keep_log(service, &found).await;
-            self.remove_with_holder(&found, service.as_str(), own_volumes).await?;
-            self.forget_layer(service, &found)?;
+        if let Some(container) = self.inspect_alone(&self.container(service)).await? {
+            self.set_layer_aside(service, &container, self.epochs.read(service, &container.id)).await?;
+            self.keep_log(service, &container).await;
+            self.remove_with_holder(&container, service.as_str(), own_volumes).await?;
+            self.forget_layer(service, &container)?;
         }
         self.remove_app(service).await?;
         self.epochs.forget(service)
     }
 
-    /// Removes the container of that name, if there is one. An error calls it `shown`.
+    /// Removes the container of that name, if there is one. Errors refer to it as `display_name`.
     pub(super) async fn remove_named(
         &self,
         name: &str,
-        shown: &str,
+        display_name: &str,
         own_volumes: bool,
     ) -> Result<(), EngineError> {
         let client = self.client().await?;
         let options = RemoveContainerOptionsBuilder::default().force(true).v(own_volumes).build();
         let removed = client.remove_container(name, Some(options));
-        match self.call(&format!("remove {shown}"), self.config.limits.act, removed).await {
+        match self.call(&format!("remove {display_name}"), self.config.limits.act, removed).await {
             // The engine is removing it already: for an earlier try, for another process, or because it has ended.
             Err(e) if e.is_status(409) => self.wait_gone(name).await,
             removed => ignore_statuses(removed, &[404]),
@@ -361,11 +378,12 @@ impl Engine {
         let mut all = Vec::new();
         for (service, listed) in self.by_service().await? {
             let is_app = listed.iter().all(|container| container.label(LABEL_PART).is_some());
-            all.extend(if is_app {
+            let status = if is_app {
                 self.listed_app(&service, listed).await?
             } else {
                 self.find_single(&service).await?
-            });
+            };
+            all.extend(status);
         }
         Ok(all)
     }
@@ -383,11 +401,11 @@ impl Engine {
         service: &ServiceName,
     ) -> Result<Option<ContainerStatus>, EngineError> {
         let Some(inspected) = self.inspect(service).await? else { return Ok(None) };
-        let mut found = self.container_status(service.clone(), &inspected);
-        if self.has_outdated_layer(&found) {
-            found.plan_hash.clear();
+        let mut status = self.container_status(service.clone(), &inspected);
+        if self.has_outdated_layer(&status) {
+            status.plan_hash.clear();
         }
-        Ok(Some(found))
+        Ok(Some(status))
     }
 
     pub(super) fn container_status(&self, service: ServiceName, inspected: &Inspected) -> ContainerStatus {
@@ -403,14 +421,16 @@ impl Engine {
         let networks = inspected.network_settings.networks.as_ref();
         let mut addresses =
             networks.into_iter().flat_map(|n| n.values()).filter_map(|n| n.ip_address.as_ref());
+
+        let epoch = self.epochs.read(&service, &id);
+        let plan_hash = match inspected.label(LABEL_PLAN) {
+            Some(hash) if !self.must_be_recreated(inspected) => hash.clone(),
+            _ => String::new(),
+        };
+
         ContainerStatus {
-            epoch: self.epochs.read(&service, &id),
-            plan_hash: inspected
-                .label(LABEL_PLAN)
-                .filter(|_| !inspected.is_outdated() && !self.is_outdated_by_holder(inspected))
-                .filter(|_| !self.unstartable.lock().contains(&id))
-                .cloned()
-                .unwrap_or_default(),
+            epoch,
+            plan_hash,
             image: inspected.image.clone(),
             image_version: inspected.label(LABEL_IMAGE_VERSION).cloned().unwrap_or_default(),
             running,
@@ -419,17 +439,24 @@ impl Engine {
             oom: state.oom_killed,
             started_at,
             healthy,
-            address: addresses.find_map(|text| text.parse().ok()).filter(|_| running),
+            address: if running { addresses.find_map(|text| text.parse().ok()) } else { None },
             error: self.masked(state.error.as_deref().unwrap_or_default()),
             is_cut_off: inspected.is_cut_off,
             unkept: inspected.own_volumes(),
             ..ContainerStatus::new(service, id)
         }
     }
+
+    /// Whether a container must be created again, even if its plan has not changed.
+    fn must_be_recreated(&self, container: &Inspected) -> bool {
+        container.is_outdated()
+            || self.is_outdated_by_holder(container)
+            || self.unstartable.lock().contains(&container.id)
+    }
 }
 
-/// Kills what is in the control group of a container that the engine could not start. The engine does not know of those
-/// processes, and they would keep the volumes mounted.
+/// Kills what is in the control group of a container that the engine could not start. The engine does not know of
+/// those processes, and they would keep the volumes mounted.
 async fn kill_leftover(id: &str) -> Result<(), EngineError> {
     let container = FenceTarget::Container(id.to_owned());
     blocking(move || container.kill(LEFTOVER_KILL_TIMEOUT)).await.map_err(|e| EngineError::Files {
@@ -446,15 +473,20 @@ pub(super) fn planned_mounts(inspected: &Inspected) -> Result<Vec<BindMount>, En
     serde_json::from_str(text).map_err(|e| garbled(e.to_string()))
 }
 
-/// Fails unless something is mounted there.
+/// Fails if there is a `mountpoint` and nothing is mounted at it.
+#[deprecated = "demand_mounted=>require_mounted"]
 pub(super) fn demand_mounted(service: &ServiceName, mountpoint: Option<&Path>) -> Result<(), EngineError> {
     let Some(mountpoint) = mountpoint else { return Ok(()) };
     let mounted = mountinfo::mount_at(mountpoint)
         .map_err(|e| EngineError::Files { what: "can't read the table of mounts".into(), source: e })?;
-    let path = mountpoint.display().to_string();
-    mounted.map(drop).ok_or_else(|| EngineError::NotMounted { service: service.to_string(), path })
+    if mounted.is_none() {
+        let path = mountpoint.display().to_string();
+        return Err(EngineError::NotMounted { service: service.to_string(), path });
+    }
+    Ok(())
 }
 
+#[deprecated = "demand_lease=>require_lease"]
 pub(super) fn demand_lease(service: &ServiceName, is_held: bool) -> Result<(), EngineError> {
     if is_held { Ok(()) } else { Err(EngineError::LeaseEnded { service: service.to_string() }) }
 }
@@ -463,10 +495,10 @@ pub(super) fn not_prepared(service: &impl std::fmt::Display) -> EngineError {
     EngineError::NotPrepared { service: service.to_string() }
 }
 
-/// Treats these error statuses as success, because they mean that it was already done.
-pub(super) fn ignore_statuses(done: Result<(), EngineError>, already: &[u16]) -> Result<(), EngineError> {
-    match done {
-        Err(e) if already.iter().any(|status| e.is_status(*status)) => Ok(()),
-        done => done,
+/// Treats these error statuses as success, because they mean that the work was already done.
+pub(super) fn ignore_statuses(result: Result<(), EngineError>, statuses: &[u16]) -> Result<(), EngineError> {
+    match result {
+        Err(e) if statuses.iter().any(|status| e.is_status(*status)) => Ok(()),
+        result => result,
     }
 }

@@ -1,5 +1,5 @@
-//! A service's log on this radiator, across its containers. The engine deletes a log with its container, which is replaced
-//! at each update and after the service has run elsewhere. So the end of that log is copied to a file first.
+//! A service's log on this radiator, across its containers. The engine deletes a log with its container, which is
+//! replaced at each update and after the service has run elsewhere. So the end of that log is copied to a file first.
 
 use super::epoch_file::files;
 use super::inspect::Inspected;
@@ -25,12 +25,15 @@ use thermidor_model::spec::PartName;
 /// The most lines that are read at once.
 const LOG_LINES_MAX: usize = 50_000;
 
-/// The most that is read of one container. A kept log goes once the newer ones of its service or part have this much.
+/// The most bytes that are read from one container's log. A kept log is deleted once the newer logs of its service or
+/// part are this large.
 const KEPT_BYTES_MAX: u64 = 8 << 20;
 
-/// How long a container's removal waits for a copy of its log. After that only this many last lines are tried.
-const COPY_TIME_MAX: Duration = Duration::from_secs(2);
-const HURRIED_LINES: usize = 1000;
+/// How long a container's removal waits for a copy of its log.
+const COPY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How many last lines are copied in a second attempt, after the first has timed out.
+const FALLBACK_LINES: usize = 1000;
 
 /// How long the log of a former container is kept.
 const KEPT_AGE_MAX: Duration = Duration::from_hours(30 * 24);
@@ -43,9 +46,9 @@ const NS_PER_S: i64 = 1_000_000_000;
 /// A line of a container, with the time that the engine gave it.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct StampedLine {
-    /// Unix time.
+    /// The Unix time at which the line was written.
     pub at_ns: i64,
-    /// `None`: the service has no parts.
+    /// The part that wrote the line; `None` if the service has no parts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part: Option<PartName>,
     pub text: String,
@@ -63,13 +66,13 @@ impl StampedLine {
 /// Which lines of a service's log are wanted.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 pub struct LogFilter {
-    /// Of an app; `None`: all its parts.
+    /// The part of an app whose lines are wanted; `None` for all parts.
     pub part: Option<PartName>,
-    /// Only the last so many lines.
+    /// How many of the last lines are wanted.
     pub tail: usize,
-    /// Only lines after this Unix time.
+    /// Selects the lines after this Unix time.
     pub after_ns: Option<i64>,
-    /// Only lines up to this one.
+    /// Selects the lines up to this Unix time.
     pub until_ns: Option<i64>,
 }
 
@@ -87,7 +90,7 @@ impl LogFilter {
 /// What a radiator has of a service's log.
 #[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct LogHistory {
-    /// Oldest first.
+    /// The lines, oldest first.
     pub lines: Vec<StampedLine>,
     /// Whether earlier lines were wanted, but are more than is read at once.
     pub is_cut: bool,
@@ -115,33 +118,41 @@ struct KeptLog {
 
 impl KeptLog {
     fn file_name(container: &str, part: Option<&PartName>) -> String {
-        part.map_or_else(|| format!("{container}.log"), |part| format!("{container}.{part}.log"))
+        match part {
+            Some(part) => format!("{container}.{part}.log"),
+            None => format!("{container}.log"),
+        }
     }
 
-    /// All in the folder of a service, newest first.
+    /// Lists the logs in the folder of a service, newest first.
     fn all_in(folder: &Path) -> io::Result<Vec<Self>> {
         let mut all = Vec::new();
         for entry in entries_in(folder)? {
             let name = entry.file_name().to_string_lossy().into_owned();
             let Some(stem) = name.strip_suffix(".log") else { continue };
-            let about = match entry.metadata() {
+            let metadata = match entry.metadata() {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-                about => about?,
+                metadata => metadata?,
             };
-            let (container, part) = stem.split_once('.').map_or((stem, None), |(id, part)| (id, Some(part)));
+
+            let (container, part) = match stem.split_once('.') {
+                Some((id, part)) => (id, Some(part)),
+                None => (stem, None),
+            };
             all.push(Self {
                 path: entry.path(),
                 container: container.to_owned(),
                 part: part.map(str::to_owned),
-                bytes: about.len(),
-                kept_at: about.modified()?,
+                bytes: metadata.len(),
+                kept_at: metadata.modified()?,
             });
         }
+
         all.sort_by_key(|log| Reverse(log.kept_at));
         Ok(all)
     }
 
-    /// Its last lines that pass the filter, oldest first.
+    /// Returns the log's last lines that pass the filter, oldest first.
     fn read(&self, filter: &LogFilter) -> io::Result<Vec<StampedLine>> {
         // A reader who follows the log asks twice a second, and has all of this already.
         let after = filter.after_ns.map(|ns| SystemTime::UNIX_EPOCH + Duration::from_nanos(ns.max(0) as u64));
@@ -151,16 +162,15 @@ impl KeptLog {
 
         let text = String::from_utf8_lossy_owned(read_if_there(&self.path)?.unwrap_or_default());
         let newest_first = text.lines().rev().filter_map(|line| StampedLine::parse(line, self.part.as_ref()));
-        let mut lines = Vec::from_iter(
-            newest_first.filter(|line| filter.wants(line)).take(filter.tail.min(LOG_LINES_MAX + 1)),
-        );
+        let count = filter.tail.min(LOG_LINES_MAX + 1);
+        let mut lines: Vec<_> = newest_first.filter(|line| filter.wants(line)).take(count).collect();
         lines.reverse();
         Ok(lines)
     }
 }
 
-/// Those of a service's logs, newest first, that are too old or too much. Each part has a limit of its own, so that a
-/// talkative one does not displace the others.
+/// Returns the logs that are too old or exceed the size limit, from a service's `logs`, which are sorted newest first.
+/// Each part has a limit of its own, so that a verbose part does not displace the others.
 fn expired(logs: &[KeptLog], now: SystemTime) -> Vec<&KeptLog> {
     let mut bytes_by_part: BTreeMap<Option<PartName>, u64> = BTreeMap::new();
     let is_expired = |log: &&KeptLog| {
@@ -179,7 +189,8 @@ fn remove_expired(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The lines of former containers. `present` has the ids of those that the engine still has: a removal may have failed.
+/// Returns the lines of former containers. `present` has the ids of the containers that the engine still has, since a
+/// removal may have failed.
 fn kept_lines(folder: &Path, filter: &LogFilter, present: &[String]) -> io::Result<Vec<StampedLine>> {
     let mut lines = Vec::new();
     for log in KeptLog::all_in(folder)?.iter().rev() {
@@ -196,19 +207,19 @@ impl Engine {
         &self.config.logs
     }
 
-    /// The last lines of a service on this radiator, from its present and former containers. The engine gets `limit` for
-    /// its share.
+    /// Returns the last lines of a service on this radiator, from its present and former containers. `timeout` applies
+    /// to the lines that come from the engine.
     pub async fn log_history(
         &self,
         service: &ServiceName,
         filter: &LogFilter,
-        limit: Duration,
+        timeout: Duration,
     ) -> Result<LogHistory, EngineError> {
         // The engine is asked first: a container that goes meanwhile has its file by then.
         let mut history = LogHistory::default();
         let mut present = Vec::new();
         let read = self.add_present_lines(service, filter, &mut history, &mut present);
-        history.engine_error = within_limit(service, limit, read).await.err().map(|e| e.failure());
+        history.engine_error = with_timeout(service, timeout, read).await.err().map(|e| e.failure());
 
         let folder = self.config.logs.join(service.as_str());
         let filter = filter.clone();
@@ -224,7 +235,7 @@ impl Engine {
         .await
     }
 
-    /// `present` gets the ids of the containers that were read.
+    /// Adds the lines of the service's present containers to `history`, and the ids of those containers to `present`.
     async fn add_present_lines(
         &self,
         service: &ServiceName,
@@ -234,14 +245,17 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let mut containers = Vec::new();
         match self.find(service).await? {
-            Some(found) if found.parts.is_empty() => containers.push((None, found)),
-            Some(app) => containers.extend(app.parts.into_iter().map(|(part, found)| (Some(part), found))),
+            Some(container) if container.parts.is_empty() => containers.push((None, container)),
+            Some(app) => {
+                containers.extend(app.parts.into_iter().map(|(part, container)| (Some(part), container)))
+            }
             None => {}
         }
-        containers.retain(|(part, found)| found.started_at.is_some() && filter.wants_part(part.as_ref()));
+        containers
+            .retain(|(part, container)| container.started_at.is_some() && filter.wants_part(part.as_ref()));
 
-        for (part, found) in containers {
-            let tail = match self.stamped_tail(service, &found.id, filter).await {
+        for (part, container) in containers {
+            let tail = match self.stamped_tail(service, &container.id, filter).await {
                 Err(e) if e.is_status(404) || e.is_status(409) => continue,
                 tail => tail?,
             };
@@ -249,12 +263,13 @@ impl Engine {
             history.lines.extend(parsed.filter(|line| filter.wants(line)));
             history.is_cut |= tail.is_cut;
             history.has_reached_tail |= tail.lines.len() >= filter.tail;
-            present.push(found.id);
+            present.push(container.id);
         }
         Ok(())
     }
 
-    /// No more than one file may hold. The engine filters by whole seconds.
+    /// Reads the end of a container's log, but no more than one kept file may hold. The engine filters by whole
+    /// seconds.
     async fn stamped_tail(
         &self,
         service: &ServiceName,
@@ -265,10 +280,13 @@ impl Engine {
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true).timestamps(true);
         let options = options.since(filter.after_ns.map_or(0, seconds));
         // The engine takes the tail first, and looks at the times only then.
-        let options = match filter.until_ns.filter(|_| filter.tail > LOG_LINES_MAX) {
-            Some(until_ns) => options.until(seconds(until_ns).saturating_add(1)).tail("all").build(),
-            None => options.tail(&filter.tail.to_string()).build(),
+        let options = match filter.until_ns {
+            Some(until_ns) if filter.tail > LOG_LINES_MAX => {
+                options.until(seconds(until_ns).saturating_add(1)).tail("all").build()
+            }
+            _ => options.tail(&filter.tail.to_string()).build(),
         };
+
         let mut stream = std::pin::pin!(self.container_lines(service, container.to_owned(), options).await?);
 
         let mut tail = StampedTail { lines: VecDeque::new(), is_cut: false };
@@ -300,15 +318,11 @@ impl Engine {
     async fn copy_log(&self, service: &ServiceName, container: &Inspected) -> Result<(), EngineError> {
         let read = async |tail| {
             let filter = LogFilter { part: None, tail, after_ns: None, until_ns: None };
-            within_limit(
-                service,
-                stretched(COPY_TIME_MAX),
-                self.stamped_tail(service, &container.id, &filter),
-            )
-            .await
+            let tail = self.stamped_tail(service, &container.id, &filter);
+            with_timeout(service, stretched(COPY_TIMEOUT), tail).await
         };
         let StampedTail { lines, .. } = match read(LOG_LINES_MAX).await {
-            Err(EngineError::Slow { .. }) => read(HURRIED_LINES).await?,
+            Err(EngineError::Slow { .. }) => read(FALLBACK_LINES).await?,
             tail => tail?,
         };
         if lines.is_empty() {
@@ -319,34 +333,37 @@ impl Engine {
         let file = folder.join(KeptLog::file_name(&container.id, container.label(LABEL_PART)));
         let write = move || {
             let text: String = lines.iter().flat_map(|line| [line.as_str(), "\n"]).collect();
-            let written = make_dir(&folder).and_then(|()| write_volatile(&file, text.as_bytes()));
-            written.and_then(|()| remove_expired(&folder)).map_err(|e| files("write", &file, e))
+            let failed = |e| files("write", &file, e);
+            make_dir(&folder).map_err(failed)?;
+            write_volatile(&file, text.as_bytes()).map_err(failed)?;
+            remove_expired(&folder).map_err(failed)
         };
         blocking(write).await
     }
 
-    /// Deletes the logs that have been kept for long enough, and those of services that are not among these.
+    /// Deletes the logs that have been kept for long enough, and all logs of services that are not in `services`.
     pub async fn expire_logs(&self, services: BTreeSet<ServiceName>) -> Result<(), EngineError> {
-        let all = self.config.logs.clone();
-        blocking(move || expire(&all, &services).map_err(|e| files("clean up", &all, e))).await
+        let logs_folder = self.config.logs.clone();
+        blocking(move || expire(&logs_folder, &services).map_err(|e| files("clean up", &logs_folder, e)))
+            .await
     }
 }
 
-async fn within_limit<T>(
+async fn with_timeout<T>(
     service: &ServiceName,
-    limit: Duration,
+    timeout: Duration,
     read: impl Future<Output = Result<T, EngineError>>,
 ) -> Result<T, EngineError> {
-    let slow = |_| EngineError::Slow { what: format!("read the log of {service}"), limit };
-    tokio::time::timeout(limit, read).await.map_err(slow)?
+    let slow = |_| EngineError::Slow { what: format!("read the log of {service}"), limit: timeout };
+    tokio::time::timeout(timeout, read).await.map_err(slow)?
 }
 
-fn expire(all: &Path, services: &BTreeSet<ServiceName>) -> io::Result<()> {
-    for name in names_in(all)? {
+fn expire(logs_folder: &Path, services: &BTreeSet<ServiceName>) -> io::Result<()> {
+    for name in names_in(logs_folder)? {
         if services.contains(name.as_str()) {
-            remove_expired(&all.join(name))?;
+            remove_expired(&logs_folder.join(name))?;
         } else {
-            remove_dir_if_there(&all.join(name))?;
+            remove_dir_if_there(&logs_folder.join(name))?;
         }
     }
     Ok(())
@@ -376,6 +393,7 @@ mod tests {
             ("db", 1, 29, false),
             ("db", 1, 31, true),
         ];
+
         let logs = table.map(|(part, mib, days, _): (&str, u64, u64, bool)| KeptLog {
             path: PathBuf::new(),
             container: days.to_string(),
@@ -383,6 +401,7 @@ mod tests {
             bytes: mib << 20,
             kept_at: now - Duration::from_hours(days * 24),
         });
+
         let gone = expired(&logs, now);
         for (log, (.., expected)) in logs.iter().zip(table) {
             assert_eq!(gone.iter().any(|it| it.container == log.container), expected, "{log:?}");
@@ -398,10 +417,12 @@ mod tests {
             let text = format!("1970-01-01T00:00:01Z {part} one\n1970-01-01T00:00:02Z {part} two\n1970-01-");
             fs::write(wiki.join(KeptLog::file_name(id, Some(&part.to_owned()))), text).unwrap();
         }
+
         let texts = |part: Option<&str>, tail, after_ns, present: &[String]| {
             let filter = LogFilter { part: part.map(str::to_owned), tail, after_ns, until_ns: None };
             Vec::from_iter(kept_lines(&wiki, &filter, present).unwrap().into_iter().map(|line| line.text))
         };
+
         assert_eq!(texts(Some("web.1"), 9, None, &[]), ["web.1 one", "web.1 two"]);
         assert_eq!(texts(Some("db"), 1, None, &[]), ["db two"]);
         assert_eq!(texts(None, 9, Some(NS_PER_S), &["a".into()]), ["db two"]);

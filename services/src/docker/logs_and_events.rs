@@ -2,13 +2,14 @@
 
 use super::{Engine, EngineError, LABEL_HOME, LABEL_SERVICE};
 use bollard::container::LogOutput;
+use bollard::models::EventMessage;
 use bollard::query_parameters::{EventsOptionsBuilder, LogsOptions, LogsOptionsBuilder};
 use bytes::BytesMut;
 use futures::{Stream, StreamExt, stream};
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
 
-/// A piece of a container's output, usually a line.
+/// A chunk of a container's output, usually a line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLine {
     /// Whether it was written to standard error.
@@ -26,18 +27,37 @@ pub struct ContainerEvent {
     pub exit_code: Option<i64>,
 }
 
+impl ContainerEvent {
+    /// Converts an event of the engine, with Docker's names for Podman's actions. Returns `None` if it names no
+    /// service.
+    fn from_message(event: EventMessage) -> Option<Self> {
+        let mut attributes = event.actor?.attributes?;
+        let service = ServiceName::new(attributes.remove(LABEL_SERVICE)?).ok()?;
+        let code = attributes.get("exitCode").or_else(|| attributes.get("containerExitCode"));
+        let exit_code = code.and_then(|code| code.parse().ok());
+
+        let action = match event.action? {
+            died if died == "died" => "die".to_owned(),
+            removed if removed == "remove" => "destroy".to_owned(),
+            action => action,
+        };
+        Some(Self { service, action, exit_code })
+    }
+}
+
 /// The requested events: Docker's names, and for two of them also Podman's.
 const EVENTS: [&str; 9] =
     ["start", "die", "died", "oom", "kill", "stop", "destroy", "remove", "health_status"];
 
-/// The log of a container with a terminal arrives in pieces of any length. This cuts them at the ends of lines.
+/// Cuts a log at the ends of lines. The log of a container with a terminal arrives in chunks of any length.
 pub(super) fn in_lines<E>(
-    pieces: impl Stream<Item = Result<LogOutput, E>>,
+    chunks: impl Stream<Item = Result<LogOutput, E>>,
 ) -> impl Stream<Item = Result<LogOutput, E>> {
     let mut rest = BytesMut::new();
-    pieces.map(Some).chain(stream::iter([None])).flat_map(move |piece| {
+    // A last `None` marks the end of the log, where an unfinished line is passed on too.
+    chunks.map(Some).chain(stream::iter([None])).flat_map(move |chunk| {
         let mut lines = Vec::new();
-        match piece {
+        match chunk {
             Some(Ok(LogOutput::Console { message })) => {
                 for part in message.split_inclusive(|byte| *byte == b'\n') {
                     rest.extend_from_slice(part);
@@ -55,7 +75,7 @@ pub(super) fn in_lines<E>(
 }
 
 impl Engine {
-    /// A container's output: the last `tail` lines (`None`: all), and with `follow` also all later ones.
+    /// Streams a container's last `tail` lines (all if `None`), and with `follow` also all later ones.
     pub async fn logs(
         &self,
         service: &ServiceName,
@@ -78,6 +98,7 @@ impl Engine {
         let client = self.client().await?;
         let what = format!("read the log of {service}");
         let lines = in_lines(client.logs(&name, Some(options)));
+
         Ok(lines.map(move |line| match line {
             Ok(out) => {
                 let stderr = matches!(out, LogOutput::StdErr { .. });
@@ -107,28 +128,19 @@ impl Engine {
         since_s: u64,
     ) -> Result<impl Stream<Item = Result<ContainerEvent, EngineError>> + Send + use<>, EngineError> {
         let client = self.client().await?;
-        let of = |words: &[&str]| words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>();
+        let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
+
         // Health checks cause `exec_*` events every few seconds, so only useful events are requested.
         let filters = HashMap::from([
             ("label", vec![format!("{LABEL_HOME}={}", self.config.home)]),
-            ("type", of(&["container"])),
-            ("event", of(&EVENTS)),
+            ("type", owned(&["container"])),
+            ("event", owned(&EVENTS)),
         ]);
         let options = EventsOptionsBuilder::default().since(&since_s.to_string()).filters(&filters).build();
+
         Ok(client.events(Some(options)).filter_map(|event| async move {
             match event {
-                Ok(event) => {
-                    let mut attributes = event.actor?.attributes?;
-                    let service = ServiceName::new(attributes.remove(LABEL_SERVICE)?).ok()?;
-                    let code = attributes.get("exitCode").or_else(|| attributes.get("containerExitCode"));
-                    let exit_code = code.and_then(|code| code.parse().ok());
-                    let action = match event.action? {
-                        died if died == "died" => "die".to_owned(),
-                        removed if removed == "remove" => "destroy".to_owned(),
-                        action => action,
-                    };
-                    Some(Ok(ContainerEvent { service, action, exit_code }))
-                }
+                Ok(event) => ContainerEvent::from_message(event).map(Ok),
                 Err(e) => Some(Err(EngineError::from_bollard("report events", e))),
             }
         }))
@@ -142,8 +154,8 @@ mod tests {
     #[tokio::test]
     async fn the_log_of_a_terminal_is_cut_into_lines() {
         let console = |text: &'static str| Ok::<_, ()>(LogOutput::Console { message: text.into() });
-        let pieces = stream::iter(["one\r\ntw", "o\r\nthree\r\n", "four"].map(console));
-        let lines: Vec<_> = in_lines(pieces).collect().await;
+        let chunks = stream::iter(["one\r\ntw", "o\r\nthree\r\n", "four"].map(console));
+        let lines: Vec<_> = in_lines(chunks).collect().await;
         assert_eq!(lines, ["one\r\n", "two\r\n", "three\r\n", "four"].map(console));
     }
 }

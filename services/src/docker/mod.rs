@@ -73,48 +73,54 @@ use thermidor_host::slowness;
 use thermidor_model::spec::ValueMask;
 use tokio::sync::Mutex;
 
-/// Label: the home that a container belongs to, and where radiators share an engine also the radiator.
+/// The label with the home that a container belongs to, and where radiators share an engine also the radiator.
 pub const LABEL_HOME: &str = "thermidor.home";
+/// The label with the name of a container's service.
 pub const LABEL_SERVICE: &str = "thermidor.service";
-/// Label: which part of its app a container is.
+/// The label that says which part of its app a container is.
 pub const LABEL_PART: &str = "thermidor.part";
-/// Label: a restore test, and of which home. It replaces the labels by which services are found.
+
+/// The label that marks a restore test and names its home. It replaces the labels by which services are found.
 pub const LABEL_TEST_RESTORE: &str = "thermidor.trial";
-/// Label: the app of a restore test.
+/// The label with the app of a restore test.
 const LABEL_TESTED_APP: &str = "thermidor.trial-app";
-/// Label: [`ContainerSpec::hash`].
+
+/// The label with [`ContainerSpec::hash`].
 pub const LABEL_PLAN: &str = "thermidor.plan";
-/// Label: whether it was created with the engine's init. An earlier version always did that and set no such label.
+/// The label that says whether a container has the engine's init. An earlier version always used it, and set no label.
 const LABEL_INIT: &str = "thermidor.init";
-/// Label: whether it took over volumes that its image declares from the container before it. Earlier versions set none.
+/// The label that says whether a container took over the volumes that its image declares from its predecessor. Earlier
+/// versions set none.
 const LABEL_INHERITS: &str = "thermidor.inherits";
-/// Label: the version of the image for which it was created; empty if none was agreed.
+/// The label with the version of the image for which a container was created; empty if none was agreed.
 const LABEL_IMAGE_VERSION: &str = "thermidor.image-version";
-/// Label: the ids of its own networks, separated by commas; none on the default bridge.
+/// The label with the ids of a container's own networks, separated by commas. There are none on the default bridge.
 const LABEL_NETWORK: &str = "thermidor.network";
-/// Label: the mounts as JSON, read again at a start.
+/// The label with a container's mounts as JSON, which are read again at a start.
 const LABEL_MOUNTS: &str = "thermidor.mounts";
 
 /// The version of a recipe's image that stands for the image from before an upgrade. It is never built.
 pub const PREVIOUS_IMAGE: &str = "previous";
 
-/// What the names of restore tests' containers begin with; that of no service's container does.
+/// The prefix of the names of restore tests' containers. No service's container has it.
 const TRIAL_PREFIX: &str = "thermidor-trial";
 
-/// The limit inside the client library; the shorter ones below are those that matter.
-const CLIENT_LIMIT_S: u64 = 24 * 3600;
+/// The timeout inside the client library. The shorter timeouts in [`Limits`] are those that matter.
+const CLIENT_TIMEOUT_S: u64 = 24 * 3600;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Time limits by kind of call.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
+    #[deprecated = "ask=>query"]
     pub ask: Duration,
-    /// Creating, starting, killing and removing; for a stop, the time on top of its grace period.
+    /// The limit for creating, starting, killing and removing; for a stop, the time on top of its grace period.
+    #[deprecated = "act=>action"]
     pub act: Duration,
-    /// Building or pulling an image, in total.
+    /// The limit for building or pulling an image, in total.
     pub image: Duration,
-    /// Longest silence within a build or pull.
+    /// The longest silence within a build or pull.
     pub image_silence: Duration,
 }
 
@@ -143,11 +149,11 @@ pub struct EngineConfig {
     pub layers: PathBuf,
     /// The folder, in the daemon's data, with the logs of former containers.
     pub logs: PathBuf,
-    /// The run folder of the guard, which pauses containers; `None`: no guard watches them.
+    /// The run folder of the guard, which pauses containers; `None` if no guard watches them.
     pub guard_dir: Option<PathBuf>,
-    /// The network for builds (`host` where containers cannot reach the internet); `None`: the engine's default.
+    /// The network for builds (`host` where containers cannot reach the internet); `None` for the engine's default.
     pub build_network: Option<String>,
-    /// The parent control group for containers; `None`: the engine's default, and for apps the root.
+    /// The parent control group for containers. `None` means the engine's default, and for apps the root.
     pub cgroup_parent: Option<String>,
     /// The folder of Docker's settings, which has the logins at registries.
     pub docker_settings: PathBuf,
@@ -157,7 +163,7 @@ pub struct EngineConfig {
 }
 
 impl EngineConfig {
-    /// The usual socket and limits.
+    /// Returns a configuration with the usual socket and limits, whose folders are in `data`.
     pub fn new(home: impl Into<String>, data: &Path) -> Self {
         Self {
             socket: usual_socket(),
@@ -170,7 +176,7 @@ impl EngineConfig {
             cgroup_parent: std::env::var("THERMIDOR_CGROUP_PARENT").ok().filter(|parent| !parent.is_empty()),
             docker_settings: registries::settings_folder(),
             has_network_holders: !std::env::var("THERMIDOR_NO_NETWORK_HOLDERS")
-                .is_ok_and(|it| !it.is_empty()),
+                .is_ok_and(|value| !value.is_empty()),
             limits: Limits::default(),
         }
     }
@@ -183,7 +189,7 @@ pub struct Engine {
     epochs: Epochs,
     client: Arc<parking_lot::Mutex<Option<Docker>>>,
     building: Arc<Mutex<()>>,
-    /// One for each image that is being fetched, by its name.
+    /// A lock for each image that is being fetched, by the image's name.
     image_locks: Arc<parking_lot::Mutex<HashMap<String, Arc<Mutex<()>>>>>,
     /// Held while a subnet is chosen or networks are removed.
     networking: Arc<Mutex<()>>,
@@ -193,10 +199,10 @@ pub struct Engine {
     registries: Arc<Registries>,
     /// Digests that images on this machine are known to have, by the images' ids.
     digests: Arc<parking_lot::Mutex<HashMap<String, String>>>,
-    /// By the images' ids.
+    /// What is known about images, by their ids.
     images: Arc<parking_lot::Mutex<HashMap<String, Arc<image_facts::ImageFacts>>>>,
     apps: Arc<AppMemory>,
-    /// Whether its apps are those of restore tests.
+    /// Whether this client handles the apps of restore tests instead of the real ones.
     is_trial: bool,
     mask: Arc<dyn Fn() -> Arc<ValueMask> + Send + Sync>,
     layer_rules: layer::RulesOf,
@@ -217,6 +223,7 @@ impl Engine {
             unstartable: Arc::default(),
             holders: Arc::default(),
             registries,
+
             digests: Arc::default(),
             images: Arc::default(),
             apps: Arc::default(),
@@ -261,44 +268,46 @@ impl Engine {
         HashMap::from([(home, self.config.home.clone()), (name, service.to_string())])
     }
 
-    /// The client, after agreeing with the engine on an API version (1.41 or newer).
+    /// Returns the client. The first call agrees with the engine on an API version (1.41 or newer).
     async fn client(&self) -> Result<Docker, EngineError> {
         if let Some(client) = &*self.client.lock() {
             return Ok(client.clone());
         }
+
         // Several callers may get here at once; each waits for its own limit, not for another's.
         let what = "ask for its version";
         let path = self.config.socket.to_string_lossy().into_owned();
-        let raw = Docker::connect_with_unix(&path, CLIENT_LIMIT_S, API_DEFAULT_VERSION)
+        let raw = Docker::connect_with_unix(&path, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION)
             .map_err(|e| EngineError::from_bollard(what, e))?;
         let client = self.call(what, self.config.limits.ask, raw.negotiate_version()).await?;
         *self.client.lock() = Some(client.clone());
         Ok(client)
     }
 
-    /// Agrees on a version again after this error: another version of the engine may have taken its place.
+    /// Drops the client if the error suggests that the engine was replaced, so that the API version is agreed again.
     fn reset_client_after(&self, error: &EngineError) {
         if matches!(error, EngineError::Gone { .. }) || error.is_status(400) {
             *self.client.lock() = None;
         }
     }
 
-    /// Waits for an answer, but no longer than `limit`.
+    /// Waits for the engine's response, but no longer than `limit`.
     async fn call<T>(
         &self,
         what: &str,
         limit: Duration,
-        answer: impl Future<Output = Result<T, bollard::errors::Error>>,
+        response: impl Future<Output = Result<T, bollard::errors::Error>>,
     ) -> Result<T, EngineError> {
-        match tokio::time::timeout(limit, answer).await {
+        match tokio::time::timeout(limit, response).await {
             Err(_) => Err(EngineError::Slow { what: what.to_owned(), limit }),
-            Ok(answer) => answer
+            Ok(response) => response
                 .map_err(|e| self.masked_error(EngineError::from_bollard(what, e)))
                 .inspect_err(|e| self.reset_client_after(e)),
         }
     }
 
     /// [`Self::call`] for a request that lists or inspects containers.
+    #[deprecated = "ask_about_containers=>query_containers"]
     async fn ask_about_containers<T, F: Future<Output = Result<T, bollard::errors::Error>>>(
         &self,
         what: &str,
@@ -313,8 +322,9 @@ impl Engine {
         Self { mask: Arc::new(mask), ..self }
     }
 
-    /// The engine repeats what it was given, such as the password among a mount's options, and so do builds and health
-    /// tests. Their words end in `status`, in events and in mail, so they are masked as they arrive.
+    /// Hides secrets in a text from the engine. The engine repeats what it was given, such as the password among a
+    /// mount's options, and so do builds and health tests. Their messages end in `status`, in events and in mail, so
+    /// they are masked as they arrive.
     fn masked(&self, text: &str) -> String {
         if text.is_empty() { String::new() } else { (self.mask)().apply(text) }
     }
@@ -330,19 +340,19 @@ impl Engine {
     }
 }
 
-/// Repeats a request that the engine has refused only because of what it was doing at that moment: while its error
-/// `is_passing`. After `limit` it returns that error.
+/// Repeats a request while its error `is_transient`, that is, while the engine refuses it only because of what it is
+/// doing at that moment. Returns that error once `limit` has passed.
 async fn retry_while<T, F: Future<Output = Result<T, EngineError>>>(
-    is_passing: fn(&EngineError) -> bool,
+    is_transient: fn(&EngineError) -> bool,
     limit: Duration,
     request: impl Fn() -> F,
 ) -> Result<T, EngineError> {
-    let began = Instant::now();
+    let started_at = Instant::now();
     loop {
         match request().await {
-            Err(e) if is_passing(&e) && began.elapsed() < limit => {}
-            answer => return answer,
+            Err(e) if is_transient(&e) && started_at.elapsed() < limit => {}
+            response => return response,
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

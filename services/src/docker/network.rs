@@ -18,9 +18,9 @@ const OPTION_BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const OPTION_MTU: &str = "com.docker.network.driver.mtu";
 const OPTION_NO_ADDRESS: &str = "com.docker.network.bridge.inhibit_ipv4";
 
-const PODMANS_CREATE: &str = "/v4.0.0/libpod/networks/create";
+const PODMAN_CREATE_PATH: &str = "/v4.0.0/libpod/networks/create";
 
-const LIST_TRIES: u32 = 3;
+const LIST_ATTEMPTS: u32 = 3;
 
 /// A network as the engine lists it.
 #[derive(Debug, Default, Deserialize)]
@@ -38,17 +38,22 @@ impl ListedNetwork {
         self.labels.as_ref()?.get(name)
     }
 
-    /// The service of this home that it was created for.
+    /// The service of this home for which the network was created.
     fn service(&self, home: &str) -> Option<ServiceName> {
-        self.label(LABEL_HOME).filter(|of| *of == home)?;
+        self.label(LABEL_HOME).filter(|owner| *owner == home)?;
         ServiceName::new(self.label(LABEL_SERVICE)?.clone()).ok()
     }
 
-    /// A subnet of IPv6 counts only if it is written alike.
+    /// Whether one of the network's subnets overlaps `subnet`. A subnet of IPv6 counts only if it is written alike.
     pub(super) fn overlaps(&self, subnet: &str) -> bool {
         match Subnet::parse(subnet) {
             Some(wanted) => self.subnets().any(|(used, _)| used.overlaps(wanted)),
-            None => self.addresses.config.iter().flatten().any(|it| it.subnet.eq_ignore_ascii_case(subnet)),
+            None => self
+                .addresses
+                .config
+                .iter()
+                .flatten()
+                .any(|listed| listed.subnet.eq_ignore_ascii_case(subnet)),
         }
     }
 
@@ -75,11 +80,12 @@ pub(super) struct ListedSubnet {
     pub gateway: Option<String>,
 }
 
+/// A network that is to be created.
 #[derive(Default)]
 pub(super) struct NewNetwork {
     pub name: String,
     pub bridge: String,
-    /// With all its subnets.
+    /// The network's settings, with all its subnets.
     pub settings: AppNetwork,
     /// Whether Podman puts a name server on port 53 of the bridge. A firewall of the radiator may block that port, and
     /// another program may have it. Docker's is inside of each container.
@@ -97,9 +103,15 @@ impl NewNetwork {
             ip_range: subnet.ip_range.clone(),
             ..Default::default()
         });
+
         let mut options = HashMap::from([(OPTION_BRIDGE_NAME.to_owned(), self.bridge.clone())]);
-        options.extend(self.settings.mtu.map(|mtu| (OPTION_MTU.to_owned(), mtu.to_string())));
-        options.extend(self.is_sealed.then(|| (OPTION_NO_ADDRESS.to_owned(), "true".to_owned())));
+        if let Some(mtu) = self.settings.mtu {
+            options.insert(OPTION_MTU.to_owned(), mtu.to_string());
+        }
+        if self.is_sealed {
+            options.insert(OPTION_NO_ADDRESS.to_owned(), "true".to_owned());
+        }
+
         NetworkCreateRequest {
             name: self.name.clone(),
             driver: Some("bridge".into()),
@@ -117,8 +129,12 @@ impl NewNetwork {
             Some(gateway) if !self.is_sealed => json!({ "subnet": subnet.subnet, "gateway": gateway }),
             _ => json!({ "subnet": subnet.subnet }),
         });
+
         let mut options = HashMap::from([("isolate", "true".to_owned())]);
-        options.extend(self.settings.mtu.map(|mtu| ("mtu", mtu.to_string())));
+        if let Some(mtu) = self.settings.mtu {
+            options.insert("mtu", mtu.to_string());
+        }
+
         json!({
             "name": self.name,
             "driver": "bridge",
@@ -143,7 +159,8 @@ pub(super) fn routes() -> Result<Vec<KernelRoute>, EngineError> {
         .map_err(|source| EngineError::Files { what: "can't read the table of routes".into(), source })
 }
 
-/// Podman's networks have a route only while a container runs.
+/// Returns the subnets of all networks and routes. Routes alone are not enough, since Podman's networks have a route
+/// only while a container runs.
 pub(super) fn used_subnets(networks: &[ListedNetwork], routes: &[KernelRoute]) -> Vec<Subnet> {
     let listed = networks.iter().flat_map(ListedNetwork::subnets).map(|(subnet, _)| subnet);
     listed.chain(routes.iter().map(|route| route.to)).collect()
@@ -163,12 +180,13 @@ impl Engine {
         let _one_at_a_time = self.networking.lock().await;
         let name = self.container(service);
         let mut all = self.networks().await?;
-        if let Some(at) = all.iter().position(|network| network.name == name) {
-            return Ok(all.swap_remove(at));
+        if let Some(index) = all.iter().position(|network| network.name == name) {
+            return Ok(all.swap_remove(index));
         }
+
         let wanted = self.new_network(service, &all)?;
-        self.create_network(&wanted, self.is_podman().await?, format!("create the network of {service}"))
-            .await
+        let is_podman = self.is_podman().await?;
+        self.create_network(&wanted, is_podman, format!("create the network of {service}")).await
     }
 
     pub(super) async fn create_network(
@@ -179,19 +197,19 @@ impl Engine {
     ) -> Result<ListedNetwork, EngineError> {
         let client = self.client().await?;
         let created = if is_podman {
-            self.post::<IgnoredAny>(&what, PODMANS_CREATE, &wanted.for_podman()).await.map(drop)
+            self.post::<IgnoredAny>(&what, PODMAN_CREATE_PATH, &wanted.for_podman()).await.map(drop)
         } else {
-            self.call(&what, self.config.limits.act, client.create_network(wanted.for_docker()))
-                .await
-                .map(drop)
+            let request = client.create_network(wanted.for_docker());
+            self.call(&what, self.config.limits.act, request).await.map(drop)
         };
+
         // The list decides: an earlier request that took too long may have created it.
-        match self.networks().await?.into_iter().find(|network| network.name == wanted.name) {
-            Some(network) => Ok(network),
-            None => {
-                Err(created.err().unwrap_or(EngineError::Garbled { what, why: "it is not listed".into() }))
-            }
+        let listed = self.networks().await?.into_iter().find(|network| network.name == wanted.name);
+        if let Some(network) = listed {
+            return Ok(network);
         }
+        created?;
+        Err(EngineError::Garbled { what, why: "it is not listed".into() })
     }
 
     pub async fn is_podman(&self) -> Result<bool, EngineError> {
@@ -208,6 +226,7 @@ impl Engine {
         let bridge = self.bridge(service);
         let subnet = free_subnet(&bridge, &used)
             .ok_or_else(|| EngineError::NoSubnet { service: service.to_string() })?;
+
         Ok(NewNetwork {
             name: self.container(service),
             bridge,
@@ -217,25 +236,26 @@ impl Engine {
         })
     }
 
-    /// Connects the container with that id to further networks. An error calls it `shown`.
+    /// Connects the container with that id to further networks. Errors refer to it as `display_name`.
     pub(super) async fn join_networks(
         &self,
         id: &str,
-        shown: &str,
+        display_name: &str,
         networks: &[(String, EndpointSettings)],
     ) -> Result<(), EngineError> {
         let client = self.client().await?;
         for (network, settings) in networks {
             let request =
                 NetworkConnectRequest { container: id.to_owned(), endpoint_config: Some(settings.clone()) };
-            let what = format!("connect {shown} to {network}");
+            let what = format!("connect {display_name} to {network}");
             self.call(&what, self.config.limits.act, client.connect_network(network, request)).await?;
         }
         Ok(())
     }
 
-    /// Has a container created again if its network is gone: `docker network prune` removes those of standbys, and the
-    /// engine takes no other of the same name for it.
+    /// Marks a container to be created again if its network is gone. `docker network prune` removes the networks of
+    /// standbys, and the engine does not accept another network of the same name instead.
+    #[deprecated = "note_lost_network=>mark_if_network_lost"]
     pub(super) async fn note_lost_network(&self, container: &Inspected) -> Result<(), EngineError> {
         let Some(networks) = container.label(LABEL_NETWORK) else { return Ok(()) };
         for network in networks.split(',') {
@@ -243,13 +263,14 @@ impl Engine {
                 Err(e) if e.is_status(404) => {
                     self.unstartable.lock().insert(container.id.clone());
                 }
-                found => found.map(drop)?,
+                Err(e) => return Err(e),
+                Ok(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Removes the networks of this home, except those of these services and of services that have a container.
+    /// Removes the networks of this home, except those of the `kept` services and of services that have a container.
     pub async fn remove_networks_except(&self, kept: &BTreeSet<ServiceName>) -> Result<(), EngineError> {
         let _one_at_a_time = self.networking.lock().await;
         let with_container = self.services().await?;
@@ -273,7 +294,7 @@ impl Engine {
     pub(super) async fn networks(&self) -> Result<Vec<ListedNetwork>, EngineError> {
         let list = || self.get::<Vec<ListedNetwork>>("list networks", "/networks");
         // Podman looks at every container for this, and may fail if one is removed meanwhile.
-        for _ in 1..LIST_TRIES {
+        for _ in 1..LIST_ATTEMPTS {
             match list().await {
                 Err(e) if e.is_status(500) => {}
                 listed => return listed,

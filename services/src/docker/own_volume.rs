@@ -8,7 +8,7 @@ use std::path::Path;
 /// `/.thermidor-old/db`.
 pub const SET_ASIDE: &str = "/.thermidor-old";
 
-/// One such volume of a container.
+/// A volume that the engine has created for a `VOLUME` of a container's image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnVolume {
     /// The engine's name for it.
@@ -28,7 +28,7 @@ impl OwnVolume {
         self.path.starts_with(SET_ASIDE)
     }
 
-    /// How a container mounts it that has volumes of home.yaml at these folders.
+    /// Returns the mount of this volume for a container that has volumes of home.yaml at the `declared` folders.
     pub(super) fn mount_beside<'a>(&self, mut declared: impl Iterator<Item = &'a str>) -> Mount {
         let folder = self.folder();
         let is_covered = declared.any(|path| Path::new(path) == Path::new(folder));

@@ -16,11 +16,12 @@ use std::{fs, io};
 use thermidor_host::threads::blocking;
 
 /// A marker that lies in the volume while it is being filled; a fill that was interrupted starts again.
-const FILLING: &str = ".thermidor-filling";
-/// Largest folder that is copied from an image, bytes.
-const SEED_MAX: usize = 256 << 20;
+const FILLING_MARKER: &str = ".thermidor-filling";
 
-const PODMANS_CREATE: &str = "/v4.0.0/libpod/containers/create";
+/// The size of the largest folder that is copied from an image.
+const SEED_BYTES_MAX: usize = 256 << 20;
+
+const PODMAN_CREATE_PATH: &str = "/v4.0.0/libpod/containers/create";
 
 /// Whether a volume is empty, or its fill was interrupted.
 pub(super) fn is_empty(folder: &Path) -> Result<bool, EngineError> {
@@ -28,7 +29,7 @@ pub(super) fn is_empty(folder: &Path) -> Result<bool, EngineError> {
     let mut only_lost_and_found = true;
     for entry in fs::read_dir(folder).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
-        if name == FILLING {
+        if name == FILLING_MARKER {
             return Ok(true);
         }
         only_lost_and_found &= name == "lost+found";
@@ -47,6 +48,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let archive = self.folder_of_image(container, labels, &inspected.image, &bind.path).await?;
         let Some((archive, owners)) = archive else { return Ok(()) };
+
         let folder = bind.source();
         let filled = tokio::task::spawn_blocking(move || fill(&folder, &archive, &owners)).await;
         let filled = filled.unwrap_or_else(|e| Err(io::Error::other(e)));
@@ -63,8 +65,8 @@ impl Engine {
         image: &str,
         what: &str,
     ) -> Result<(), EngineError> {
-        // A busy engine may still be creating the one of an earlier try, which has the name but can't be removed yet.
-        // After the limit that counts as a failed start, so that a service can leave an engine that stays stuck.
+        // A busy engine may still be creating the container of an earlier try, which has the name but can't be removed
+        // yet. After the limit that counts as a failed start, so that a service can leave an engine that stays stuck.
         let create = || self.replace_unstarted(name, labels.clone(), image, what);
         retry_while(EngineError::is_name_in_use, self.config.limits.act, create).await
     }
@@ -76,8 +78,9 @@ impl Engine {
         image: &str,
         what: &str,
     ) -> Result<(), EngineError> {
-        // A daemon that was killed may have left one.
+        // A daemon that was killed may have left a container of this name.
         self.remove_named(name, name, true).await?;
+
         let entrypoint = vec!["/never-started".to_owned()];
         if self.is_podman().await? {
             // Podman fills the volumes that an image declares only at a start. Until then they would hide its files.
@@ -89,8 +92,9 @@ impl Engine {
                 "image_volume_mode": "ignore",
                 "netns": { "nsmode": "none" },
             });
-            return self.post::<IgnoredAny>(what, PODMANS_CREATE, &body).await.map(drop);
+            return self.post::<IgnoredAny>(what, PODMAN_CREATE_PATH, &body).await.map(drop);
         }
+
         let body = ContainerCreateBody {
             image: Some(image.to_owned()),
             entrypoint: Some(entrypoint),
@@ -102,7 +106,8 @@ impl Engine {
         self.call(what, self.config.limits.act, client.create_container(Some(options), body)).await.map(drop)
     }
 
-    /// The owners that an archive of this folder of such a container lacks.
+    /// Returns the owners that are missing from the archive of a folder in an unstarted container. Only Podman's
+    /// archives lack them.
     pub(super) async fn missing_owners(
         &self,
         container: &str,
@@ -112,6 +117,7 @@ impl Engine {
         if !self.is_podman().await? {
             return Ok(ImageOwners::default());
         }
+
         // Removing the container unmounts it.
         let mount = format!("/v4.0.0/libpod/containers/{container}/mount");
         let root = self.post::<PathBuf>(what, &mount, &json!({})).await?;
@@ -120,7 +126,7 @@ impl Engine {
         owners.map_err(|source| EngineError::Files { what: format!("can't {what}"), source })
     }
 
-    /// A tar of the folder as the image contains it; `None`: the image has no such folder.
+    /// Returns a tar of the folder as the image contains it, or `None` if the image has no such folder.
     pub(super) async fn folder_of_image(
         &self,
         container: &str,
@@ -133,20 +139,24 @@ impl Engine {
         let name = format!("{container}_seed");
         let what = format!("read {path} of the image of {container}");
         self.create_unstarted(&name, labels, image, &what).await?;
+
         let options = DownloadFromContainerOptionsBuilder::default().path(path).build();
-        let mut parts = client.download_from_container(&name, Some(options));
+        let mut chunks = client.download_from_container(&name, Some(options));
         let collect = async {
             let mut all = Vec::new();
-            while let Some(part) = parts.next().await {
-                let part: Bytes = part?;
-                if all.len() + part.len() > SEED_MAX {
-                    return Err(io::Error::other(format!("it is larger than {} MiB", SEED_MAX >> 20)).into());
+            while let Some(chunk) = chunks.next().await {
+                let chunk: Bytes = chunk?;
+                if all.len() + chunk.len() > SEED_BYTES_MAX {
+                    return Err(
+                        io::Error::other(format!("it is larger than {} MiB", SEED_BYTES_MAX >> 20)).into()
+                    );
                 }
-                all.extend_from_slice(&part);
+                all.extend_from_slice(&chunk);
             }
             Ok(all)
         };
         let archive = self.call(&what, limit, collect).await;
+
         let owners = self.missing_owners(&name, Path::new(path), &what).await;
         self.remove_named(&name, &name, true).await?;
         match archive {
@@ -159,8 +169,9 @@ impl Engine {
 
 /// Unpacks the tar's single top folder into `folder`, whose own owner and mode follow it.
 fn fill(folder: &Path, archive: &[u8], owners: &ImageOwners) -> io::Result<()> {
-    let marker = folder.join(FILLING);
+    let marker = folder.join(FILLING_MARKER);
     fs::write(&marker, b"")?;
+
     let mut archive = tar::Archive::new(archive);
     archive.set_preserve_permissions(true);
     archive.set_preserve_ownerships(true);
@@ -174,23 +185,27 @@ fn fill(folder: &Path, archive: &[u8], owners: &ImageOwners) -> io::Result<()> {
                 path.display()
             )));
         }
+
         if below.as_os_str().is_empty() {
-            let header = entry.header();
-            let uid = header.uid()?;
-            let gid = header.gid()?;
-            let mode = header.mode()?;
-            let id = |n: u64| u32::try_from(n).map_err(io::Error::other);
-            std::os::unix::fs::chown(folder, Some(id(uid)?), Some(id(gid)?))?;
-            fs::set_permissions(folder, std::os::unix::fs::PermissionsExt::from_mode(mode))?;
+            copy_owner_and_mode(entry.header(), folder)?;
         } else {
             entry.unpack(folder.join(below))?;
         }
     }
+
     owners.give(folder)?;
     rustix::fs::syncfs(fs::File::open(folder)?)?;
     fs::remove_file(&marker)
 }
 
+fn copy_owner_and_mode(header: &tar::Header, folder: &Path) -> io::Result<()> {
+    let uid = header.uid()?;
+    let gid = header.gid()?;
+    let mode = header.mode()?;
+    let id = |n: u64| u32::try_from(n).map_err(io::Error::other);
+    std::os::unix::fs::chown(folder, Some(id(uid)?), Some(id(gid)?))?;
+    fs::set_permissions(folder, std::os::unix::fs::PermissionsExt::from_mode(mode))
+}
 pub(super) fn cant_fill(folder: &Path, source: io::Error) -> EngineError {
     EngineError::Files { what: format!("can't fill {} from the image", folder.display()), source }
 }
@@ -203,9 +218,13 @@ mod tests {
         let mut tar = tar::Builder::new(Vec::new());
         for name in names {
             let mut header = tar::Header::new_gnu();
-            let folder = name.ends_with('/');
-            header.set_entry_type(if folder { tar::EntryType::Directory } else { tar::EntryType::Regular });
-            header.set_mode(if folder { 0o750 } else { 0o640 });
+            let is_folder = name.ends_with('/');
+            header.set_entry_type(if is_folder {
+                tar::EntryType::Directory
+            } else {
+                tar::EntryType::Regular
+            });
+            header.set_mode(if is_folder { 0o750 } else { 0o640 });
             header.set_uid(u64::from(rustix::process::getuid().as_raw()));
             header.set_gid(u64::from(rustix::process::getgid().as_raw()));
             header.set_size(0);
@@ -221,9 +240,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("lost+found")).unwrap();
         assert!(is_empty(dir.path()).unwrap());
-        fs::write(dir.path().join(FILLING), b"").unwrap();
+
+        fs::write(dir.path().join(FILLING_MARKER), b"").unwrap();
         fs::write(dir.path().join("half"), b"").unwrap();
         assert!(is_empty(dir.path()).unwrap(), "interrupted");
+
         fill(dir.path(), &archive(&["DATA/", "DATA/a/", "DATA/a/b"]), &ImageOwners::default()).unwrap();
         assert!(dir.path().join("a/b").is_file());
         assert!(!is_empty(dir.path()).unwrap());

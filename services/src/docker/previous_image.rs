@@ -8,21 +8,25 @@ use bollard::query_parameters::TagImageOptionsBuilder;
 impl Engine {
     /// The id of the image of a service's container, if that was built from other files of the same recipe.
     pub async fn superseded_image(&self, plan: &ContainerSpec) -> Result<Option<String>, EngineError> {
-        let found = self.inspect(&plan.service).await?;
+        let container = self.inspect(&plan.service).await?;
         let name = plan.image.name();
-        Ok(found.filter(|found| is_superseded(&found.config.image, &name)).map(|found| found.image))
+        Ok(container
+            .filter(|container| is_superseded(&container.config.image, &name))
+            .map(|container| container.image))
     }
 
     pub async fn has_image_with_id(&self, id: &str) -> Result<bool, EngineError> {
         Ok(self.find_image(id).await?.is_some())
     }
 
-    /// Makes the image with this id the version [`PREVIOUS_IMAGE`] of another one. Returns whether it is still here.
-    pub async fn tag_as_previous(&self, id: &str, of: &ImageSource) -> Result<bool, EngineError> {
+    /// Makes the image with this id the version [`PREVIOUS_IMAGE`] of `source`. Returns whether the image is still
+    /// here.
+    pub async fn tag_as_previous(&self, id: &str, source: &ImageSource) -> Result<bool, EngineError> {
         let client = self.client().await?;
-        let name = of.clone().at_version(Some(PREVIOUS_IMAGE.to_owned())).reference();
+        let name = source.clone().at_version(Some(PREVIOUS_IMAGE.to_owned())).reference();
         let (repository, tag) = name.rsplit_once(':').unwrap_or((name.as_str(), "latest"));
         let options = TagImageOptionsBuilder::default().repo(repository).tag(tag).build();
+
         let tagged = client.tag_image(id, Some(options));
         match self.call(&format!("name image {name}"), self.config.limits.act, tagged).await {
             Ok(()) => Ok(true),
@@ -32,6 +36,7 @@ impl Engine {
     }
 }
 
+/// Whether `created_from` is another tag of the image `name`. Only the ends of the repositories are compared, since
 /// Podman puts a registry before the name that a container was created from.
 fn is_superseded(created_from: &str, name: &str) -> bool {
     without_tag(created_from).ends_with(without_tag(name)) && !created_from.contains(name)

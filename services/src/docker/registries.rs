@@ -1,4 +1,4 @@
-//! What the registries of images expect: a login, and patience once they limit downloads. The engine does not know the
+//! What the registries of images expect: a login, and a backoff once they limit downloads. The engine does not know the
 //! logins of home.yaml, nor those that root made with `docker login`, so each request for an image brings them.
 
 use super::EngineError;
@@ -20,22 +20,22 @@ use tokio::process::Command;
 
 /// Docker Hub: the registry of all images whose names begin with no other.
 const HUB: &str = "docker.io";
-/// Its name in Docker's settings.
+/// Docker Hub's name in Docker's settings.
 const HUB_KEY: &str = "https://index.docker.io/v1/";
 
-/// First and longest pause after a registry has refused a download because there were too many.
+/// The first and the longest cooldown after a registry has refused a download because there were too many.
 const BACKOFF: Backoff = Backoff::from_secs(60, 3600);
 
 /// How long the program that keeps the logins may take.
-const HELPER_MAX: Duration = Duration::from_secs(10);
+const HELPER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a registry that limits downloads says, in lower case. The last is Docker's word for an answer that is no JSON.
-const LIMITED: [&str; 4] = ["toomanyrequests", "too many requests", "rate limit", "http 429 "];
+/// What a registry that limits downloads says, in lower case. Docker reports the last for a response that is no JSON.
+const LIMITED_PHRASES: [&str; 4] = ["toomanyrequests", "too many requests", "rate limit", "http 429 "];
 /// What a registry that refuses an image says, in lower case.
-const DENIED: [&str; 5] =
+const DENIED_PHRASES: [&str; 5] =
     ["access denied", "unauthorized", "authentication required", "no basic auth credentials", ": denied"];
 /// What Docker says, in lower case, when its request to a registry's `/v2/` gets no answer.
-const UNREACHABLE: [&str; 3] = ["dial tcp", "client.timeout exceeded", "tls handshake timeout"];
+const UNREACHABLE_PHRASES: [&str; 3] = ["dial tcp", "client.timeout exceeded", "tls handshake timeout"];
 
 /// The folder of Docker's settings for the user that runs this program.
 pub(super) fn settings_folder() -> PathBuf {
@@ -47,15 +47,15 @@ pub(super) fn settings_folder() -> PathBuf {
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct DockerSettings {
-    /// By registry.
+    /// The saved logins, by registry.
     auths: BTreeMap<String, SavedLogin>,
     /// The program that keeps the logins: `docker-credential-` and this name.
     creds_store: Option<String>,
-    /// The same for single registries.
+    /// The programs that keep the logins of single registries.
     cred_helpers: BTreeMap<String, String>,
 }
 
-/// Empty if a program keeps it.
+/// A login in Docker's settings. It is empty if a program keeps the login.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct SavedLogin {
@@ -64,7 +64,7 @@ struct SavedLogin {
     identitytoken: Option<String>,
 }
 
-/// The answer of a program that keeps logins.
+/// The output of a program that keeps logins.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HelperLogin {
@@ -84,17 +84,21 @@ impl DockerSettings {
             Some((key, saved)) => (key.as_str(), Some(saved)),
             None => (key_of(registry), None),
         };
+
+        // A credential helper counts before the login that is saved in the file.
         let own_helper = self.cred_helpers.iter().find(|(key, _)| host_of(key) == registry);
         let (key, helper) = match own_helper {
             Some((key, helper)) => (key.as_str(), Some(helper)),
-            None => (key, self.creds_store.as_ref().filter(|_| saved.is_some())),
+            None if saved.is_some() => (key, self.creds_store.as_ref()),
+            None => (key, None),
         };
         if let Some(helper) = helper {
-            match ask_helper(Command::new(format!("docker-credential-{helper}")), key).await {
+            match query_helper(Command::new(format!("docker-credential-{helper}")), key).await {
                 Ok(login) => return Some(login),
                 Err(e) => tracing::warn!(registry, "docker-credential-{helper} gives no login: {e}"),
             }
         }
+
         let saved = saved?;
         let text = String::from_utf8_lossy(&saved.auth);
         let (username, password) = text.split_once(':')?;
@@ -112,10 +116,10 @@ fn password_login(key: &str, username: &str, password: &str) -> DockerCredential
     }
 }
 
-async fn ask_helper(mut helper: Command, key: &str) -> io::Result<DockerCredentials> {
-    let asked = async {
+async fn query_helper(mut helper: Command, key: &str) -> io::Result<DockerCredentials> {
+    let query = async {
         let helper = helper.arg("get").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        // systemd sets none for a system's unit, and some helpers keep their store there.
+        // systemd sets no HOME for a system's unit, and some helpers keep their store there.
         if std::env::var_os("HOME").is_none() {
             helper.env("HOME", "/root");
         }
@@ -125,12 +129,14 @@ async fn ask_helper(mut helper: Command, key: &str) -> io::Result<DockerCredenti
         }
         child.wait_with_output().await
     };
-    let answer = tokio::time::timeout(HELPER_MAX, asked).await;
-    let answer = answer.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
-    if !answer.status.success() {
-        return Err(io::Error::other(String::from_utf8_lossy(&answer.stdout).trim().to_owned()));
+
+    let output = tokio::time::timeout(HELPER_TIMEOUT, query).await;
+    let output = output.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    if !output.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&output.stdout).trim().to_owned()));
     }
-    let login: HelperLogin = serde_json::from_slice(&answer.stdout)?;
+
+    let login: HelperLogin = serde_json::from_slice(&output.stdout)?;
     Ok(if login.username == "<token>" {
         let serveraddress = Some(key.to_owned());
         DockerCredentials { identitytoken: Some(login.secret), serveraddress, ..Default::default() }
@@ -162,16 +168,16 @@ fn registry_of(image: &str) -> &str {
 
 /// The time during which a registry is left alone.
 #[derive(Clone, Copy)]
-struct Pause {
+struct Cooldown {
     until: Instant,
     length: Duration,
 }
 
-impl Pause {
-    /// The pause after one more refusal: longer than the one that has just ended.
+impl Cooldown {
+    /// Returns the cooldown after one more refusal, which is longer than a cooldown that has just ended.
     fn after(last: Option<Self>, now: Instant) -> Self {
         let length = match last {
-            // A build is tried again meanwhile.
+            // Builds are tried again during a cooldown, and their refusals don't extend it.
             Some(last) if now < last.until => return last,
             Some(last) if now < last.until + last.length => BACKOFF.after(last.length),
             _ => BACKOFF.first,
@@ -184,9 +190,9 @@ impl Pause {
 struct KnownRegistry {
     /// The login that was last used there.
     login: Option<DockerCredentials>,
-    /// Whether that is the one of home.yaml.
+    /// Whether `login` comes from home.yaml.
     is_declared: bool,
-    pause: Option<Pause>,
+    cooldown: Option<Cooldown>,
 }
 
 pub(super) struct Registries {
@@ -228,7 +234,7 @@ impl Registries {
         let registry = registry_of(image);
         let declared = self.declared().remove(registry);
         let login = if declared.is_some() { declared } else { self.settings().login(registry).await };
-        self.note_login(registry, login.as_ref());
+        self.record_login(registry, login.as_ref());
         login
     }
 
@@ -241,20 +247,21 @@ impl Registries {
                 logins.insert(key_of(registry).to_owned(), login);
             }
         }
+
         logins.extend(
             self.declared().into_iter().map(|(registry, login)| (key_of(&registry).to_owned(), login)),
         );
-        self.note_login(HUB, logins.get(HUB_KEY));
-        Some(logins).filter(|logins| !logins.is_empty())
+        self.record_login(HUB, logins.get(HUB_KEY));
+        if logins.is_empty() { None } else { Some(logins) }
     }
 
-    /// Another login ends a pause, because registries count downloads by account.
-    fn note_login(&self, registry: &str, login: Option<&DockerCredentials>) {
+    /// Records the login that is used. Another login ends a cooldown, because registries count downloads by account.
+    fn record_login(&self, registry: &str, login: Option<&DockerCredentials>) {
         let is_declared = self.declared().contains_key(registry);
         let mut all = self.known.lock();
         let known = all.entry(registry.to_owned()).or_default();
         if known.login.as_ref() != login {
-            *known = KnownRegistry { login: login.cloned(), is_declared, pause: None };
+            *known = KnownRegistry { login: login.cloned(), is_declared, cooldown: None };
         }
     }
 
@@ -263,7 +270,7 @@ impl Registries {
         let registry = registry_of(image);
         let all = self.known.lock();
         match all.get(registry) {
-            Some(known) if known.pause.is_some_and(|pause| now < pause.until) => {
+            Some(known) if known.cooldown.is_some_and(|cooldown| now < cooldown.until) => {
                 let why = limit_text(registry, known);
                 Err(EngineError::Registry { image: image.to_owned(), why, kind: FailureKind::RegistryLimit })
             }
@@ -271,29 +278,34 @@ impl Registries {
         }
     }
 
-    /// Adds what helps to the error of a registry. One that limits downloads is then left alone for a while.
+    /// Adds advice to the error of a registry. A registry that limits downloads is then left alone for a while.
     pub(super) fn explain(&self, image: &str, error: EngineError, now: Instant) -> EngineError {
-        // What a build has printed is no answer of the registry.
-        let (EngineError::Refused { why: said, .. } | EngineError::Image { why: said, .. }) =
+        // What a build has printed is no response of the registry.
+        let (EngineError::Refused { why: message, .. } | EngineError::Image { why: message, .. }) =
             error.without_output()
         else {
             return error;
         };
-        let lower = said.to_lowercase();
-        let is_one_of = |words: &[&str]| words.iter().any(|word| lower.contains(word));
+
+        let lower = message.to_lowercase();
+        let contains_any = |phrases: &[&str]| phrases.iter().any(|phrase| lower.contains(phrase));
         let registry = registry_of(image);
         let mut all = self.known.lock();
         let known = all.entry(registry.to_owned()).or_default();
-        let (kind, why) = if error.is_status(429) || is_one_of(&LIMITED) {
-            known.pause = Some(Pause::after(known.pause, now));
+
+        let (kind, why) = if error.is_status(429) || contains_any(&LIMITED_PHRASES) {
+            known.cooldown = Some(Cooldown::after(known.cooldown, now));
             (FailureKind::RegistryLimit, limit_text(registry, known))
-        } else if is_one_of(&DENIED) {
-            (FailureKind::RegistryLogin, format!("{}. The answer was: {said}", denied_text(registry, known)))
-        } else if lower.contains("/v2/") && is_one_of(&UNREACHABLE) {
+        } else if contains_any(&DENIED_PHRASES) {
+            (
+                FailureKind::RegistryLogin,
+                format!("{}. The answer was: {message}", denied_text(registry, known)),
+            )
+        } else if lower.contains("/v2/") && contains_any(&UNREACHABLE_PHRASES) {
             let advice = "check this radiator's internet connection and DNS. It keeps trying";
             (
                 FailureKind::RegistryUnreachable,
-                format!("the registry can't be reached: {advice}. Docker said: {said}"),
+                format!("the registry can't be reached: {advice}. Docker said: {message}"),
             )
         } else {
             return error;
@@ -313,13 +325,13 @@ fn login_command(registry: &str) -> String {
 
 fn limit_text(registry: &str, known: &KnownRegistry) -> String {
     let title = title(registry);
-    let more = match known.login {
+    let advice = match known.login {
         Some(_) if known.is_declared => "The account of `registries:` has used up its limit".to_owned(),
         Some(_) => "The account with which root is logged in has used up its limit".to_owned(),
         None => "An account under `registries:` in home.yaml raises the limit".to_owned(),
     };
     format!(
-        "{title} allows no more downloads for now. It is asked again after pauses of up to an hour. {more}"
+        "{title} allows no more downloads for now. It is asked again after pauses of up to an hour. {advice}"
     )
 }
 
@@ -348,13 +360,14 @@ pub(super) fn settings_with(
     plugins: &Path,
 ) -> serde_json::Value {
     let saved = logins.iter().map(|(key, login)| {
-        let [user, password] =
-            [&login.username, &login.password].map(|text| text.as_deref().unwrap_or_default());
+        let user = login.username.as_deref().unwrap_or_default();
+        let password = login.password.as_deref().unwrap_or_default();
         let auth =
             login.username.is_some().then(|| SharedBytes::from(format!("{user}:{password}").into_bytes()));
         (key, serde_json::json!({ "auth": auth, "identitytoken": login.identitytoken }))
     });
-    serde_json::json!({ "auths": saved.collect::<BTreeMap<_, _>>(), "cliPluginsExtraDirs": [plugins.to_string_lossy()] })
+    let auths: BTreeMap<_, _> = saved.collect();
+    serde_json::json!({ "auths": auths, "cliPluginsExtraDirs": [plugins.to_string_lossy()] })
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The containers in which the tasks of jobs run: without network, root or a writable image. Standard input and output
-//! are their only line. Those of one lane share a control group, and so a quota and a count of processor time.
+//! The containers in which the tasks of jobs run: without network, root or a writable image. They communicate only by
+//! standard input and output. The sandboxes of one lane share a control group, and so a quota and a count of CPU time.
 
 use super::filler::OOM_SCORE;
 use super::lifecycle::ignore_statuses;
@@ -21,7 +21,7 @@ use std::path::Path;
 use std::pin::Pin;
 use tokio::io::AsyncWrite;
 
-/// Label: a sandbox, and of which home and lane.
+/// The label that marks a sandbox, and names its home and lane.
 const LABEL_SANDBOX: &str = "thermidor.sandbox";
 
 pub const LANES: [&str; 3] = ["home", "friends", "anyway"];
@@ -29,26 +29,26 @@ pub const LANES: [&str; 3] = ["home", "friends", "anyway"];
 /// The name under which the engine must know gVisor.
 pub const GVISOR: &str = "thermidor";
 
-/// What a sandbox needs besides its task, bytes.
+/// The memory that a sandbox needs besides that of its task, in bytes.
 pub const OWN_MEMORY: u64 = 48 << 20;
 
 pub struct SandboxSpec<'a> {
     pub lane: &'a str,
     pub number: u64,
-    /// Is mounted at /work.
+    /// The folder that is mounted at /work.
     pub work: &'a Path,
     pub memory_bytes: u64,
     pub is_strangers: bool,
 }
 
 pub enum SandboxOutput {
-    /// For the job's manager.
+    /// Standard output, which goes to the job's manager.
     Line(Bytes),
     Log(Bytes),
 }
 
 pub struct Sandbox {
-    /// `None`: it has ended already.
+    /// The pid of the first process; `None` if it has ended already.
     pub pid: Option<u32>,
     pub input: Pin<Box<dyn AsyncWrite + Send>>,
     pub output: BoxStream<'static, io::Result<SandboxOutput>>,
@@ -67,7 +67,7 @@ impl Engine {
         format!("thermidor-job.{}.{lane}", self.config.home)
     }
 
-    /// `None` if the engine has no runtime named [`GVISOR`].
+    /// Returns how the engine starts gVisor, or `None` if it has no runtime named [`GVISOR`].
     pub async fn gvisor(&self) -> Result<Option<RuntimeCommand>, EngineError> {
         #[derive(Deserialize)]
         struct KnownRuntimes {
@@ -97,27 +97,33 @@ impl Engine {
         let client = self.client().await?;
         let name = self.lane_name(lane);
         let limit = self.config.limits.act;
+
         let filters = HashMap::from([("label", vec![format!("{LABEL_SANDBOX}={name}")])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
         let list = || client.list_containers(Some(options.clone()));
-        let found = self.ask_about_containers("list sandboxes", limit, list).await?;
-        for id in found.into_iter().filter_map(|container| container.id) {
+        let containers = self.ask_about_containers("list sandboxes", limit, list).await?;
+        for id in containers.into_iter().filter_map(|container| container.id) {
             self.remove_named(&id, &name, true).await?;
         }
-        let removed =
-            client.remove_image(&name, Some(RemoveImageOptionsBuilder::default().force(true).build()), None);
-        ignore_statuses(self.call(&format!("remove {name}"), limit, removed).await.map(drop), &[404])
+
+        let options = RemoveImageOptionsBuilder::default().force(true).build();
+        let request = client.remove_image(&name, Some(options), None);
+        let removed = self.call(&format!("remove {name}"), limit, request).await;
+        ignore_statuses(removed.map(drop), &[404])
     }
 
-    pub async fn start_sandbox(&self, spec: &SandboxSpec<'_>) -> Result<Sandbox, EngineError> {
-        let client = self.client().await?;
-        let lane = self.lane_name(spec.lane);
-        let limit = self.config.limits.act;
-        let name = format!("{lane}.{}", spec.number);
+    /// Returns the request that creates a sandbox. `lane` is the full name of its lane.
+    async fn sandbox_body(
+        &self,
+        spec: &SandboxSpec<'_>,
+        lane: String,
+    ) -> Result<ContainerCreateBody, EngineError> {
         let id = blake3::hash(lane.as_bytes()).to_hex();
         // The home's own tasks run without a limit where the kernel can't set one.
         let is_limited = spec.is_strangers || super::memory_of_machine().is_some();
-        let memory = i64::try_from(spec.memory_bytes.saturating_add(OWN_MEMORY)).ok().filter(|_| is_limited);
+        let memory =
+            if is_limited { i64::try_from(spec.memory_bytes.saturating_add(OWN_MEMORY)).ok() } else { None };
+
         let work = Mount {
             typ: Some(MountType::BIND),
             source: Some(spec.work.to_string_lossy().into_owned()),
@@ -135,13 +141,14 @@ impl Engine {
             memory_swap: memory,
             oom_score_adj: Some(OOM_SCORE),
             mounts: Some(vec![work]),
-            // It counts as memory.
+            // Files in /tmp count as memory.
             tmpfs: Some(HashMap::from([("/tmp".to_owned(), "exec,mode=1777".to_owned())])),
             cgroup_parent: Some(self.facts().await?.group_of_app(&id, self.config.cgroup_parent.as_deref())),
             log_config: Some(HostConfigLogConfig { typ: Some("none".into()), config: None }),
             ..HostConfig::default()
         };
-        let body = ContainerCreateBody {
+
+        Ok(ContainerCreateBody {
             image: Some(lane.clone()),
             entrypoint: Some(vec!["/.thermidor/worker".into()]),
             user: Some(format!("{USER}:{USER}")),
@@ -152,15 +159,27 @@ impl Engine {
             stdin_once: Some(true),
             host_config: Some(host_config),
             ..ContainerCreateBody::default()
-        };
+        })
+    }
+
+    /// Creates and starts a sandbox, with its standard input and output attached.
+    pub async fn start_sandbox(&self, spec: &SandboxSpec<'_>) -> Result<Sandbox, EngineError> {
+        let client = self.client().await?;
+        let lane = self.lane_name(spec.lane);
+        let limit = self.config.limits.act;
+        let name = format!("{lane}.{}", spec.number);
+        let body = self.sandbox_body(spec, lane).await?;
         self.create_named(&name, body).await?;
+
+        // Attaching comes before the start, so that no output is lost.
         let options =
             AttachContainerOptionsBuilder::default().stdin(true).stdout(true).stderr(true).stream(true);
         let attached = client.attach_container(&name, Some(options.build()));
         let attached = self.call(&format!("attach to {name}"), limit, attached).await?;
+
         self.start_named(&name, &name).await?;
         let state = self.sandbox_state(&name).await?;
-        let output = attached.output.map_err(io::Error::other).map_ok(|said| match said {
+        let output = attached.output.map_err(io::Error::other).map_ok(|chunk| match chunk {
             LogOutput::StdOut { message } => SandboxOutput::Line(message),
             other => SandboxOutput::Log(other.into_bytes()),
         });
@@ -171,11 +190,9 @@ impl Engine {
     async fn sandbox_state(&self, name: &str) -> Result<bollard::models::ContainerState, EngineError> {
         let client = self.client().await?;
         let inspect = || client.inspect_container(name, None::<InspectContainerOptions>);
-        Ok(self
-            .ask_about_containers(&format!("inspect {name}"), self.config.limits.act, inspect)
-            .await?
-            .state
-            .unwrap_or_default())
+        let what = format!("inspect {name}");
+        let inspected = self.ask_about_containers(&what, self.config.limits.act, inspect).await?;
+        Ok(inspected.state.unwrap_or_default())
     }
 
     /// Kills and removes a sandbox. Returns whether the kernel had killed it, as it does for lack of memory.

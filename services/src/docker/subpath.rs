@@ -21,34 +21,35 @@ pub(super) fn create(bind: &BindMount) -> Result<(), EngineError> {
     })
 }
 
-/// Returns the folder, open. Follows no links, because the service may have put one there that leads out of its volume.
+/// Creates the folder `below` in `root` if it is missing, and opens it. Follows no links, because the service may have
+/// put one there that leads out of its volume.
 pub(super) fn create_below(root: &Path, below: &Path) -> io::Result<OwnedFd> {
-    let folder = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let mut at = open(root, folder, Mode::empty())?;
+    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let mut dir = open(root, flags, Mode::empty())?;
     for part in below.components() {
         let Component::Normal(name) = part else {
             return Err(io::Error::other("its path leads out of the volume"));
         };
-        let opened = match openat(&at, name, folder | OFlags::NOFOLLOW, Mode::empty()) {
+        let opened = match openat(&dir, name, flags | OFlags::NOFOLLOW, Mode::empty()) {
             Err(Errno::NOENT) => {
-                create_in(&at, name)?;
-                openat(&at, name, folder | OFlags::NOFOLLOW, Mode::empty())
+                create_in(&dir, name)?;
+                openat(&dir, name, flags | OFlags::NOFOLLOW, Mode::empty())
             }
             opened => opened,
         };
-        at = opened?;
+        dir = opened?;
     }
-    Ok(at)
+    Ok(dir)
 }
 
-fn create_in(at: &OwnedFd, name: &OsStr) -> io::Result<()> {
+fn create_in(dir: &OwnedFd, name: &OsStr) -> io::Result<()> {
     let mode = Mode::from_raw_mode(0o755);
-    match (mkdirat(at, name, mode), ioctl_getflags(at)) {
+    match (mkdirat(dir, name, mode), ioctl_getflags(dir)) {
         // The mountpoint of a volume that is not mounted is immutable.
         (Err(Errno::PERM), Ok(flags)) if flags.contains(IFlags::IMMUTABLE) => {
-            ioctl_setflags(at, flags - IFlags::IMMUTABLE)?;
-            let made = mkdirat(at, name, mode);
-            ioctl_setflags(at, flags)?;
+            ioctl_setflags(dir, flags - IFlags::IMMUTABLE)?;
+            let made = mkdirat(dir, name, mode);
+            ioctl_setflags(dir, flags)?;
             Ok(made?)
         }
         (made, _) => Ok(made?),
@@ -56,36 +57,44 @@ fn create_in(at: &OwnedFd, name: &OsStr) -> io::Result<()> {
 }
 
 /// Removes the empty folders that were created for the engine in the mountpoint of a volume that is not mounted. Unlike
-/// the mountpoint they would take writes, which never reach the volume. A failure must not keep a service from starting.
-pub(super) fn clear_unmounted(point: &Path) {
-    let clear = || {
-        let at = open(point, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-        let Some(flags) = ioctl_getflags(&at).ok().filter(|flags| flags.contains(IFlags::IMMUTABLE)) else {
-            return Ok(());
-        };
-        ioctl_setflags(&at, flags - IFlags::IMMUTABLE)?;
-        remove_empty_folders(&at).and(ioctl_setflags(&at, flags))
-    };
-    // A mounted volume is not touched: it may be frozen.
-    let cleared =
-        mountinfo::mount_at(point).and_then(|mount| if mount.is_some() { Ok(()) } else { Ok(clear()?) });
-    if let Err(e) = cleared {
-        tracing::warn!(path = %point.display(), "can't remove the folders in this mountpoint: {e}");
+/// the mountpoint they would take writes, which never reach the volume. A failure must not keep a service from
+/// starting, so it is only logged.
+pub(super) fn clear_unmounted(mountpoint: &Path) {
+    if let Err(e) = try_clear_unmounted(mountpoint) {
+        tracing::warn!(path = %mountpoint.display(), "can't remove the folders in this mountpoint: {e}");
     }
 }
 
-fn remove_empty_folders(at: &OwnedFd) -> rustix::io::Result<()> {
-    for entry in Dir::read_from(at)? {
+fn try_clear_unmounted(mountpoint: &Path) -> io::Result<()> {
+    // A mounted volume is not touched: it may be frozen.
+    if mountinfo::mount_at(mountpoint)?.is_some() {
+        return Ok(());
+    }
+
+    let dir = open(mountpoint, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+    let Some(flags) = ioctl_getflags(&dir).ok().filter(|flags| flags.contains(IFlags::IMMUTABLE)) else {
+        return Ok(());
+    };
+
+    // The flag is restored even if the removal fails.
+    ioctl_setflags(&dir, flags - IFlags::IMMUTABLE)?;
+    let removed = remove_empty_folders(&dir);
+    let restored = ioctl_setflags(&dir, flags);
+    removed?;
+    Ok(restored?)
+}
+
+fn remove_empty_folders(dir: &OwnedFd) -> rustix::io::Result<()> {
+    for entry in Dir::read_from(dir)? {
         let entry = entry?;
         let name = entry.file_name();
         if matches!(name.to_bytes(), b"." | b"..") {
             continue;
         }
-        let below = openat(at, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
-        match below
-            .and_then(|below| remove_empty_folders(&below))
-            .and_then(|()| unlinkat(at, name, AtFlags::REMOVEDIR))
-        {
+
+        let below = openat(dir, name, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+        let emptied = below.and_then(|below| remove_empty_folders(&below));
+        match emptied.and_then(|()| unlinkat(dir, name, AtFlags::REMOVEDIR)) {
             Err(Errno::NOTDIR | Errno::LOOP | Errno::NOTEMPTY) => {}
             removed => removed?,
         }
@@ -110,8 +119,10 @@ mod tests {
             mountpoint: None,
             seed: false,
         };
+
         create(&bind(None)).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+
         create(&bind(Some("a/b"))).unwrap();
         fs::write(bind(Some("a/b")).source().join("letter"), "").unwrap();
         create(&bind(Some("a/b"))).unwrap();
@@ -126,6 +137,7 @@ mod tests {
         fs::create_dir(&volume).unwrap();
         fs::create_dir(&outside).unwrap();
         std::os::unix::fs::symlink(&outside, volume.join("link")).unwrap();
+
         for below in ["link", "link/new", "../outside/new", "/outside"] {
             assert!(create_below(&volume, Path::new(below)).is_err(), "{below}");
         }
@@ -137,11 +149,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         // Some file systems, and everybody but root, can't do that.
         let is_immutable = set_immutable(dir.path(), true).unwrap();
+
         let created = create_below(dir.path(), Path::new("one"));
         clear_unmounted(dir.path());
         let written =
             fs::write(dir.path().join("letter"), "").or(fs::write(dir.path().join("one/letter"), ""));
         set_immutable(dir.path(), false).unwrap();
+
         created.unwrap();
         assert_eq!(written.is_err(), is_immutable);
     }

@@ -15,9 +15,9 @@ use futures::StreamExt;
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
 
-/// No network but loopback: restored mail may still be queued that was sent long ago.
+/// A test has no network but loopback, since restored mail may still be queued that was sent long ago.
 const NO_NETWORK: &str = "none";
-/// CPU shares; all other containers have 1024.
+/// The CPU shares of a test. All other containers have 1024.
 pub(super) const CPU_SHARES: i64 = 64;
 /// The kernel kills this container first when memory is short.
 pub(super) const OOM_SCORE: i64 = 1000;
@@ -28,8 +28,8 @@ impl Engine {
         format!("{TRIAL_PREFIX}.{}.{service}", self.config.home)
     }
 
-    /// The same engine for the apps of restore tests. It prepares, starts and finds them as it does real ones, which it
-    /// does not see. Their plans come from [`AppPlan::for_test_restore`](super::AppPlan::for_test_restore).
+    /// Returns a client for the apps of restore tests. It prepares, starts and finds them like real apps, which it does
+    /// not see. Their plans come from [`AppPlan::for_test_restore`](super::AppPlan::for_test_restore).
     pub fn for_test_restores(&self) -> Self {
         Self { is_trial: true, epochs: self.epochs.of_test_restores(), ..self.clone() }
     }
@@ -44,6 +44,7 @@ impl Engine {
             ..self.trial_body(plan)?
         };
         self.create_named(&name, body).await?;
+
         let gone = || EngineError::NotPrepared { service: name.clone() };
         let inspected = self.inspect_named(&name).await?.ok_or_else(gone)?;
         for bind in planned_mounts(&inspected)? {
@@ -51,6 +52,7 @@ impl Engine {
                 self.seed(&name, self.trial_labels(), &inspected, &bind).await?;
             }
         }
+
         self.start_named(&inspected.id, &name).await?;
         self.find_test_restore(&plan.service).await?.ok_or_else(gone)
     }
@@ -77,24 +79,25 @@ impl Engine {
     pub(super) async fn last_lines(&self, name: &str, lines: usize) -> Result<Vec<String>, EngineError> {
         let client = self.client().await?;
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true).tail(&lines.to_string());
-        let said = in_lines(client.logs(name, Some(options.build()))).collect::<Vec<_>>();
-        let read = async { said.await.into_iter().collect::<Result<Vec<_>, _>>() };
-        let said = self.call(&format!("read the log of {name}"), self.config.limits.ask, read).await?;
+        let output = in_lines(client.logs(name, Some(options.build()))).collect::<Vec<_>>();
+        let read = async { output.await.into_iter().collect::<Result<Vec<_>, _>>() };
+        let output = self.call(&format!("read the log of {name}"), self.config.limits.ask, read).await?;
+
         let line = |out: bollard::container::LogOutput| {
             self.masked(String::from_utf8_lossy(&out.into_bytes()).trim_end())
         };
-        Ok(said.into_iter().map(line).filter(|line| !line.is_empty()).collect())
+        Ok(output.into_iter().map(line).filter(|line| !line.is_empty()).collect())
     }
 
     /// Removes all test containers of this home, running or not, including those that a killed daemon left. Returns how
     /// many there were.
     pub async fn remove_test_restores(&self) -> Result<usize, EngineError> {
-        let left = self.labelled(LABEL_TEST_RESTORE).await?;
+        let containers = self.labelled(LABEL_TEST_RESTORE).await?;
         self.for_test_restores().remove_tested_apps().await?;
-        for container in &left {
+        for container in &containers {
             self.remove_named(&container.id, &format!("the test container {}", container.id), true).await?;
         }
-        Ok(left.len())
+        Ok(containers.len())
     }
 
     /// The same engine with new connections, for a caller that outlives the current runtime.
@@ -150,6 +153,7 @@ mod tests {
         for of_services in [LABEL_HOME, LABEL_SERVICE] {
             assert!(!labels.contains_key(of_services), "{of_services}");
         }
+
         // Not even if a service or home has a similar name.
         for (home, service) in [("maison", "notes"), ("trial.maison", "notes"), ("trial", "maison.notes")] {
             let Ok(service) = ServiceName::new(service) else { continue };

@@ -1,4 +1,4 @@
-//! Why a probe has failed. Each text is whole, because it is shown as the service's trouble.
+//! Why a probe has failed. Each message includes its cause, because it is shown alone as the service's problem.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -7,23 +7,23 @@ use thermidor_imap::{AuthorityError, ImapError};
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {
     /// A name, an address or a path that the probe was given can't be used.
-    #[error("{what}: {why}")]
-    Invalid { what: String, why: String },
+    #[error("{what}: {reason}")]
+    Invalid { what: String, reason: String },
     #[error(transparent)]
     Authority(#[from] AuthorityError),
     /// The connection could not be made, or it broke.
-    #[error("{address}: {why}")]
-    Connection { address: String, why: String },
+    #[error("{address}: {reason}")]
+    Connection { address: String, reason: String },
     #[error("no answer in {} s", .0.as_secs_f32())]
     Silent(Duration),
-    #[error("{address} closed the connection before its greeting: {why}")]
-    ClosedBeforeGreeting { address: String, why: std::io::Error },
-    #[error("{address} greets with {said:?}{}", .expected.as_ref().map_or(String::new(), |it| format!(", not {it:?}")))]
-    Greeting { address: String, said: String, expected: Option<String> },
+    #[error("{address} closed the connection before its greeting: {reason}")]
+    ClosedBeforeGreeting { address: String, reason: std::io::Error },
+    #[error("{address} greets with {received:?}{}", .expected.as_ref().map_or(String::new(), |it| format!(", not {it:?}")))]
+    Greeting { address: String, received: String, expected: Option<String> },
     #[error("{address} closed the connection without an answer")]
     ClosedBeforeAnswer { address: String },
-    #[error("{address} does not speak HTTP: {why}")]
-    NotHttp { address: String, why: String },
+    #[error("{address} does not speak HTTP: {reason}")]
+    NotHttp { address: String, reason: String },
     #[error("{path} answers with status {code}")]
     Status { path: String, code: u16 },
     #[error("{0}")]
@@ -37,16 +37,16 @@ pub enum ProbeError {
     #[error(transparent)]
     Imap(#[from] ImapError),
     /// One leg of a mail's round trip has failed.
-    #[error("{leg}: {why}")]
-    InLeg { leg: &'static str, why: Box<Self> },
+    #[error("{leg}: {reason}")]
+    InLeg { leg: &'static str, reason: Box<Self> },
 }
 
 impl ProbeError {
-    pub(super) fn invalid(what: impl Display, why: impl Display) -> Self {
-        Self::Invalid { what: what.to_string(), why: why.to_string() }
+    pub(super) fn invalid(what: impl Display, reason: impl Display) -> Self {
+        Self::Invalid { what: what.to_string(), reason: reason.to_string() }
     }
 
-    pub(super) fn connection(address: impl Display, why: impl Display) -> Self {
-        Self::Connection { address: address.to_string(), why: why.to_string() }
+    pub(super) fn connection(address: impl Display, reason: impl Display) -> Self {
+        Self::Connection { address: address.to_string(), reason: reason.to_string() }
     }
 }

@@ -18,16 +18,19 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufStream};
 use tokio::net::TcpStream;
 
 /// How often IMAP is asked whether the message has arrived.
-const ASK_EVERY: Duration = Duration::from_millis(100);
-const GREETING_MAX: u64 = 1024;
+const DELIVERY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+const GREETING_BYTES_MAX: u64 = 1024;
+
 pub(super) const GREETING_LEG: &str = "SMTP";
+
 /// The header that contains the token.
-const TOKEN: &str = "X-Thermidor-Probe";
+const TOKEN_HEADER: &str = "X-Thermidor-Probe";
 
 /// The servers and the account with which mail is probed.
 #[derive(Clone)]
 pub struct MailProbe {
-    /// Port 25, where other mail servers deliver; it must send a greeting. `None`: it is not published.
+    /// Port 25, where other mail servers deliver; it must send a greeting. `None` if it is not published.
     pub smtp: Option<SocketAddr>,
     /// Submission over TLS from the start (465).
     pub submission: SocketAddr,
@@ -35,15 +38,17 @@ pub struct MailProbe {
     pub imap: SocketAddr,
     /// The name in the server's certificate.
     pub server_name: String,
-    /// The authority that must have signed the certificate, PEM.
+    /// The authority that must have signed the certificate, as PEM.
     pub authority_pem: String,
     /// Login of the account, which also receives the message.
     pub user: String,
     /// The account's mail address.
     pub address: String,
     pub password: String,
-    /// The mailbox belongs to the probe alone: every message in it is deleted.
+    /// Whether the mailbox belongs to the probe alone, in which case every message in it is deleted.
     pub own_mailbox: bool,
+    /// The timeout of each leg.
+    #[deprecated = "limit=>timeout"]
     pub limit: Duration,
 }
 
@@ -69,7 +74,7 @@ impl MailProbe {
         legs.pass("submit");
         let mut imap = self.leg("login", self.open_inbox("SELECT")).await?;
         legs.pass("login");
-        let number = self.leg("delivery", wait_for(&mut imap, &token)).await?;
+        let number = self.leg("delivery", wait_for_message(&mut imap, &token)).await?;
         legs.pass("deliver");
         self.leg("deletion", self.delete(imap, number)).await?;
         legs.pass("delete");
@@ -100,7 +105,7 @@ impl MailProbe {
         leg: &'static str,
         work: impl Future<Output = Result<T, ProbeError>>,
     ) -> Result<T, ProbeError> {
-        within(self.limit, work).await.map_err(|why| ProbeError::InLeg { leg, why: Box::new(why) })
+        within(self.limit, work).await.map_err(|reason| ProbeError::InLeg { leg, reason: Box::new(reason) })
     }
 
     async fn submit(&self, token: &str) -> Result<(), ProbeError> {
@@ -119,11 +124,13 @@ impl MailProbe {
         Ok(())
     }
 
-    /// Postfix refuses a sender if its volume is full or its filter is down. Only for a recipient does it ask its policy
-    /// service and create a queue file, which the reset removes.
+    /// Names a sender and a recipient, but sends no message. Postfix refuses a sender if its volume is full or its
+    /// filter is down. Only for a recipient does it ask its policy service and create a queue file, which the reset
+    /// removes.
     async fn offer_envelope(&self) -> Result<(), ProbeError> {
         let address = self.parsed_address()?;
         let mut smtp = self.connect_submission().await?;
+
         smtp.command(Mail::new(Some(address.clone()), Vec::new())).await.map_err(ProbeError::Smtp)?;
         smtp.command(Rcpt::new(address, Vec::new())).await.map_err(ProbeError::Smtp)?;
         smtp.command(Rset).await.map_err(ProbeError::Smtp)?;
@@ -135,7 +142,7 @@ impl MailProbe {
         self.address.parse().map_err(|e| ProbeError::invalid(&self.address, e))
     }
 
-    /// Returns a session that has logged in.
+    /// Connects to the submission port and logs in.
     async fn connect_submission(&self) -> Result<AsyncSmtpConnection, ProbeError> {
         let certificate = Certificate::from_pem(self.authority_pem.as_bytes())
             .map_err(|e| ProbeError::invalid("authority", e))?;
@@ -152,11 +159,11 @@ impl MailProbe {
         Ok(smtp)
     }
 
-    /// Also deletes messages that earlier, interrupted probes left.
+    /// Deletes the probe's message. In its own mailbox, also deletes those that earlier, interrupted probes left.
     async fn delete(&self, mut imap: ImapSession, number: u32) -> Result<(), ProbeError> {
-        let which = if self.own_mailbox { "1:*".to_owned() } else { number.to_string() };
-        imap.ask(&format!("UID STORE {which} +FLAGS.SILENT (\\Deleted)")).await?;
-        imap.ask(&format!("UID EXPUNGE {which}")).await?;
+        let uids = if self.own_mailbox { "1:*".to_owned() } else { number.to_string() };
+        imap.ask(&format!("UID STORE {uids} +FLAGS.SILENT (\\Deleted)")).await?;
+        imap.ask(&format!("UID EXPUNGE {uids}")).await?;
         imap.log_out().await;
         Ok(())
     }
@@ -170,17 +177,17 @@ impl MailProbe {
 }
 
 fn token_header(token: &str) -> lettre::message::header::HeaderValue {
-    let name = lettre::message::header::HeaderName::new_from_ascii_str(TOKEN);
+    let name = lettre::message::header::HeaderName::new_from_ascii_str(TOKEN_HEADER);
     lettre::message::header::HeaderValue::new(name, token.to_owned())
 }
 
-/// The caller sets the time limit.
-async fn wait_for(imap: &mut ImapSession, token: &str) -> Result<u32, ProbeError> {
+/// Polls until the message with this token has arrived, and returns its UID. The caller sets the time limit.
+async fn wait_for_message(imap: &mut ImapSession, token: &str) -> Result<u32, ProbeError> {
     loop {
-        if let Some(number) = imap.search(TOKEN, token).await?.first() {
+        if let Some(number) = imap.search(TOKEN_HEADER, token).await?.first() {
             return Ok(*number);
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        tokio::time::sleep(DELIVERY_POLL_INTERVAL).await;
         imap.ask("NOOP").await?;
     }
 }
@@ -207,11 +214,13 @@ async fn greet_over(stream: TcpStream, smtp: SocketAddr) -> Result<(), ProbeErro
     let describe = |e: std::io::Error| ProbeError::connection(smtp, e);
     let mut stream = BufStream::new(stream);
     let mut line = String::new();
-    (&mut stream).take(GREETING_MAX).read_line(&mut line).await.map_err(describe)?;
+    (&mut stream).take(GREETING_BYTES_MAX).read_line(&mut line).await.map_err(describe)?;
+
     if !line.starts_with("220") {
-        let said = line.trim_end().to_owned();
-        return Err(ProbeError::Greeting { address: smtp.to_string(), said, expected: None });
+        let received = line.trim_end().to_owned();
+        return Err(ProbeError::Greeting { address: smtp.to_string(), received, expected: None });
     }
+
     stream.write_all(b"QUIT\r\n").await.map_err(describe)?;
     stream.flush().await.map_err(describe)
 }

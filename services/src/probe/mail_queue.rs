@@ -9,7 +9,7 @@ use thermidor_host::durable_file::entries_in;
 /// The folders of `queue` that have one file for each undelivered message.
 const QUEUES: [&str; 5] = ["maildrop", "incoming", "active", "deferred", "hold"];
 
-/// The queue ids in a mail service's data. Blocks on the disk.
+/// Returns the queue ids in a mail service's data. Blocks on the disk.
 pub fn queued_messages(data: &Path) -> io::Result<BTreeSet<OsString>> {
     let mut pending = entries_in(&data.join("queue"))?;
     pending.retain(|entry| QUEUES.iter().any(|name| entry.file_name() == *name));

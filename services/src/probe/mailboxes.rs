@@ -7,35 +7,36 @@ use thermidor_imap::{ImapError, ImapSession};
 /// Counts the messages of a logged-in account in all its folders, without changing anything. The caller sets the time
 /// limit.
 pub async fn count(imap: &mut ImapSession) -> Result<u64, ImapError> {
-    let mut all = 0;
+    let mut total = 0;
     for folder in imap.folders().await? {
         let opened = imap.examine(&folder.name).await.map_err(|error| match error {
-            ImapError::Refused(why) => ImapError::Refused(format!("the folder {}: {why}", folder.name)),
+            ImapError::Refused(reason) => ImapError::Refused(format!("the folder {}: {reason}", folder.name)),
             other => other,
         });
-        all += u64::from(opened?.messages);
+        total += u64::from(opened?.messages);
     }
-    Ok(all)
+    Ok(total)
 }
 
 /// Counts the messages in a Maildir and its folders; 0 if there is no Maildir. Blocks on the disk.
 pub fn count_in_maildir(maildir: &Path) -> io::Result<u64> {
-    let mut all = messages(maildir)?;
+    let mut total = count_in_folder(maildir)?;
     for entry in entries(maildir)? {
         let entry = entry?;
         let name = entry.file_name();
-        // Two dots: a folder that is being deleted.
+        // A name with two leading dots is that of a folder that is being deleted.
         let is_folder =
             name.as_encoded_bytes().starts_with(b".") && !name.as_encoded_bytes().starts_with(b"..");
         if is_folder && entry.file_type()?.is_dir() {
-            all += messages(&entry.path())?;
+            total += count_in_folder(&entry.path())?;
         }
     }
-    Ok(all)
+    Ok(total)
 }
 
-/// A folder that is copied while it is in use may have one message under two names, which differ after the colon.
-fn messages(folder: &Path) -> io::Result<u64> {
+/// Counts the messages of one folder. A folder that is copied while it is in use may have one message under two names,
+/// which differ after the colon.
+fn count_in_folder(folder: &Path) -> io::Result<u64> {
     let mut names = std::collections::HashSet::new();
     for part in ["cur", "new"] {
         for entry in entries(&folder.join(part))? {
@@ -52,11 +53,11 @@ fn messages(folder: &Path) -> io::Result<u64> {
 
 /// The entries of a folder; none if it does not exist.
 fn entries(folder: &Path) -> io::Result<impl Iterator<Item = io::Result<std::fs::DirEntry>>> {
-    let there = match std::fs::read_dir(folder) {
+    let listing = match std::fs::read_dir(folder) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,
-        there => Some(there?),
+        listing => Some(listing?),
     };
-    Ok(there.into_iter().flatten())
+    Ok(listing.into_iter().flatten())
 }
 
 #[cfg(test)]
@@ -85,6 +86,7 @@ mod tests {
             std::fs::write(path, "").unwrap();
         }
         assert_eq!(count_in_maildir(&maildir).unwrap(), 4);
+
         std::fs::write(dir.path().join("file"), "").unwrap();
         assert!(
             count_in_maildir(&dir.path().join("file")).is_err(),

@@ -28,9 +28,11 @@ pub enum Probe {
     Greeting {
         /// Port of the container.
         port: u16,
-        /// The start of the server's greeting; empty: none is expected.
+        /// The start of the server's greeting; empty if none is expected.
+        #[deprecated = "begins=>prefix"]
         begins: String,
-        /// For all of it.
+        /// The timeout of the whole probe.
+        #[deprecated = "limit=>timeout"]
         limit: Duration,
     },
     /// A GET over plain HTTP returns status 2xx or 3xx.
@@ -39,9 +41,11 @@ pub enum Probe {
         port: u16,
         /// Path, beginning with `/`.
         path: String,
-        /// For all of it.
+        /// The timeout of the whole probe.
+        #[deprecated = "limit=>timeout"]
         limit: Duration,
     },
+    /// The container runs, and passes the engine's health check.
     Health,
     /// A message is sent, delivered, read and deleted.
     Mail(Box<MailProbe>),
@@ -52,34 +56,37 @@ pub enum Probe {
 /// One timed part of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Leg {
-    /// `connect`, `greeting`, `submit`, `deliver`, `delete`, ...
+    /// The leg's name, such as `connect`, `greeting`, `submit`, `deliver` or `delete`.
     pub name: &'static str,
     /// How long it took.
+    #[deprecated = "took=>duration"]
     pub took: Duration,
 }
 
 /// The result of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[deprecated = "Probed=>ProbeOutcome"]
 pub struct Probed {
-    /// Whether the service works; `None`: unknown.
+    /// Whether the service works; `None` if that is unknown.
     pub healthy: Option<bool>,
     /// The legs that succeeded.
     pub legs: Vec<Leg>,
-    /// Why it does not work or why that is unknown; empty when healthy.
+    /// Why the service does not work, or why that is unknown; empty when it is healthy.
+    #[deprecated = "trouble=>problem"]
     pub trouble: String,
-    /// The service has said nothing at all.
+    /// Whether the service has sent nothing at all.
     pub is_silent: bool,
-    /// A mail server has answered with an error code.
+    /// Whether a mail server has responded with an error code.
     pub is_refusal: bool,
 }
 
 impl Probed {
-    /// A probe that could not be made.
-    pub fn unknown(why: impl Into<String>) -> Self {
-        Self { healthy: None, legs: Vec::new(), trouble: why.into(), is_silent: false, is_refusal: false }
+    /// The outcome of a probe that could not be made.
+    pub fn unknown(reason: impl Into<String>) -> Self {
+        Self { healthy: None, legs: Vec::new(), trouble: reason.into(), is_silent: false, is_refusal: false }
     }
 
-    /// A probe that has failed if it has a trouble.
+    /// The outcome of a probe that was made. It has failed if a problem is given.
     pub fn of(legs: Vec<Leg>, trouble: Option<String>) -> Self {
         Self { healthy: Some(trouble.is_none()), legs, ..Self::unknown(trouble.unwrap_or_default()) }
     }
@@ -87,18 +94,19 @@ impl Probed {
 
 impl fmt::Display for Probed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let said = match self.healthy {
+        let verdict = match self.healthy {
             Some(true) => "healthy",
             Some(false) => "not healthy",
             None => "unknown",
         };
-        f.write_str(said)?;
+        f.write_str(verdict)?;
         if !self.trouble.is_empty() {
             write!(f, ": {}", self.trouble)?;
         }
+
         for (i, leg) in self.legs.iter().enumerate() {
-            let before = if i == 0 { " (" } else { ", " };
-            write!(f, "{before}{} {} ms", leg.name, leg.took.as_millis())?;
+            let separator = if i == 0 { " (" } else { ", " };
+            write!(f, "{separator}{} {} ms", leg.name, leg.took.as_millis())?;
         }
         if self.legs.is_empty() { Ok(()) } else { f.write_str(")") }
     }
@@ -124,11 +132,18 @@ impl Legs {
         // Without a connection the fault is on the way: the ingress accepts one also for a service that hangs.
         let is_silent = match &result {
             Err(ProbeError::Silent(_)) => !self.passed.is_empty(),
-            Err(ProbeError::InLeg { leg: mail::GREETING_LEG, why }) => matches!(**why, ProbeError::Silent(_)),
+            Err(ProbeError::InLeg { leg: mail::GREETING_LEG, reason }) => {
+                matches!(**reason, ProbeError::Silent(_))
+            }
             _ => false,
         };
-        let is_refusal = matches!(&result, Err(ProbeError::InLeg { why, .. })
-            if matches!(&**why, ProbeError::Smtp(said) if said.status().is_some()));
+        let is_refusal = match &result {
+            Err(ProbeError::InLeg { reason, .. }) => {
+                matches!(&**reason, ProbeError::Smtp(error) if error.status().is_some())
+            }
+            _ => false,
+        };
+
         Probed { is_silent, is_refusal, ..Probed::of(self.passed, result.err().map(|e| e.to_string())) }
     }
 }
@@ -138,11 +153,11 @@ impl Probe {
     pub async fn run(&self, service: &ServiceName, address: IpAddr, engine: &Engine) -> Probed {
         let mut legs = Legs::new();
         let result = match self {
-            Self::Health => return health(service, engine).await,
+            Self::Health => return check_health(service, engine).await,
             Self::Mail(probe) => probe.round_trip(&mut legs).await,
             Self::MailLogin(probe) => probe.log_in_only(&mut legs).await,
             Self::Greeting { port, begins, limit } => {
-                within(*limit, greeting(SocketAddr::new(address, *port), begins, &mut legs)).await
+                within(*limit, check_greeting(SocketAddr::new(address, *port), begins, &mut legs)).await
             }
             Self::Http { port, path, limit } => {
                 within(*limit, http_get(SocketAddr::new(address, *port), path, &mut legs)).await
@@ -155,36 +170,37 @@ impl Probe {
 /// Limits the time of a probe, or of one of its legs.
 async fn within<T>(
     limit: Duration,
-    asked: impl Future<Output = Result<T, ProbeError>>,
+    work: impl Future<Output = Result<T, ProbeError>>,
 ) -> Result<T, ProbeError> {
-    tokio::time::timeout(limit, asked).await.map_err(|_| ProbeError::Silent(limit))?
+    tokio::time::timeout(limit, work).await.map_err(|_| ProbeError::Silent(limit))?
 }
 
 async fn connect(address: SocketAddr) -> Result<TcpStream, ProbeError> {
     TcpStream::connect(address).await.map_err(|e| ProbeError::connection(address, e))
 }
 
-async fn greeting(address: SocketAddr, begins: &str, legs: &mut Legs) -> Result<(), ProbeError> {
+async fn check_greeting(address: SocketAddr, begins: &str, legs: &mut Legs) -> Result<(), ProbeError> {
     let mut stream = connect(address).await?;
     legs.pass("connect");
     if begins.is_empty() {
         return Ok(());
     }
-    let mut said = vec![0; begins.len()];
+
+    let mut received = vec![0; begins.len()];
     stream
-        .read_exact(&mut said)
+        .read_exact(&mut received)
         .await
-        .map_err(|why| ProbeError::ClosedBeforeGreeting { address: address.to_string(), why })?;
-    if said != begins.as_bytes() {
+        .map_err(|reason| ProbeError::ClosedBeforeGreeting { address: address.to_string(), reason })?;
+    if received != begins.as_bytes() {
         let address = address.to_string();
-        let said = String::from_utf8_lossy(&said).into_owned();
-        return Err(ProbeError::Greeting { address, said, expected: Some(begins.to_owned()) });
+        let received = String::from_utf8_lossy(&received).into_owned();
+        return Err(ProbeError::Greeting { address, received, expected: Some(begins.to_owned()) });
     }
     legs.pass("greeting");
     Ok(())
 }
 
-/// One GET over plain HTTP/1.1, enough to see whether a server answers.
+/// Sends one GET over plain HTTP/1.1, which is enough to see whether a server responds.
 async fn http_get(address: SocketAddr, path: &str, legs: &mut Legs) -> Result<(), ProbeError> {
     let stream = connect(address).await?;
     legs.pass("connect");
@@ -199,23 +215,24 @@ pub async fn page(stream: TcpStream, address: &impl fmt::Display, path: &str) ->
     let address = address.to_string();
     let request = Request::get(path).header(HOST, &address).header(CONNECTION, "close").body(Bytes::new());
     let request = request.map_err(|e| ProbeError::invalid(path, e))?;
+
     match http_client::status(stream, request).await {
         Ok(status) if status.is_success() || status.is_redirection() => Ok(()),
         Ok(status) => Err(ProbeError::Status { path: path.to_owned(), code: status.as_u16() }),
         Err(HttpError::Closed) => Err(ProbeError::ClosedBeforeAnswer { address }),
-        Err(HttpError::NotHttp(why)) => Err(ProbeError::NotHttp { address, why: why.to_string() }),
+        Err(HttpError::NotHttp(reason)) => Err(ProbeError::NotHttp { address, reason: reason.to_string() }),
         Err(e) => Err(ProbeError::connection(address, e)),
     }
 }
 
-async fn health(service: &ServiceName, engine: &Engine) -> Probed {
+async fn check_health(service: &ServiceName, engine: &Engine) -> Probed {
     let (healthy, trouble) = match engine.find(service).await {
-        Ok(Some(found)) if found.running => match found.healthy {
+        Ok(Some(container)) if container.running => match container.healthy {
             Some(false) => (Some(false), "its health check fails".to_owned()),
             known => (known, String::new()),
         },
-        Ok(Some(found)) => {
-            let code = found.exit_code.map(|code| format!(" (exit code {code})")).unwrap_or_default();
+        Ok(Some(container)) => {
+            let code = container.exit_code.map(|code| format!(" (exit code {code})")).unwrap_or_default();
             (Some(false), format!("it does not run{code}"))
         }
         Ok(None) => (Some(false), "it has no container on this radiator".to_owned()),

@@ -23,65 +23,77 @@ async fn server(reply: &'static str, hangs_up: bool) -> u16 {
     port
 }
 
-async fn probed(probe: Probe) -> Probed {
+async fn run_probe(probe: Probe) -> Probed {
     let dir = tempfile::tempdir().unwrap();
     let config = EngineConfig { socket: dir.path().join("none"), ..EngineConfig::new("t", dir.path()) };
     let engine = Engine::new(config).unwrap();
     probe.run(&ServiceName::new("it").unwrap(), IpAddr::from([127, 0, 0, 1]), &engine).await
 }
 
-const LIMIT: Duration = Duration::from_secs(30);
-/// The limit for a server that stays silent.
-const SOON: Duration = Duration::from_millis(300);
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for a server that stays silent.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[tokio::test]
 async fn a_greeting_is_checked_and_every_failure_is_explained() {
-    let greeting = |port| Probe::Greeting { port, begins: "220 ".into(), limit: LIMIT };
-    let good = probed(greeting(server("220 mail ESMTP\r\n", false).await)).await;
+    let greeting = |port| Probe::Greeting { port, begins: "220 ".into(), limit: TIMEOUT };
+    let good = run_probe(greeting(server("220 mail ESMTP\r\n", false).await)).await;
     assert_eq!(good.healthy, Some(true));
     assert_eq!(good.legs.iter().map(|l| l.name).collect::<Vec<_>>(), ["connect", "greeting"]);
     assert!(good.to_string().starts_with("healthy (connect "), "{good}");
-    for (reply, hangs_up, words) in
+
+    for (reply, hangs_up, expected) in
         [("554 no\r\n", false, "greets with"), ("", true, "closed the connection")]
     {
-        let bad = probed(greeting(server(reply, hangs_up).await)).await;
+        let bad = run_probe(greeting(server(reply, hangs_up).await)).await;
         assert_eq!(bad.healthy, Some(false));
-        assert!(bad.trouble.contains(words), "{bad}");
+        assert!(bad.trouble.contains(expected), "{bad}");
     }
-    let late =
-        probed(Probe::Greeting { port: server("", false).await, begins: "220 ".into(), limit: SOON }).await;
+
+    let late = run_probe(Probe::Greeting {
+        port: server("", false).await,
+        begins: "220 ".into(),
+        limit: SHORT_TIMEOUT,
+    })
+    .await;
     assert!(late.healthy == Some(false) && late.trouble.contains("no answer in 0.3 s"), "{late}");
-    let silent = Probe::Greeting { port: server("", false).await, begins: String::new(), limit: LIMIT };
-    assert_eq!(probed(silent).await.healthy, Some(true));
-    let closed = probed(greeting(1)).await;
+
+    let silent = Probe::Greeting { port: server("", false).await, begins: String::new(), limit: TIMEOUT };
+    assert_eq!(run_probe(silent).await.healthy, Some(true));
+
+    let closed = run_probe(greeting(1)).await;
     assert!(closed.trouble.contains("refused"), "{closed}");
 }
 
 #[tokio::test]
 async fn a_page_must_answer_with_success() {
-    let page = |port| Probe::Http { port, path: "/Status.html".into(), limit: LIMIT };
+    let page = |port| Probe::Http { port, path: "/Status.html".into(), limit: TIMEOUT };
     for reply in [
         "HTTP/1.1 200 OK\r\n\r\n",
         "HTTP/1.0 302\nLocation : /\nno colon\n\n",
         "HTTP/1.1 200 OK\r\nContent-Length: 1000\r\n\r\nonly the start",
     ] {
-        let good = probed(page(server(reply, false).await)).await;
+        let good = run_probe(page(server(reply, false).await)).await;
         assert_eq!(good.healthy, Some(true), "{reply:?}: {good}");
     }
-    for (reply, hangs_up, words) in
+
+    for (reply, hangs_up, expected) in
         [("HTTP/1.1 503 Busy\r\n\r\n", false, "status 503"), ("220 mail\r\n", false, "does not speak HTTP")]
     {
-        let bad = probed(page(server(reply, hangs_up).await)).await;
+        let bad = run_probe(page(server(reply, hangs_up).await)).await;
         assert_eq!(bad.healthy, Some(false));
-        assert!(bad.trouble.contains(words), "{bad}");
+        assert!(bad.trouble.contains(expected), "{bad}");
     }
-    let late = probed(Probe::Http { port: server("", false).await, path: "/".into(), limit: SOON }).await;
+
+    let late =
+        run_probe(Probe::Http { port: server("", false).await, path: "/".into(), limit: SHORT_TIMEOUT })
+            .await;
     assert!(late.healthy == Some(false) && late.trouble.contains("no answer in 0.3 s"), "{late}");
 }
 
 #[tokio::test]
 async fn health_is_unknown_while_docker_is_gone() {
-    let unknown = probed(Probe::Health).await;
+    let unknown = run_probe(Probe::Health).await;
     assert_eq!(unknown.healthy, None);
     assert!(unknown.trouble.contains("can't reach Docker"), "{unknown}");
 }
@@ -103,7 +115,7 @@ fn mail_account(port: u16, authority_pem: &str) -> MailProbe {
         address: "marie@example.org".into(),
         password: "sesame".into(),
         own_mailbox: false,
-        limit: SOON,
+        limit: SHORT_TIMEOUT,
     }
 }
 
@@ -113,20 +125,23 @@ async fn failures_of_a_mail_server_are_explained_without_the_password() {
     let authority = rcgen::CertificateParams::new(vec![]).unwrap().self_signed(&key).unwrap().pem();
     let silent = mail_probe(server("", false).await, &authority);
     assert!(!format!("{silent:?}").contains("sesame"));
-    let bad = probed(silent).await;
+
+    let bad = run_probe(silent).await;
     assert_eq!(bad.trouble, "submission: no answer in 0.3 s");
     assert_eq!((bad.healthy, bad.legs.len()), (Some(false), 0));
-    let closed = probed(mail_probe(server("", true).await, &authority)).await;
+
+    let closed = run_probe(mail_probe(server("", true).await, &authority)).await;
     assert!(closed.trouble.starts_with("submission: "), "{closed}");
-    let paperless = probed(mail_probe(server("", false).await, "no certificate")).await;
-    assert_eq!(paperless.healthy, Some(false), "{paperless}");
+
+    let without_authority = run_probe(mail_probe(server("", false).await, "no certificate")).await;
+    assert_eq!(without_authority.healthy, Some(false), "{without_authority}");
 }
 
-/// Serves one client over TLS, and answers each of its lines. The task returns those lines.
+/// Serves one client over TLS, and responds to each of its lines. The task returns those lines.
 async fn tls_server(
     tls: TlsAcceptor,
     greeting: &'static str,
-    answer: impl Fn(&str) -> String + Send + 'static,
+    respond: impl Fn(&str) -> String + Send + 'static,
 ) -> (SocketAddr, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -141,7 +156,7 @@ async fn tls_server(
             if !matches!(stream.read_line(&mut line).await, Ok(1..)) {
                 return lines;
             }
-            reply = answer(line.trim_end());
+            reply = respond(line.trim_end());
             lines.push(line.trim_end().to_owned());
         }
     });
@@ -161,8 +176,8 @@ async fn probe_mail_server(
     let config = config.with_single_cert(vec![certified.cert.der().clone()], key).unwrap();
     let tls = TlsAcceptor::from(Arc::new(config));
 
-    let answer_smtp = move |line: &str| {
-        let answer = match line.split(' ').next().unwrap() {
+    let respond_smtp = move |line: &str| {
+        let response = match line.split(' ').next().unwrap() {
             command if Some(command) == refused => "451 4.3.0 try again later\r\n",
             "EHLO" => "250-mail\r\n250 AUTH PLAIN\r\n",
             "AUTH" => "235 ok\r\n",
@@ -170,17 +185,19 @@ async fn probe_mail_server(
             "DATA" => "354 go on\r\n",
             _ => "",
         };
-        answer.to_owned()
+        response.to_owned()
     };
-    let answer_imap = |line: &str| {
+    let respond_imap = |line: &str| {
         let (tag, command) = line.split_once(' ').unwrap();
         let data = if command.starts_with("UID SEARCH") { "* SEARCH 1" } else { "* CAPABILITY IMAP4rev1" };
         format!("{data}\r\n{tag} OK done\r\n")
     };
-    let (submission, smtp_lines) = tls_server(tls.clone(), "220 mail\r\n", answer_smtp).await;
-    let (imap, imap_lines) = tls_server(tls, "* OK ready\r\n", answer_imap).await;
-    let account = MailProbe { imap, limit: LIMIT, ..mail_account(submission.port(), &certified.cert.pem()) };
-    let result = probed(kind(Box::new(account))).await;
+
+    let (submission, smtp_lines) = tls_server(tls.clone(), "220 mail\r\n", respond_smtp).await;
+    let (imap, imap_lines) = tls_server(tls, "* OK ready\r\n", respond_imap).await;
+    let account =
+        MailProbe { imap, limit: TIMEOUT, ..mail_account(submission.port(), &certified.cert.pem()) };
+    let result = run_probe(kind(Box::new(account))).await;
     if result.healthy != Some(true) {
         return (result, String::new());
     }

@@ -1,4 +1,4 @@
-//! Looks at the certificate and the answer of a site, and finds in the web server's log why it has no certificate.
+//! Checks the certificate and the response of a site, and finds in the web server's log why it has no certificate.
 
 use super::{ProbeError, connect, within};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -14,8 +14,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// Most characters of an authority's answer that are quoted.
-const REASON_MAX: usize = 300;
+/// The most characters of an authority's response that are quoted.
+const QUOTE_CHARS_MAX: usize = 300;
 
 pub const NO_CERTIFICATE: &str = "has no certificate";
 pub const NOT_IN_DNS: &str = "the authority does not find the name in the DNS";
@@ -35,14 +35,16 @@ pub fn fault(certificate: Option<&SiteCertificate>, now_ms: UnixMs) -> Option<St
     match ends_ms.checked_sub(now_ms) {
         None => Some("has a certificate that has expired".into()),
         // Caddy begins to renew when a third is left.
-        Some(left_ms) if left_ms < ends_ms.saturating_sub(*begins_ms) / 6 => {
-            Some(format!("has a certificate that ends in {} hours and is not renewed", left_ms / 3_600_000))
-        }
+        Some(remaining_ms) if remaining_ms < ends_ms.saturating_sub(*begins_ms) / 6 => Some(format!(
+            "has a certificate that ends in {} hours and is not renewed",
+            remaining_ms / 3_600_000
+        )),
         Some(_) => None,
     }
 }
 
-/// No secret is sent over the connection, and the roots of an ACME authority are not known here.
+/// Trusts every certificate. No secret is sent over the connection, and the roots of an ACME authority are not known
+/// here.
 #[derive(Debug)]
 struct AnyCertificate;
 
@@ -57,7 +59,7 @@ impl thermidor_tls::Trust for AnyCertificate {
     }
 }
 
-/// The inner error is that of the handshake itself.
+/// Opens a TLS connection. The inner error is that of the handshake itself.
 async fn handshake(
     address: SocketAddr,
     name: &str,
@@ -71,9 +73,9 @@ async fn handshake(
 pub async fn certificate(
     address: SocketAddr,
     name: &str,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<Option<SiteCertificate>, ProbeError> {
-    within(limit, async {
+    within(timeout, async {
         let stream = match handshake(address, name).await? {
             Ok(stream) => stream,
             Err(e) => {
@@ -82,31 +84,38 @@ pub async fn certificate(
                 return if is_alert { Ok(None) } else { Err(ProbeError::connection(address, e)) };
             }
         };
-        stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).map(described).transpose()
+
+        let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+        certificate.map(parse_certificate).transpose()
     })
     .await
 }
 
-/// The status with which a site answers a GET.
-pub async fn status(address: SocketAddr, name: &str, path: &str, limit: Duration) -> Result<u16, ProbeError> {
-    within(limit, async {
+/// Returns the status with which a site responds to a GET.
+pub async fn status(
+    address: SocketAddr,
+    name: &str,
+    path: &str,
+    timeout: Duration,
+) -> Result<u16, ProbeError> {
+    within(timeout, async {
         let stream = handshake(address, name).await?.map_err(|e| ProbeError::connection(address, e))?;
         get(stream, address, name, path).await
     })
     .await
 }
 
-/// The same for the container behind a site, which is asked as the web server would ask it.
+/// Like [`status`] for the container behind a site, which gets the request that the web server would send.
 pub async fn status_of_backend(
     address: SocketAddr,
     site: &WebSite,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<u16, ProbeError> {
     let path = if site.strip_path { "/".to_owned() } else { format!("{}/", site.path) };
     if site.tls {
-        return status(address, &site.name, &path, limit).await;
+        return status(address, &site.name, &path, timeout).await;
     }
-    within(limit, async { get(connect(address).await?, address, &site.name, &path).await }).await
+    within(timeout, async { get(connect(address).await?, address, &site.name, &path).await }).await
 }
 
 async fn get(
@@ -117,15 +126,18 @@ async fn get(
 ) -> Result<u16, ProbeError> {
     let request = hyper::Request::get(path).header("host", name).header("user-agent", "thermidor-probe");
     let request = request.header("x-forwarded-proto", "https").body(Default::default());
-    let status = crate::http_client::status(stream, request.map_err(|e| ProbeError::invalid(path, e))?).await;
-    Ok(status.map_err(|e| ProbeError::connection(address, e))?.as_u16())
+    let request = request.map_err(|e| ProbeError::invalid(path, e))?;
+    let status =
+        crate::http_client::status(stream, request).await.map_err(|e| ProbeError::connection(address, e))?;
+    Ok(status.as_u16())
 }
 
-fn described(der: &CertificateDer<'_>) -> Result<SiteCertificate, ProbeError> {
+fn parse_certificate(der: &CertificateDer<'_>) -> Result<SiteCertificate, ProbeError> {
     let (_, certificate) = X509Certificate::from_der(der).map_err(ProbeError::Certificate)?;
     let ms = |seconds: i64| u64::try_from(seconds).unwrap_or(0) * 1000;
     let mut names = certificate.issuer().iter_organization().chain(certificate.issuer().iter_common_name());
     let issuer = names.find_map(|name| name.as_str().ok()).unwrap_or_default().to_owned();
+
     let validity = certificate.validity();
     Ok(SiteCertificate {
         issuer,
@@ -138,13 +150,13 @@ fn described(der: &CertificateDer<'_>) -> Result<SiteCertificate, ProbeError> {
 pub fn last_failure(log: &[String], name: &str) -> Option<String> {
     let error = log.iter().rev().find_map(|line| {
         let entry: serde_json::Value = serde_json::from_str(line.get(line.find('{')?..)?).ok()?;
-        let is_it = entry["msg"] == "could not get certificate from issuer" && entry["identifier"] == name;
-        entry["error"]
-            .as_str()
-            .filter(|error| is_it && !error.contains("context canceled"))
-            .map(str::to_owned)
+        let is_about_name =
+            entry["msg"] == "could not get certificate from issuer" && entry["identifier"] == name;
+        let error = entry["error"].as_str()?;
+        (is_about_name && !error.contains("context canceled")).then(|| error.to_owned())
     })?;
-    // The types of RFC 8555, 6.7.
+
+    // The markers that begin with `error:` are the types of RFC 8555, section 6.7.
     let meanings = [
         ("error:dns", NOT_IN_DNS),
         (
@@ -159,9 +171,10 @@ pub fn last_failure(log: &[String], name: &str) -> Option<String> {
         ("x509:", "the ACME directory's own certificate is not trusted: see `acme_root`"),
         ("dial tcp", "the ACME directory can't be reached; one in the LAN needs `lan: true`"),
     ];
+
     let meaning =
         meanings.iter().find(|(mark, _)| error.contains(mark)).map_or("the authority refuses", |m| m.1);
-    let quoted: String = error.chars().filter(|c| !c.is_control()).take(REASON_MAX).collect();
+    let quoted: String = error.chars().filter(|c| !c.is_control()).take(QUOTE_CHARS_MAX).collect();
     Some(format!("{meaning} ({quoted})"))
 }
 
@@ -194,6 +207,7 @@ mod tests {
             line("b.example.org", "something new"),
             "thermidor: took configuration 1".to_owned(),
         ];
+
         assert!(last_failure(&log, "a.example.org").unwrap().starts_with("the authority can't connect"));
         assert_eq!(last_failure(&log, "b.example.org").unwrap(), "the authority refuses (something new)");
         assert_eq!(last_failure(&log, "c.example.org"), None);

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppSpec, Arrival, MountSource, Origin, PartMount, PartSpec, ServiceSpec};
 
-/// Limit of processes and threads of a part that declares none. A database may have thousands.
+/// The limit of processes and threads of a part that declares none. A database may have thousands.
 const PART_PIDS_MAX: i64 = 32_768;
 
 /// The longest label of a host name.
-const HOSTNAME_MAX: usize = 63;
+const HOSTNAME_LEN_MAX: usize = 63;
 
 /// Plans an app on this radiator. `version` gives the version that the home runs, by part and [`ImageSource::name`].
 pub fn resolve(
@@ -26,6 +26,7 @@ pub fn resolve(
     let volume = &spec.volumes.first().ok_or_else(no_volume)?.volume;
     let no_place = || RecipeError::NoVolume { service: service.clone(), volume: volume.clone() };
     let place = inputs.volumes.get(volume).ok_or_else(no_place)?;
+
     let mut parts = BTreeMap::new();
     let mut on_demand = BTreeMap::new();
     for (name, part) in app.parts.iter().chain(&app.on_demand) {
@@ -34,6 +35,7 @@ pub fn resolve(
         let owner = if is_active { name } else { app.part_with_image_of(part).unwrap_or(name) };
         let image = image(service, app, owner, app.parts.get(owner).unwrap_or(part), inputs)?;
         let agreed = version(owner, &image.name());
+
         let options = &part.options;
         let container = ContainerSpec {
             service: service.clone(),
@@ -57,10 +59,12 @@ pub fn resolve(
             stop_grace_s: part.stop_grace_s,
             reach: reach(spec),
         };
+
         let settings = settings_hash(app, part, inputs)?;
         let planned = if is_active { &mut parts } else { &mut on_demand };
         planned.insert(name.clone(), PartPlan { container, spec: part.clone(), settings });
     }
+
     let files = app.contents.iter().filter(|(_, content)| content.arrival.is_file());
     Ok(AppPlan {
         service: service.clone(),
@@ -92,6 +96,7 @@ fn image(
     let mut candidates =
         std::iter::once((name, part)).chain(others.map(|(name, part)| (name.as_str(), part)));
     let builder = candidates.find_map(|(name, part)| Some((name, part, part.build.as_ref()?)));
+
     match (builder, &part.image) {
         (Some((name, builder, build)), _) => {
             let variant = [&builder.build_target, &builder.options.platform];
@@ -111,7 +116,7 @@ fn plain_name(part: &str) -> String {
     let words: Vec<&str> =
         part.split(|c: char| !c.is_ascii_alphanumeric()).filter(|w| !w.is_empty()).collect();
     let mut name = words.join("-").to_ascii_lowercase();
-    name.truncate(HOSTNAME_MAX);
+    name.truncate(HOSTNAME_LEN_MAX);
     match name.trim_end_matches('-') {
         "" => "part".to_owned(),
         name => name.to_owned(),
@@ -135,7 +140,7 @@ fn binds(app: &AppSpec, part: &PartSpec, place: &VolumePlace) -> Vec<BindMount> 
     binds.collect()
 }
 
-/// Nothing of an image is copied into a shared folder.
+/// The mounts of a part's shared folders. Nothing of an image is copied into a shared folder.
 fn shared_binds(
     service: &ServiceName,
     part: &PartSpec,
@@ -151,9 +156,10 @@ fn shared_binds(
     Ok(binds)
 }
 
-/// Changes with the files that come with `apply`, if the part mounts any, and with the texts that it mounts.
+/// A hash that changes with the files that come with `apply`, if the part mounts any, and with the texts that it
+/// mounts.
 fn settings_hash(app: &AppSpec, part: &PartSpec, inputs: &ResolveInputs<'_>) -> Result<String, RecipeError> {
-    let mut all = blake3::Hasher::new();
+    let mut hasher = blake3::Hasher::new();
     for mount in &part.mounts {
         let MountSource::Volume { at, .. } = &mount.source else { continue };
         let Some(content) = app.contents.get(at) else { continue };
@@ -162,7 +168,7 @@ fn settings_hash(app: &AppSpec, part: &PartSpec, inputs: &ResolveInputs<'_>) -> 
             (_, Arrival::File | Arrival::SettingsFolder) => app.files_hash.clone().unwrap_or_default(),
             _ => continue,
         };
-        all.update(blake3::hash(text.as_bytes()).as_bytes());
+        hasher.update(blake3::hash(text.as_bytes()).as_bytes());
     }
-    Ok(all.finalize().to_hex().to_string())
+    Ok(hasher.finalize().to_hex().to_string())
 }

@@ -16,8 +16,8 @@ use thermidor_model::ServiceName;
 /// The user and the group in the container.
 pub const USER: u32 = 5010;
 
-/// How the client's messages begin that say nothing about why it has no work.
-const ROUTINE: [&str; 10] = [
+/// The beginnings of the client's messages that say nothing about why it has no work.
+const ROUTINE_PREFIXES: [&str; 10] = [
     "Project requested delay",
     "Sending scheduler request",
     "Scheduler request completed",
@@ -47,6 +47,7 @@ impl BoincAccount {
         let is_plain = |text: &str| {
             (1..256).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic() && !"<>&".contains(c))
         };
+
         if !is_plain(project) || !["http://", "https://"].iter().any(|start| project.starts_with(start)) {
             return Err(io::Error::other(
                 "its secret `project` is not a URL such as https://einsteinathome.org/: set it again with \
@@ -58,6 +59,7 @@ impl BoincAccount {
                 "its secret `key` is not an account key: set it again with `thermidor secret set`",
             ));
         }
+
         Ok(format!(
             "<account>\n<master_url>{project}</master_url>\n<authenticator>{key}</authenticator>\n</account>\n"
         ))
@@ -82,12 +84,12 @@ pub fn boinc_image() -> ImageSource {
 pub struct BoincFolders {
     /// The project's programs and tasks.
     pub data: PathBuf,
-    /// Account and lease; on a memory file system.
+    /// The folder with the account and the lease, on a memory file system.
     pub config: PathBuf,
 }
 
 impl BoincFolders {
-    /// Creates both, with the account.
+    /// Creates both folders, and writes the account.
     pub fn prepare(&self, account: &BoincAccount) -> io::Result<()> {
         self.write("account.xml", &account.file()?)?;
         self.make_data()
@@ -98,19 +100,19 @@ impl BoincFolders {
         chown(&self.data, Some(USER), Some(USER))
     }
 
-    /// The client runs so many tasks at once, and asks for work accordingly.
+    /// Sets how many tasks the client runs at once. It asks for work accordingly.
     pub fn set_tasks(&self, count: u32) -> io::Result<()> {
         self.write("tasks", &format!("{count}\n"))
     }
 
-    /// The container ends when this file is missing, or its time is over.
+    /// The path of the lease. The container ends when this file is missing, or when the time in it has passed.
     pub fn lease(&self) -> PathBuf {
         self.config.join("lease")
     }
 
-    /// Lets the container run for so long from now.
-    pub fn renew(&self, time: Duration) -> io::Result<()> {
-        let until = Duration::from_nanos(boottime_ns()) + time;
+    /// Lets the container run for `duration` from now.
+    pub fn renew(&self, duration: Duration) -> io::Result<()> {
+        let until = Duration::from_nanos(boottime_ns()) + duration;
         self.write("lease", &format!("{}\n", until.as_secs()))
     }
 
@@ -125,7 +127,7 @@ impl BoincFolders {
         durable_file::write_atomic_with_mode(&self.config.join(name), text.as_bytes(), 0o644)
     }
 
-    /// The container on these folders.
+    /// Plans the container on these folders.
     pub fn plan(&self) -> ContainerSpec {
         ContainerSpec {
             service: name(),
@@ -161,14 +163,15 @@ pub fn name() -> ServiceName {
     ServiceName::new("boinc").expect("it is a valid name")
 }
 
-/// The last thing in the client's log that concerns the project, without time and project.
+/// Returns the last message in the client's log that concerns the project, without time and project.
+#[deprecated = "last_words=>last_project_message"]
 pub fn last_words(log: &[String]) -> Option<String> {
-    let of_project = |line: &String| {
-        let (project, words) = line.split_once(" [")?.1.split_once("] ")?;
-        let is_news = project != "---" && !ROUTINE.iter().any(|start| words.starts_with(start));
-        is_news.then(|| words.chars().filter(|c| !c.is_control()).take(200).collect::<String>())
+    let project_message = |line: &String| {
+        let (project, message) = line.split_once(" [")?.1.split_once("] ")?;
+        let is_news = project != "---" && !ROUTINE_PREFIXES.iter().any(|start| message.starts_with(start));
+        is_news.then(|| message.chars().filter(|c| !c.is_control()).take(200).collect::<String>())
     };
-    log.iter().rev().find_map(of_project)
+    log.iter().rev().find_map(project_message)
 }
 
 #[cfg(test)]
@@ -183,8 +186,8 @@ mod tests {
         for (project, key, named) in
             [("sesame", "1", "`project`"), ("http://x/", "", "`key`"), ("http://x/", "<sesame>", "`key`")]
         {
-            let why = file(project, key).unwrap_err().to_string();
-            assert!(why.contains(named) && !why.contains("sesame"), "{why}");
+            let message = file(project, key).unwrap_err().to_string();
+            assert!(message.contains(named) && !message.contains("sesame"), "{message}");
         }
     }
 

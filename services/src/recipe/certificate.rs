@@ -52,7 +52,7 @@ impl ChainAndKey {
         serde_json::json!(self).to_string()
     }
 
-    /// `None` if the secret holds something else.
+    /// Returns `None` if the secret holds anything but a chain and its key.
     pub fn from_secret(text: &str) -> Option<Self> {
         serde_json::from_str::<Self>(text).ok().filter(|read| fits(&read.chain_pem, &read.key_pem).is_ok())
     }
@@ -68,7 +68,7 @@ fn chain_of(pem: &str) -> Result<Vec<CertificateDer<'static>>, CertificateError>
     Ok(chain)
 }
 
-fn parsed<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, CertificateError> {
+fn parse_der<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, CertificateError> {
     let parsed = X509Certificate::from_der(der);
     parsed.map(|(_, c)| c).map_err(|e| CertificateError::NoCertificate(e.to_string()))
 }
@@ -82,8 +82,9 @@ pub fn check(chain_pem: &str, key_pem: &str, host: &str, now_ms: UnixMs) -> Resu
 /// Checks the chain alone.
 pub fn check_chain(chain_pem: &str, host: &str, now_ms: UnixMs) -> Result<(), CertificateError> {
     let chain = chain_of(chain_pem)?;
-    let own = parsed(&chain[0])?;
-    let validity = own.validity();
+    let leaf = parse_der(&chain[0])?;
+
+    let validity = leaf.validity();
     let now_s = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
     if now_s < validity.not_before.timestamp() || now_s > validity.not_after.timestamp() {
         return Err(CertificateError::Expired {
@@ -91,16 +92,20 @@ pub fn check_chain(chain_pem: &str, host: &str, now_ms: UnixMs) -> Result<(), Ce
             to: validity.not_after.to_string(),
         });
     }
-    check_name(&chain[0], &own, host)?;
-    let signer = own.issuer().as_raw();
-    let mut others = chain.iter().skip(1).filter_map(|c| parsed(c).ok());
-    if own.subject().as_raw() != signer && !others.any(|c| c.subject().as_raw() == signer) {
+
+    check_name(&chain[0], &leaf, host)?;
+
+    // Unless it is self-signed, the chain must have its issuer.
+    let signer = leaf.issuer().as_raw();
+    let mut others = chain.iter().skip(1).filter_map(|c| parse_der(c).ok());
+    if leaf.subject().as_raw() != signer && !others.any(|c| c.subject().as_raw() == signer) {
         return Err(CertificateError::NoIssuer);
     }
     Ok(())
 }
 
 /// Checks whether the key belongs to the chain, regardless of its dates.
+#[deprecated = "fits=>check_key"]
 pub fn fits(chain_pem: &str, key_pem: &str) -> Result<(), CertificateError> {
     let chain = chain_of(chain_pem)?;
     let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes());
@@ -114,16 +119,17 @@ pub fn fits(chain_pem: &str, key_pem: &str) -> Result<(), CertificateError> {
 
 fn check_name(
     der: &CertificateDer<'_>,
-    own: &X509Certificate<'_>,
+    leaf: &X509Certificate<'_>,
     host: &str,
 ) -> Result<(), CertificateError> {
     let bad = |e: String| CertificateError::NoCertificate(e);
-    let end = ParsedCertificate::try_from(der).map_err(|e| bad(e.to_string()))?;
+    let end_entity = ParsedCertificate::try_from(der).map_err(|e| bad(e.to_string()))?;
     let name = ServerName::try_from(host).map_err(|e| bad(e.to_string()))?;
-    if rustls::client::verify_server_name(&end, &name).is_ok() {
+    if rustls::client::verify_server_name(&end_entity, &name).is_ok() {
         return Ok(());
     }
-    let names = own.subject_alternative_name().ok().flatten();
+
+    let names = leaf.subject_alternative_name().ok().flatten();
     let names: Vec<String> = names
         .into_iter()
         .flat_map(|n| &n.value.general_names)
@@ -133,17 +139,18 @@ fn check_name(
     Err(CertificateError::OtherName { names, host: host.into() })
 }
 
-/// When the first certificate of a chain expires, Unix ms.
+/// When the first certificate of a chain expires.
 pub fn ends_ms(chain_pem: &str) -> Result<UnixMs, CertificateError> {
     let chain = chain_of(chain_pem)?;
-    let ends_s = parsed(&chain[0])?.validity().not_after.timestamp();
+    let ends_s = parse_der(&chain[0])?.validity().not_after.timestamp();
     Ok(u64::try_from(ends_s).unwrap_or(0) * 1000)
 }
 
-/// For how long the first certificate of a chain is valid, ms.
+/// For how long the first certificate of a chain is valid.
+#[deprecated = "life_ms=>lifetime_ms"]
 pub fn life_ms(chain_pem: &str) -> Result<u64, CertificateError> {
     let chain = chain_of(chain_pem)?;
-    let begins_s = parsed(&chain[0])?.validity().not_before.timestamp();
+    let begins_s = parse_der(&chain[0])?.validity().not_before.timestamp();
     Ok(ends_ms(chain_pem)?.saturating_sub(u64::try_from(begins_s).unwrap_or(0) * 1000))
 }
 
@@ -154,32 +161,33 @@ mod tests {
     const HOST: &str = "mail.example.org";
     const NOW_MS: UnixMs = 1_780_000_000_000;
 
-    struct Given {
+    struct TestCertificate {
         chain: String,
         key: String,
     }
 
-    fn signed(names: &[&str], from: i32, to: i32, full: bool) -> Given {
+    fn signed(names: &[&str], from: i32, to: i32, full: bool) -> TestCertificate {
         let mut authority = rcgen::CertificateParams::new(vec![]).unwrap();
         authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         authority.distinguished_name.push(rcgen::DnType::CommonName, "An authority");
         let authority_key = rcgen::KeyPair::generate().unwrap();
         let authority_pem = authority.self_signed(&authority_key).unwrap().pem();
         let issuer = rcgen::Issuer::new(authority, authority_key);
+
         let key = rcgen::KeyPair::generate().unwrap();
         let names: Vec<String> = names.iter().map(|n| (*n).to_owned()).collect();
-        let mut own = rcgen::CertificateParams::new(names).unwrap();
-        own.not_before = rcgen::date_time_ymd(from, 1, 1);
-        own.not_after = rcgen::date_time_ymd(to, 1, 1);
-        own.distinguished_name.push(rcgen::DnType::CommonName, "The server");
-        let mut chain = own.signed_by(&key, &issuer).unwrap().pem();
+        let mut leaf = rcgen::CertificateParams::new(names).unwrap();
+        leaf.not_before = rcgen::date_time_ymd(from, 1, 1);
+        leaf.not_after = rcgen::date_time_ymd(to, 1, 1);
+        leaf.distinguished_name.push(rcgen::DnType::CommonName, "The server");
+        let mut chain = leaf.signed_by(&key, &issuer).unwrap().pem();
         if full {
             chain.push_str(&authority_pem);
         }
-        Given { chain, key: key.serialize_pem() }
+        TestCertificate { chain, key: key.serialize_pem() }
     }
 
-    fn check_given(given: &Given) -> Result<(), CertificateError> {
+    fn check_given(given: &TestCertificate) -> Result<(), CertificateError> {
         check(&given.chain, &given.key, HOST, NOW_MS)
     }
 
@@ -200,15 +208,19 @@ mod tests {
             check_given(&signed(&[HOST], 2030, 2031, true)),
             Err(CertificateError::Expired { .. })
         ));
+
         let other = check_given(&signed(&["www.example.org"], 2026, 2027, true)).unwrap_err();
         assert_eq!(other.to_string(), "the certificate is for www.example.org, not for mail.example.org");
         assert_eq!(check_given(&signed(&[HOST], 2026, 2027, false)), Err(CertificateError::NoIssuer));
-        let stranger = Given { key: signed(&[HOST], 2026, 2027, true).key, chain: good.chain.clone() };
+
+        let stranger =
+            TestCertificate { key: signed(&[HOST], 2026, 2027, true).key, chain: good.chain.clone() };
         assert_eq!(check_given(&stranger), Err(CertificateError::OtherKey));
         assert!(check_given(&stranger).unwrap_err().is_of_key());
-        let swapped = Given { chain: good.key.clone(), key: good.chain.clone() };
+
+        let swapped = TestCertificate { chain: good.key.clone(), key: good.chain.clone() };
         assert!(check_given(&swapped).unwrap_err().to_string().contains("no certificate"));
-        let keyless = Given { key: String::new(), chain: good.chain };
+        let keyless = TestCertificate { key: String::new(), chain: good.chain };
         assert!(matches!(check_given(&keyless), Err(CertificateError::NoKey(_))));
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn reach(spec: &ServiceSpec) -> Reach {
     }
 }
 
-/// A value in clear text.
+/// Returns a value in clear text, decrypting it if it is a secret.
 pub(super) fn revealed(value: &EnvValue, inputs: &ResolveInputs<'_>) -> Result<String, RecipeError> {
     match value {
         EnvValue::Plain(value) => Ok(value.clone()),
@@ -89,19 +89,20 @@ pub(super) fn built(
     if blake3::hash(&context).to_hex().as_str() != hash {
         return Err(RecipeError::DamagedContext(service.clone()));
     }
+
     // Arguments and the chosen Dockerfile change the image as the context does.
-    let mut all = blake3::Hasher::new();
-    for part in
-        std::iter::once(hash).chain([&build.dockerfile]).chain(build.args.iter().flat_map(|(k, v)| [k, v]))
-    {
-        all.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
+    let mut hasher = blake3::Hasher::new();
+    let args = build.args.iter().flat_map(|(name, value)| [name, value]);
+    for part in [hash, &build.dockerfile].into_iter().chain(args) {
+        hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
     }
     if target.is_some() || platform.is_some() {
-        all.update(serde_json::json!([target, platform]).to_string().as_bytes());
+        hasher.update(serde_json::json!([target, platform]).to_string().as_bytes());
     }
+
     Ok(ImageSource::Build {
         name,
-        hash: all.finalize().to_hex().to_string(),
+        hash: hasher.finalize().to_hex().to_string(),
         dockerfile: build.dockerfile.clone(),
         args: build.args.clone(),
         version: None,

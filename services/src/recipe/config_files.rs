@@ -8,7 +8,7 @@ use std::path::Path;
 use std::{fs, io};
 use thermidor_host::durable_file::{self, remove_dir_if_there, remove_if_there, sync_dir};
 
-/// Mountpoint in the container of the daemon's files.
+/// Where the daemon's files are mounted in the container.
 pub const CONFIG: &str = "/etc/thermidor";
 
 /// Mounts the daemon's files into a container of one of our own images. Its volumes are not seeded from the image.
@@ -19,7 +19,7 @@ pub(super) fn mount(plan: &mut ContainerSpec, folder: &Path) {
     plan.mounts.push(BindMount::plain(folder, CONFIG, true));
 }
 
-/// A hash of the names and contents.
+/// Returns a hash of the files' names and contents.
 pub(super) fn version(files: &BTreeMap<impl AsRef<str>, String>) -> String {
     let mut hash = blake3::Hasher::new();
     for (name, text) in files {
@@ -37,31 +37,36 @@ pub(super) fn write(folder: &Path, files: &BTreeMap<impl AsRef<str>, String>) ->
     let name = format!("v-{version}");
     let current = folder.join("current");
     fs::create_dir_all(folder)?;
-    let before = fs::read_link(&current).ok();
-    if before.as_deref() == Some(Path::new(&name)) {
+    let previous = fs::read_link(&current).ok();
+    if previous.as_deref() == Some(Path::new(&name)) {
         return Ok(false);
     }
-    let fresh = folder.join(&name);
-    let half = folder.join(format!(".{name}.half"));
-    remove_dir_if_there(&half)?;
-    remove_dir_if_there(&fresh)?;
-    fs::create_dir(&half)?;
+
+    // Write the new set under a temporary name.
+    let complete = folder.join(&name);
+    let partial = folder.join(format!(".{name}.half"));
+    remove_dir_if_there(&partial)?;
+    remove_dir_if_there(&complete)?;
+    fs::create_dir(&partial)?;
     for (name, text) in files {
-        durable_file::create(&half.join(name.as_ref()), text.as_bytes())?;
+        durable_file::create(&partial.join(name.as_ref()), text.as_bytes())?;
     }
-    durable_file::create(&half.join("version"), format!("{version}\n").as_bytes())?;
-    fs::rename(&half, &fresh)?;
+    durable_file::create(&partial.join("version"), format!("{version}\n").as_bytes())?;
+    fs::rename(&partial, &complete)?;
+
+    // Switch to it with one rename.
     let link = folder.join(".current.new");
     remove_if_there(&link)?;
     symlink(&name, &link)?;
     fs::rename(&link, &current)?;
     sync_dir(folder)?;
+
     // The container may still read the previous set; it has finished with older ones.
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        let old = path.file_name().is_some_and(|n| n.to_string_lossy().starts_with("v-"));
-        let kept = path == fresh || before.as_ref().is_some_and(|b| path == folder.join(b));
-        if old && !kept {
+        let is_set = path.file_name().is_some_and(|n| n.to_string_lossy().starts_with("v-"));
+        let is_kept = path == complete || previous.as_ref().is_some_and(|b| path == folder.join(b));
+        if is_set && !is_kept {
             remove_dir_if_there(&path)?;
         }
     }

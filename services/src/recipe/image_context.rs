@@ -40,10 +40,13 @@ fn pack(assets: &[Asset]) -> Vec<u8> {
         header.set_gid(0);
         header.set_mtime(0);
         header.set_cksum();
+
         out.extend_from_slice(header.as_bytes());
         out.extend_from_slice(asset.bytes);
         out.resize(out.len().next_multiple_of(512), 0);
     }
+
+    // Two empty blocks end an archive.
     out.resize(out.len() + 1024, 0);
     out
 }
@@ -61,6 +64,7 @@ mod tests {
         ];
         let packed = pack(&assets);
         assert_eq!(packed, pack(&assets));
+
         let mut archive = tar::Archive::new(&packed[..]);
         let mut seen = Vec::new();
         for entry in archive.entries().unwrap() {
@@ -74,6 +78,7 @@ mod tests {
             ));
         }
         assert_eq!(seen, [("Dockerfile".to_owned(), 0o644, 13), ("run".to_owned(), 0o755, 700)]);
+
         let other = [Asset { path: "Dockerfile", bytes: b"FROM debian\n", executable: false }];
         assert_ne!(image("x", &assets).reference(), image("x", &other).reference());
         assert!(image("x", &assets).reference().starts_with("thermidor/x:"));

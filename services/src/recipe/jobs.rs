@@ -34,7 +34,7 @@ pub(super) fn complete(mut plan: ContainerSpec, config: &Path) -> ContainerSpec 
     plan
 }
 
-/// The server serves only those who know the token.
+/// Writes the token that the server requires from its clients.
 pub fn write_token(folder: &Path, token: String) -> std::io::Result<()> {
     config_files::write(folder, &BTreeMap::from([("token", token)])).map(drop)
 }

@@ -22,10 +22,11 @@ pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_f
 
 /// Mountpoint in the container of the volume with mailboxes and queue.
 pub const DATA: &str = thermidor_model::restore::MAIL_DATA;
-/// Its folder with the mailboxes: one folder per account.
+/// The volume's folder with the mailboxes, which has one folder per account.
 pub const BOXES: &str = thermidor_model::restore::MAIL_BOXES;
 /// The Maildir in each account's folder.
 pub const MAILDIR: &str = thermidor_model::restore_part::MAILDIR;
+
 /// Ports of the container. Each has a twin, 10000 higher, which requires a PROXY header and accepts only connections of
 /// the ingress.
 pub const PORTS: [u16; 4] = [25, 465, 587, 993];
@@ -40,7 +41,8 @@ const CAPABILITIES: [&str; 7] =
 
 /// The file that switches the search index off.
 pub const NO_SEARCH_INDEX: &str = "no-search-index";
-/// It is beside the sets of files, so that the container need not take a new configuration for it.
+/// The file that slows the indexer down. It is beside the sets of files, so that the container need not take a new
+/// configuration for it.
 const NO_HEAT_WANTED: &str = "no-heat-wanted";
 
 /// A file of `services/mail`. One that begins with `#!` is a program.
@@ -154,10 +156,11 @@ pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
     let defaults: Vec<PortSpec> =
         PORTS.map(|port| PortSpec { published: port, target: port, proxy_protocol: false }).to_vec();
     let declared = if declared.is_empty() { &defaults } else { declared };
+
     let twin = |port: &PortSpec| {
         // A declared twin gets the header too; without it, clients could write their own.
-        let of = |own: &&u16| [**own, **own + PROXY_OFFSET].contains(&port.target);
-        match PORTS.iter().chain(&[SIEVE_PORT]).find(of) {
+        let is_target = |own: &&u16| [**own, **own + PROXY_OFFSET].contains(&port.target);
+        match PORTS.iter().chain(&[SIEVE_PORT]).find(is_target) {
             Some(own) => PortSpec { target: own + PROXY_OFFSET, proxy_protocol: true, ..*port },
             None => *port,
         }
@@ -173,6 +176,7 @@ pub(super) fn resolve(
     demand_volume_at(service, spec, DATA)?;
     let mut plan = compose::plan(service, spec, inputs, mail_image())?;
     config_files::mount(&mut plan, inputs.config);
+
     plan.tmpfs = BTreeMap::from([
         ("/run".to_owned(), "rw,nosuid,nodev,mode=755,size=64m".to_owned()),
         ("/tmp".to_owned(), "rw,nosuid,nodev,mode=1777,size=64m".to_owned()),
@@ -184,7 +188,7 @@ pub(super) fn resolve(
     Ok(plan)
 }
 
-/// The authorities that may have signed the certificate which the mail server shows, PEM.
+/// The authorities that may have signed the certificate which the mail server shows, as PEM.
 pub fn mail_authority(state: &State, settings: &MailSpec) -> String {
     let declared = match &settings.certificate {
         Some(given) => given.chain_pem.clone(),
@@ -207,7 +211,7 @@ pub fn calendar_files(settings: &MailSpec) -> BTreeMap<String, String> {
     switch_file("calendars", settings.features.calendars).into_iter().collect()
 }
 
-/// The file of `services/mail/features/folders.sh`.
+/// The file that `services/mail/features/folders.sh` reads, if folders may have dots in their names.
 pub fn dots_in_folders_file(settings: &MailSpec) -> Option<(String, String)> {
     switch_file("dots-in-folders", settings.features.dots_in_folders)
 }
@@ -219,9 +223,11 @@ pub fn webmail_files(settings: &MailSpec) -> BTreeMap<String, String> {
 
 /// The files that have the server show each of these certificates to a client that asks for its host name.
 /// `services/mail/features/former_names.sh` reads them.
-pub fn former_name_files(all: Vec<(&str, ChainAndKey)>) -> Result<BTreeMap<String, String>, ConfigError> {
+pub fn former_name_files(
+    certificates: Vec<(&str, ChainAndKey)>,
+) -> Result<BTreeMap<String, String>, ConfigError> {
     let mut files: BTreeMap<String, String> = BTreeMap::new();
-    for (number, (host, certificate)) in (1_usize..).zip(all) {
+    for (number, (host, certificate)) in (1_usize..).zip(certificates) {
         let file = format!("former-{number}");
         files.entry("former-names".into()).or_default().push_str(&format!("{} {file}\n", word(host)?));
         files.insert(format!("{file}.crt"), certificate.chain_pem);

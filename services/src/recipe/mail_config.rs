@@ -10,11 +10,12 @@ use thermidor_model::spec::{PROBE_ACCOUNT, is_host};
 
 /// Rounds of SHA512-crypt: the algorithm's default.
 const ROUNDS: u32 = 5000;
-/// The time of SHA512-crypt grows with the square of the length.
+/// The longest password that is checked, since the time of SHA512-crypt grows with the square of the length.
 const PASSWORD_MAX_BYTES: usize = 1024;
-/// Length of the salt, characters.
+/// The length of the salt, in characters.
+#[deprecated = "SALT=>SALT_LEN"]
 pub const SALT: usize = 16;
-const LETTERS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
+const CRYPT_ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// The configuration of the mail container.
 #[derive(Clone, PartialEq, Eq)]
@@ -25,7 +26,7 @@ pub struct MailConfig {
     pub accounts: BTreeMap<String, Account>,
     /// SHA512-crypt of the probe's password; its mailbox is [`PROBE_ACCOUNT`].
     pub probe_hash: Option<String>,
-    /// Certificate chain, PEM, starting with the server's own.
+    /// The certificate chain as PEM, starting with the server's own certificate.
     pub certificate_pem: String,
     pub key_pem: String,
     /// The files of the features in `services/mail/features`, by name. A feature without its files is off.
@@ -77,10 +78,10 @@ pub fn hash_password(password: &str) -> Result<String, ConfigError> {
     hash_password_with(password, &random)
 }
 
-/// The same with a salt made from secret bytes of the home, so that every radiator writes the same file, also after a
-/// restart.
+/// Like [`hash_password`], with a salt made from secret bytes of the home, so that every radiator writes the same file,
+/// also after a restart.
 pub fn hash_password_with(password: &str, seed: &[u8; SALT]) -> Result<String, ConfigError> {
-    let salt: String = seed.iter().map(|byte| char::from(LETTERS[usize::from(byte % 64)])).collect();
+    let salt: String = seed.iter().map(|byte| char::from(CRYPT_ALPHABET[usize::from(byte % 64)])).collect();
     crypt(password, &salt)
 }
 
@@ -99,19 +100,19 @@ fn crypt(password: &str, salt: &str) -> Result<String, ConfigError> {
     Ok(format!("$6${salt}${hash}"))
 }
 
-/// A digest as crypt(3) writes it: shuffled, and six bits to a letter, the lowest first. `sha_crypt::ShaCrypt` does this
-/// too, but it encodes the salt again and adds `rounds=`, so its hashes would differ from the stored ones.
+/// Encodes a digest as crypt(3) does: shuffled, and six bits to a letter, the lowest first. `sha_crypt::ShaCrypt` does
+/// this too, but it encodes the salt again and adds `rounds=`, so its hashes would differ from the stored ones.
 fn crypt_text(digest: &[u8; 64]) -> String {
-    let letters =
-        |bits: usize, count: usize| (0..count).map(move |n| char::from(LETTERS[(bits >> (6 * n)) % 64]));
+    let letters = |bits: usize, count: usize| {
+        (0..count).map(move |n| char::from(CRYPT_ALPHABET[(bits >> (6 * n)) % 64]))
+    };
+
     let mut text = String::new();
     for first in 0..21 {
         let mut places = [first, first + 21, first + 42];
         places.rotate_left(first % 3);
-        text.extend(letters(
-            places.iter().fold(0, |bits, &place| (bits << 8) | usize::from(digest[place])),
-            4,
-        ));
+        let bits = places.iter().fold(0, |bits, &place| (bits << 8) | usize::from(digest[place]));
+        text.extend(letters(bits, 4));
     }
     text.extend(letters(usize::from(digest[63]), 2));
     text
@@ -139,26 +140,29 @@ fn all_files(config: &MailConfig) -> Result<BTreeMap<String, String>, ConfigErro
 fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigError> {
     check("domain", &config.domain, is_host)?;
     check("host name", &config.hostname, is_host)?;
+
     let domain = &config.domain;
     let mut owners: BTreeMap<&str, &str> = BTreeMap::new();
     let mut passwd = String::new();
     let mut accounts = String::new();
     for (local, account) in &config.accounts {
         check("mail account", local, is_account)?;
-        passwd.push_str(&login(local, &account.password_hash, "")?);
+        passwd.push_str(&passwd_line(local, &account.password_hash, "")?);
         accounts.push_str(&format!("{local}@{domain} {local}\n"));
         claim(&mut owners, local, local)?;
     }
+
     for (local, account) in &config.accounts {
         for alias in &account.aliases {
             check("alias", alias, |a| is_local(a) && a != PROBE_ACCOUNT)?;
             claim(&mut owners, alias, local)?;
         }
     }
+
     // RFC 2142 requires these two addresses; unless declared, the first account gets their mail.
     if let Some(first) = config.accounts.keys().next() {
-        for duty in ["abuse", "postmaster"] {
-            owners.entry(duty).or_insert(first);
+        for required in ["abuse", "postmaster"] {
+            owners.entry(required).or_insert(first);
         }
     }
     let aliases: String = owners
@@ -166,10 +170,12 @@ fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigE
         .filter(|(alias, owner)| alias != owner)
         .map(|(alias, owner)| format!("{alias}@{domain} {owner}@{domain}\n"))
         .collect();
+
     if let Some(hash) = &config.probe_hash {
-        passwd.push_str(&login(PROBE_ACCOUNT, hash, PROBE_SETTINGS)?);
+        passwd.push_str(&passwd_line(PROBE_ACCOUNT, hash, PROBE_SETTINGS)?);
         accounts.push_str(&format!("{PROBE_ACCOUNT}@{domain} {PROBE_ACCOUNT}\n"));
     }
+
     let settings = format!(
         "domain={domain}\nhostname={}\nmessage_max_bytes={}\n",
         config.hostname, config.message_max_bytes
@@ -184,22 +190,24 @@ fn render(config: &MailConfig) -> Result<BTreeMap<&'static str, String>, ConfigE
     ]))
 }
 
-/// An index on the volume would cost the disks more than the probe's message. Dovecot builds one for each session instead.
+/// Keeps the index of the probe's mailbox in memory, for each session. An index on the volume would cost the disks more
+/// than the probe's message.
 const PROBE_SETTINGS: &str = "userdb_mail_index_path=MEMORY";
 
 /// A line of Dovecot's password file.
-fn login(local: &str, hash: &str, settings: &str) -> Result<String, ConfigError> {
+fn passwd_line(local: &str, hash: &str, settings: &str) -> Result<String, ConfigError> {
     Ok(format!("{local}:{{SHA512-CRYPT}}{}::::::{settings}\n", checked_hash(local, hash)?))
 }
 
 pub(super) fn checked_hash<'a>(local: &str, hash: &'a str) -> Result<&'a str, ConfigError> {
-    check("password hash", hash, |h| {
-        h.starts_with("$6$") && h.bytes().all(|b| b.is_ascii_graphic() && b != b':')
-    })
-    .map_err(|_| ConfigError::Bad { what: "SHA512-crypt hash", given: format!("the one of {local}") })?;
+    let is_sha512_crypt = hash.starts_with("$6$") && hash.bytes().all(|b| b.is_ascii_graphic() && b != b':');
+    if !is_sha512_crypt {
+        return Err(ConfigError::Bad { what: "SHA512-crypt hash", given: format!("the one of {local}") });
+    }
     Ok(hash)
 }
 
+/// Records that `alias` belongs to `owner`. Fails if it belongs to another account.
 fn claim<'a>(
     owners: &mut BTreeMap<&'a str, &'a str>,
     alias: &'a str,
@@ -215,8 +223,12 @@ fn claim<'a>(
     }
 }
 
-pub(super) fn check(what: &'static str, given: &str, good: impl Fn(&str) -> bool) -> Result<(), ConfigError> {
-    if good(given) { Ok(()) } else { Err(ConfigError::Bad { what, given: given.to_owned() }) }
+pub(super) fn check(
+    what: &'static str,
+    given: &str,
+    is_valid: impl Fn(&str) -> bool,
+) -> Result<(), ConfigError> {
+    if is_valid(given) { Ok(()) } else { Err(ConfigError::Bad { what, given: given.to_owned() }) }
 }
 
 /// Whether this is a valid name for an account.
@@ -224,7 +236,8 @@ pub fn is_account(name: &str) -> bool {
     is_local(name) && name != PROBE_ACCOUNT
 }
 
-/// Lower case, because Dovecot folds names; no `+`, which separates a detail.
+/// Whether this may stand before the `@`. It must be in lower case, because Dovecot folds names, and have no `+`, which
+/// separates a detail.
 fn is_local(text: &str) -> bool {
     (1..=64).contains(&text.len())
         && !text.starts_with(['.', '-'])

@@ -1,4 +1,4 @@
-//! The files that configure the mail container.
+//! Tests of the files that configure the mail container.
 
 use super::*;
 use std::fs;
@@ -74,6 +74,7 @@ fn the_probe_has_its_own_login_and_gets_no_aliases() {
     let settings = "userdb_mail_index_path=MEMORY";
     assert_eq!(files["passwd"], format!("{PROBE_ACCOUNT}:{{SHA512-CRYPT}}$6$a$b::::::{settings}\n"));
     assert_eq!(files["aliases"], "");
+
     let account = config().accounts["marie"].clone();
     let taken = MailConfig { accounts: [(PROBE_ACCOUNT.to_owned(), account)].into(), ..config() };
     assert!(render(&taken).unwrap_err().to_string().contains("invalid mail account"));
@@ -118,12 +119,13 @@ fn invalid_and_ambiguous_mail_settings_are_refused() {
             "belongs to both paul and marie",
         ),
     ];
-    for (spoil, words) in cases {
+
+    for (spoil, expected) in cases {
         let mut bad = config();
         spoil(&mut bad);
         let dir = tempfile::tempdir().unwrap();
         let error = write_config(dir.path(), &bad).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected), "{error}");
         assert!(!dir.path().join("current").exists(), "refused input changes nothing");
     }
 }
@@ -133,6 +135,7 @@ fn mail_settings_change_atomically_and_only_the_previous_ones_are_kept() {
     let dir = tempfile::tempdir().unwrap();
     assert!(write_config(dir.path(), &config()).unwrap());
     assert!(!write_config(dir.path(), &config()).unwrap(), "equal: left alone");
+
     let version = || fs::read_to_string(dir.path().join("current/version")).unwrap();
     let first = version();
     for size in 2..5 {
@@ -140,10 +143,12 @@ fn mail_settings_change_atomically_and_only_the_previous_ones_are_kept() {
         assert!(write_config(dir.path(), &next).unwrap());
     }
     assert_ne!(version(), first);
+
     let kept = fs::read_dir(dir.path())
         .unwrap()
         .filter(|e| e.as_ref().unwrap().file_name().to_string_lossy().starts_with("v-"));
     assert_eq!(kept.count(), 2);
+
     use std::os::unix::fs::PermissionsExt;
     let mode = fs::metadata(dir.path().join("current/tls.key")).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -154,12 +159,14 @@ fn a_failed_write_leaves_the_current_mail_settings() {
     let dir = tempfile::tempdir().unwrap();
     write_config(dir.path(), &config()).unwrap();
     let before = fs::read_link(dir.path().join("current")).unwrap();
+
     let next = MailConfig { message_max_bytes: 7, ..config() };
     // A folder at the path of the new link cannot be removed as a file.
     fs::create_dir(dir.path().join(".current.new")).unwrap();
     let error = write_config(dir.path(), &next).unwrap_err();
     assert!(error.to_string().contains("can't write"), "{error}");
     assert_eq!(fs::read_link(dir.path().join("current")).unwrap(), before);
+
     fs::remove_dir(dir.path().join(".current.new")).unwrap();
     assert!(write_config(dir.path(), &next).unwrap());
 }

@@ -9,8 +9,8 @@ use thermidor_model::spec::{JunkSpec, MailSpec};
 pub const MAKE_KEYS: &str = "/usr/share/thermidor/features/filter/make-keys";
 
 /// The lengths in base64 of a public RSA key of 2048 bits, and of either half of an Ed25519 key.
-const RSA_PUBLIC: usize = 392;
-const ED25519: usize = 44;
+const RSA_PUBLIC_LEN: usize = 392;
+const ED25519_LEN: usize = 44;
 
 const PEM_LABEL: &str = "PRIVATE KEY";
 
@@ -27,16 +27,18 @@ fn is_base64(text: &str) -> bool {
 
 impl SigningKey {
     /// Reads what [`MAKE_KEYS`] has printed. The name is the month and a part of the key's hash, so that no resolver
-    /// remembers another key under it. An error has nothing of the output.
+    /// remembers another key under it. An error quotes nothing of the output.
     pub fn from_output(printed: &str, month: &str) -> Result<(Self, DkimPublic), &'static str> {
         let lines: Vec<&str> = printed.split_whitespace().collect();
         let [rsa, rsa_public, ed25519, ed25519_public] = lines[..] else {
             return Err("the container has not printed four keys");
         };
         let lengths = [rsa_public.len(), ed25519.len(), ed25519_public.len()];
-        if lengths != [RSA_PUBLIC, ED25519, ED25519] || !lines.iter().all(|line| is_base64(line)) {
+        if lengths != [RSA_PUBLIC_LEN, ED25519_LEN, ED25519_LEN] || !lines.iter().all(|line| is_base64(line))
+        {
             return Err("the container has printed something other than keys");
         }
+
         let name = format!("t{month}{}", &blake3::hash(rsa_public.as_bytes()).to_hex()[..4]);
         let public =
             DkimPublic { name: name.clone(), rsa: rsa_public.into(), ed25519: ed25519_public.into() };
@@ -53,7 +55,8 @@ impl SigningKey {
     }
 }
 
-/// None without `dkim`, `spam_filter` and `expire`. With `dkim` and without a key, mail waits to be signed.
+/// Returns the filter's files. There are none without `dkim`, `spam_filter` and `expire`. With `dkim` and without a
+/// key, mail waits to be signed.
 pub fn files(settings: &MailSpec, key: Option<&SigningKey>) -> BTreeMap<String, String> {
     let features = &settings.features;
     let mut files: BTreeMap<String, String> = BTreeMap::new();
@@ -62,31 +65,38 @@ pub fn files(settings: &MailSpec, key: Option<&SigningKey>) -> BTreeMap<String, 
             files.entry("expiry".to_owned()).or_default().push_str(&format!("{folder} {days}\n"));
         }
     }
+
     if !features.dkim && !features.spam_filter {
         return files;
     }
+
     let mut filter = format!("domains={}\n", settings.all_domains().collect::<Vec<_>>().join(" "));
     if features.dkim {
         filter.push_str("dkim=yes\n");
     }
-    if let Some(SigningKey { name, rsa, ed25519 }) = key.filter(|_| features.dkim) {
+    if features.dkim
+        && let Some(SigningKey { name, rsa, ed25519 }) = key
+    {
         filter.push_str(&format!("key={name}\n"));
         files.insert(format!("dkim-{name}.rsa"), pem(rsa));
         // An older image, which may take the volume back, refuses to send without it.
         files.insert(format!("dkim-{name}.ed25519"), ed25519.clone());
     }
+
     if features.spam_filter {
         filter.push_str("spam_filter=yes\n");
-        filter.push_str(&lists(&features.junk));
+        filter.push_str(&list_settings(&features.junk));
     }
-    if let Some(resolver) = features.dns.as_ref().and_then(|dns| reachable(dns.resolver.as_deref()?)) {
+    if let Some(resolver) = features.dns.as_ref().and_then(|dns| reachable_resolver(dns.resolver.as_deref()?))
+    {
         filter.push_str(&format!("resolver={resolver}\n"));
     }
+
     files.insert("filter".to_owned(), filter);
     files
 }
 
-fn lists(junk: &JunkSpec) -> String {
+fn list_settings(junk: &JunkSpec) -> String {
     let (networks, senders): (Vec<&str>, Vec<&str>) =
         junk.forwarders.iter().map(String::as_str).partition(|entry| entry.contains('/'));
     let all: [(&str, Vec<&str>); 4] = [
@@ -104,10 +114,11 @@ fn pem(base64: &str) -> String {
     format!("-----BEGIN {PEM_LABEL}-----\n{}\n-----END {PEM_LABEL}-----\n", lines.join("\n"))
 }
 
-/// Rspamd takes no name for a resolver, and the radiator's loopback is not the container's.
-fn reachable(resolver: &str) -> Option<SocketAddr> {
+/// Returns the resolver's address if the container can use it. Rspamd takes no name for a resolver, and the radiator's
+/// loopback is not the container's.
+fn reachable_resolver(resolver: &str) -> Option<SocketAddr> {
     let without_port = || resolver.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, 53));
-    resolver.parse::<SocketAddr>().ok().or_else(without_port).filter(|at| !at.ip().is_loopback())
+    resolver.parse::<SocketAddr>().ok().or_else(without_port).filter(|address| !address.ip().is_loopback())
 }
 
 #[cfg(test)]
@@ -122,7 +133,8 @@ mod tests {
 
     fn settings(dkim: bool, spam_filter: bool) -> MailSpec {
         let Some(RecipeSpec::Mail(mut settings)) = mail_on(box_volume()).recipe else { panic!("not mail") };
-        (settings.features.dkim, settings.features.spam_filter) = (dkim, spam_filter);
+        settings.features.dkim = dkim;
+        settings.features.spam_filter = spam_filter;
         settings
     }
 
@@ -132,9 +144,11 @@ mod tests {
         let key = SigningKey::from_secret(&public, &made.to_secret()).unwrap();
         let name = &public.name;
         let domain = settings(true, true).domain;
+
         let signing = files(&settings(true, false), Some(&key));
         assert_eq!(signing["filter"], format!("domains={domain}\ndkim=yes\nkey={name}\n"));
         assert_eq!(signing[&format!("dkim-{name}.rsa")].lines().nth(1), Some("c2VjcmV0"));
+
         let checking = [("filter".to_owned(), format!("domains={domain}\nspam_filter=yes\n"))];
         assert_eq!(files(&settings(false, true), Some(&key)), BTreeMap::from(checking));
         assert_eq!(files(&settings(false, false), Some(&key)), BTreeMap::new());
@@ -153,6 +167,7 @@ mod tests {
         let lines = "allow=a.example b@c.example\nblock=c.example\nforwarders=d.example\n\
                      forwarder_networks=192.0.2.0/24\n";
         assert!(files(&settings, None)["filter"].ends_with(lines));
+
         settings.features.spam_filter = false;
         let expiry = [("expiry".to_owned(), "Junk 30\nTrash 7\n".to_owned())];
         assert_eq!(files(&settings, None), BTreeMap::from(expiry));

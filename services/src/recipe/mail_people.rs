@@ -1,4 +1,4 @@
-//! The files of `services/mail/features/people.sh`.
+//! The files that `services/mail/features/people.sh` reads: addresses, further passwords and limits.
 
 use super::mail_config::{ConfigError, check, checked_hash};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 /// With this name's password, the IMAP user `ACCOUNT*thermidor-import` opens any account.
 pub const IMPORT_LOGIN: &str = "thermidor-import";
 
-/// The file on the volume in which the container notes that the limit has refused a message of an account.
+/// The file on the volume in which the container records that the limit has refused a message of an account.
 pub fn refusal_file(account: &str) -> String {
     format!("people/refused-{account}")
 }
@@ -29,26 +29,28 @@ pub struct PeopleConfig {
     pub other_domains: BTreeSet<String>,
     /// The accounts that get the mail of each address; `@domain` is a catch-all.
     pub recipients: BTreeMap<String, BTreeSet<String>>,
-    /// Each an account and a hash.
+    /// Pairs of an account and the hash of one of its app passwords.
     pub app_passwords: Vec<(String, String)>,
     /// The hash of the password of [`IMPORT_LOGIN`].
     pub import_hash: Option<String>,
-    /// Without any, that login does not work.
+    /// From where [`IMPORT_LOGIN`] works. Without any client, it does not work.
     pub import_clients: Vec<ImportClient>,
-    /// By account, bytes.
+    /// The quota of each account, in bytes.
     pub quotas: BTreeMap<String, u64>,
-    /// Recipients in other domains in an hour, for each account that has no limit of its own. 0: no limit.
+    /// How many recipients in other domains an account may write to in an hour, unless it has a limit of its own. 0
+    /// means no limit.
     pub send_limit: u32,
-    /// The same by account.
+    /// The accounts' own limits, which replace `send_limit`.
     pub send_limits: BTreeMap<String, u32>,
     pub managesieve: bool,
 }
 
 impl PeopleConfig {
-    /// Every value is checked, because the formats have no quoting.
+    /// Renders the files, by name. Every value is checked, because the formats have no quoting.
     pub fn files(&self) -> Result<BTreeMap<String, String>, ConfigError> {
         let mut files: BTreeMap<String, String> = BTreeMap::new();
         let mut add = |file: &str, line: String| files.entry(file.to_owned()).or_default().push_str(&line);
+
         for domain in &self.other_domains {
             add("domains", format!("{}\n", word(domain)?));
         }
@@ -59,6 +61,7 @@ impl PeopleConfig {
             }
             add("addresses", format!("{} {}\n", word(address)?, mailboxes.join(",")));
         }
+
         for (account, hash) in &self.app_passwords {
             add("app-passwords", format!("{}:{}\n", word(account)?, checked_hash(account, hash)?));
         }
@@ -68,6 +71,7 @@ impl PeopleConfig {
         for client in &self.import_clients {
             add("importers", format!("{client}\n"));
         }
+
         for (account, bytes) in &self.quotas {
             add("quotas", format!("{} {bytes}\n", word(account)?));
         }
@@ -77,6 +81,7 @@ impl PeopleConfig {
         for (account, limit) in &self.send_limits {
             add("send-limits", format!("{} {limit}\n", word(account)?));
         }
+
         if self.managesieve {
             add("managesieve", String::new());
         }
@@ -84,6 +89,8 @@ impl PeopleConfig {
     }
 }
 
+/// Returns the text if it has only characters of an address that need no quoting.
+#[deprecated = "word=>checked_address"]
 pub(super) fn word(text: &str) -> Result<&str, ConfigError> {
     let is_plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-_@".contains(&b);
     check("mail address", text, |text| !text.is_empty() && text.bytes().all(is_plain))?;
@@ -104,6 +111,7 @@ mod tests {
         };
         let files = to("@example.net").files().unwrap();
         assert_eq!(files["addresses"], "@example.net marie@example.org,paul@example.org\n");
+
         assert!(to("a@example.org b\nc").files().is_err());
         let app_passwords = vec![("marie".to_owned(), "$6$a$b\npaul:$6$a$b".to_owned())];
         assert!(PeopleConfig { app_passwords, ..PeopleConfig::default() }.files().is_err());

@@ -13,7 +13,7 @@ pub const ADDRESS_REFUSED: &str = "this address is refused: ";
 /// The mark on mail that waits for a relay.
 pub const RELAY_FAILS: &str = "the relay does not take it: ";
 
-/// The room for each friend's mail, KiB.
+/// The room for each friend's mail.
 const ROOM_KIB: u64 = 1 << 20;
 
 type RouteFiles = BTreeMap<String, String>;
@@ -34,6 +34,7 @@ impl MailRoutes<'_> {
         if !self.settings.features.relays.is_empty() {
             add_line(&mut files, "sending", "on");
         }
+
         let held = self.add_holding_for_friends(&mut files);
         self.add_holding_by_friends(&mut files);
         self.add_relays(&mut files, &held);
@@ -60,6 +61,7 @@ impl MailRoutes<'_> {
                 }
                 None => {}
             }
+
             if let Some(root) = &relay.root_pem {
                 add_line(files, &format!("{name}.pem"), root);
             }
@@ -77,9 +79,11 @@ impl MailRoutes<'_> {
                     "domains"
                 }
             };
+
             add_line(files, "relays", &format!("{name} {used_for} {nexthop} {route}"));
             files.entry("relay-transport".to_owned()).or_default();
         }
+
         for (domain, route) in routes {
             if !held.contains(domain) && self.settings.all_domains().all(|own| own != domain) {
                 add_line(files, "relay-transport", &format!("{domain} {route}"));
@@ -87,12 +91,14 @@ impl MailRoutes<'_> {
         }
     }
 
+    /// Returns `USER:PASSWORD`, or `None` if the password is missing or the file's format can't hold the login.
     fn login(&self, login: &RelayLogin) -> Option<String> {
         let line = format!("{}:{}", login.user, (self.secret)(&login.password.0)?);
         (!login.user.contains(':') && !line.contains(char::is_control)).then_some(line)
     }
 
-    /// Returns the domains that are held. Mail for a friend's other domains is put off, never refused.
+    /// Adds the files for the mail that this home holds for friends, and returns the domains that are held. Mail for a
+    /// friend's other domains is put off, never refused.
     fn add_holding_for_friends(&self, files: &mut RouteFiles) -> BTreeSet<String> {
         let holding = &self.records.holding;
         let mut domains: BTreeMap<&str, Option<&HomeName>> = BTreeMap::new();
@@ -103,16 +109,22 @@ impl MailRoutes<'_> {
             for hash in recipients {
                 add_line(files, "hold-recipients", &format!("{friend} {hash}"));
             }
+
             let mut taken = BTreeSet::new();
-            if let Some(key) = (self.secret)(&sealing_key(friend)).filter(|_| (self.is_friend)(friend)) {
+            if let Some(key) = (self.secret)(&sealing_key(friend))
+                && (self.is_friend)(friend)
+            {
                 add_line(files, &format!("hold-{friend}.key"), &key);
                 taken = holding.held_domains(self.settings, friend);
             }
             for domain in &held.order.domains {
                 let holder = domains.entry(domain.as_str()).or_default();
-                *holder = holder.or(taken.contains(domain).then_some(friend));
+                if holder.is_none() && taken.contains(domain) {
+                    *holder = Some(friend);
+                }
             }
         }
+
         domains.retain(|domain, _| self.settings.all_domains().all(|own| own != *domain));
         for (domain, friend) in &domains {
             add_line(files, "hold-domains", &format!("{domain} {}", friend.map_or("-", HomeName::as_str)));
@@ -157,6 +169,7 @@ pub fn hold_request(settings: &MailSpec, addresses: &BTreeSet<String>, keys: &st
         let hash = digest(&SHA256, format!("{mailbox} {}", address.to_ascii_lowercase()).as_bytes());
         hex::encode(hash)
     };
+
     let recipients = addresses.iter().map(hash).collect();
     let order = HoldOrder {
         hostname: settings.hostname.clone(),
@@ -196,6 +209,7 @@ mod tests {
         let mut own = settings("example.org");
         let mut records = MailRecords::default();
         assert_eq!(files(&own, &records, ""), RouteFiles::new());
+
         own.features.relays.push(RelaySpec {
             host: "smtp.example.net".into(),
             port: 587,
@@ -207,6 +221,7 @@ mod tests {
         for domain in ["big.example", "example.org", "alpes.example"] {
             records.relays.refusing.insert(domain.into(), Some(1));
         }
+
         let alpes = HomeName::new("alpes").unwrap();
         let mut order =
             hold_request(&settings("alpes.example"), &BTreeSet::new(), "# public key: k").unwrap().order;

@@ -51,6 +51,7 @@ pub enum RecipeError {
     NoVolumeAt { service: ServiceName, path: &'static str },
 }
 
+/// Where a volume is on this radiator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumePlace {
     /// The folder that is mounted into the container.
@@ -92,7 +93,8 @@ pub fn resolve(
         Some(RecipeSpec::Jobs) => {
             demand_volume_at(service, spec, JOBS_DATA)?;
             let source = spec.image.as_deref().map_or_else(jobs::jobs_image, ImageSource::pull);
-            Ok(jobs::complete(compose::plan(service, spec, inputs, source)?, inputs.config))
+            let plan = compose::plan(service, spec, inputs, source)?;
+            Ok(jobs::complete(plan, inputs.config))
         }
     }
 }
@@ -108,7 +110,7 @@ pub fn ports(spec: &ServiceSpec) -> Vec<PortSpec> {
     }
 }
 
-/// How long a planned stop may take, s: as declared, but at least what the recipe needs.
+/// How long a planned stop may take: as long as declared, but at least what the recipe needs.
 pub fn stop_grace_s(spec: &ServiceSpec) -> u64 {
     match &spec.recipe {
         Some(RecipeSpec::Yacy(_)) => spec.stop_grace_s.max(yacy::STOP_GRACE_S),
@@ -140,6 +142,7 @@ fn binds(
 }
 
 /// Refuses a declaration without the recipe's volume: its data would be lost with the container.
+#[deprecated = "demand_volume_at=>require_volume_at"]
 fn demand_volume_at(
     service: &ServiceName,
     spec: &ServiceSpec,

@@ -30,11 +30,15 @@ pub fn publications(spec: &ServiceSpec) -> Vec<Publication<'_>> {
         }));
     } else {
         for port in super::ports(spec) {
-            let of = |kind| Publication { kind, published: port.published, target: port.target, part: None };
-            all.push(of(PortKind::Tcp));
-            all.extend((is_web_server(spec) && port.target == WEB_HTTPS).then(|| of(PortKind::Udp)));
+            let publication =
+                |kind| Publication { kind, published: port.published, target: port.target, part: None };
+            all.push(publication(PortKind::Tcp));
+            if is_web_server(spec) && port.target == WEB_HTTPS {
+                all.push(publication(PortKind::Udp));
+            }
         }
     }
+
     all.extend(spec.web.iter().map(|site| Publication {
         kind: PortKind::Inner,
         published: site.inner_port,
@@ -48,7 +52,7 @@ pub fn is_web_server(spec: &ServiceSpec) -> bool {
     matches!(spec.recipe, Some(RecipeSpec::Web(_)))
 }
 
-/// Whether its connections come from the clients' own addresses.
+/// Whether a service's connections come from the clients' own addresses.
 pub fn sees_clients(spec: &ServiceSpec) -> bool {
     // YaCy lets private addresses search without a limit.
     let is_yacy = spec.own_network && matches!(spec.recipe, Some(RecipeSpec::Yacy(_)));

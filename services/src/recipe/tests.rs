@@ -1,4 +1,4 @@
-//! From declarations to container plans.
+//! Tests of how declarations become container plans.
 
 use super::*;
 use std::path::Path;
@@ -64,6 +64,7 @@ fn a_compose_service_is_hardened_and_its_secrets_opened() {
         volumes: vec![mount("/data"), MountSpec { subpath: Some("one".into()), ..mount("/one") }],
         ..spec()
     };
+
     let plan = resolved(&given).unwrap();
     assert_eq!(plan.mounts[1].source(), Path::new("/v/data/files/one"));
     assert_eq!(plan.environment["P"], "sesame");
@@ -80,16 +81,19 @@ fn missing_secrets_images_and_volumes_are_named_with_a_remedy() {
     let unknown = EnvValue::Secret(SecretName("mail/marie".into()));
     let secretless = ServiceSpec { environment: BTreeMap::from([("P".to_owned(), unknown)]), ..spec() };
     assert!(resolved(&secretless).unwrap_err().to_string().contains("thermidor secret set mail/marie"));
+
     assert_eq!(
         resolved(&ServiceSpec { image: None, ..spec() }).unwrap_err(),
         RecipeError::NoImage(ServiceName::new("it").unwrap())
     );
+
     let elsewhere = MountSpec { volume: VolumeName::new("other").unwrap(), ..mount("/x") };
     let error = resolved(&ServiceSpec { volumes: vec![elsewhere], ..spec() }).unwrap_err();
     assert!(error.to_string().contains("volume other of it"), "{error}");
-    for mut forgetful in [mail(), yacy()] {
-        forgetful.volumes = vec![mount("/elsewhere")];
-        let error = resolved(&forgetful).unwrap_err().to_string();
+
+    for mut without_volume in [mail(), yacy()] {
+        without_volume.volumes = vec![mount("/elsewhere")];
+        let error = resolved(&without_volume).unwrap_err().to_string();
         assert!(error.contains("add `volumes:"), "{error}");
     }
 }
@@ -105,11 +109,13 @@ fn a_build_is_named_by_context_dockerfile_and_arguments() {
         }),
         ..spec()
     };
+
     let hash = Some(blake3::hash(b"tar").to_hex().to_string());
     let one = resolved(&build("Dockerfile", hash.clone())).unwrap().image.reference();
     assert!(one.starts_with("thermidor/it:"), "{one}");
     assert_eq!(one, resolved(&build("Dockerfile", hash.clone())).unwrap().image.reference());
     assert_ne!(one, resolved(&build("other", hash)).unwrap().image.reference());
+
     for absent in [None, Some("0".repeat(64))] {
         let error = resolved(&build("Dockerfile", absent)).unwrap_err();
         assert!(error.to_string().contains("thermidor apply"), "{error}");
@@ -133,6 +139,7 @@ fn a_damaged_context_is_not_built() {
         args: BTreeMap::new(),
         hash: Some(blake3::hash(b"tar").to_hex().to_string()),
     };
+
     let it = ServiceName::new("it").unwrap();
     let given = ServiceSpec { build: Some(build), ..spec() };
     assert_eq!(resolve(&it, &given, &inputs).unwrap_err(), RecipeError::DamagedContext(it));
@@ -141,12 +148,13 @@ fn a_damaged_context_is_not_built() {
 #[test]
 fn mail_publishes_four_ports_that_lead_to_those_with_proxy_headers() {
     let plan = resolved(&mail()).unwrap();
-    let led: Vec<_> = plan.ports.iter().map(|p| (p.published, p.target, p.proxy_protocol)).collect();
-    assert_eq!(led, [(25, 10025, true), (465, 10465, true), (587, 10587, true), (993, 10993, true)]);
+    let routed: Vec<_> = plan.ports.iter().map(|p| (p.published, p.target, p.proxy_protocol)).collect();
+    assert_eq!(routed, [(25, 10025, true), (465, 10465, true), (587, 10587, true), (993, 10993, true)]);
+
     for target in [25, 10025] {
         let own = [PortSpec { published: 2525, target, proxy_protocol: false }];
-        let led = ports(&ServiceSpec { ports: own.to_vec(), ..mail() });
-        assert_eq!(led, [PortSpec { published: 2525, target: 10025, proxy_protocol: true }]);
+        let routed = ports(&ServiceSpec { ports: own.to_vec(), ..mail() });
+        assert_eq!(routed, [PortSpec { published: 2525, target: 10025, proxy_protocol: true }]);
     }
 }
 
@@ -174,11 +182,14 @@ fn yacy_uses_the_official_image_by_default_and_a_minimum_stop_time() {
         "the known password is replaced first"
     );
     assert_eq!(plan.command.unwrap(), ["/bin/sh", "/opt/yacy_search_server/startYACY.sh", "-f"]);
+
     let own = ServiceSpec { entrypoint: Some(vec!["a".into()]), command: Some(vec!["b".into()]), ..yacy() };
     assert_eq!(resolved(&own).unwrap().command.unwrap(), ["a", "b"]);
+
     let stand_in = ServiceSpec { image: Some(yacy::STAND_IN.into()), ..yacy() };
     let plan = resolved(&stand_in).unwrap();
     assert!(plan.image.reference().starts_with("thermidor/yacy-standin:"));
+
     let longer = ServiceSpec { stop_grace_s: 90, ..yacy() };
     assert_eq!(resolved(&longer).unwrap().stop_grace_s, 90);
 }
@@ -217,10 +228,12 @@ fn a_vault_runs_this_program_without_capabilities() {
         image: None,
         ..plain_service()
     };
+
     let plan = resolved(&spec).unwrap();
     assert_eq!(plan.image.reference(), "debian:trixie-slim");
     assert_eq!(plan.entrypoint.unwrap(), ["/usr/bin/thermidor"]);
     assert_eq!(plan.command.unwrap(), ["vault-process"]);
+
     let mounts: Vec<_> = plan
         .mounts
         .iter()
@@ -235,6 +248,7 @@ fn a_vault_runs_this_program_without_capabilities() {
     assert_eq!(mounts, wanted);
     assert!(plan.read_only_root && plan.capabilities.is_empty());
     assert_eq!(ports(&spec), [PortSpec { published: 7746, target: 7746, proxy_protocol: false }]);
+
     let bare = ServiceSpec { volumes: vec![], ..spec };
     assert!(matches!(resolved(&bare), Err(RecipeError::NoVolumeAt { path: "/srv/vault", .. })));
 }

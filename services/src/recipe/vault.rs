@@ -15,6 +15,9 @@ pub const DATA: &str = "/srv/vault";
 pub const RUN: &str = "/run/thermidor";
 /// Mountpoint of the program.
 pub const PROGRAM: &str = "/usr/bin/thermidor";
+
+/// The subcommand of the program that serves the friends.
+#[deprecated = "VERB=>SUBCOMMAND"]
 pub const VERB: &str = "vault-process";
 
 pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
@@ -32,14 +35,16 @@ pub(super) fn resolve(
     demand_volume_at(service, spec, DATA)?;
     let reference = spec.image.clone().unwrap_or_else(|| IMAGE.to_owned());
     let mut plan = compose::plan(service, spec, inputs, ImageSource::pull(reference))?;
+
     config_files::mount(&mut plan, inputs.config);
     plan.mounts.push(BindMount::plain(inputs.run, RUN, false));
     plan.mounts.push(BindMount::plain(inputs.program, PROGRAM, true));
     plan.entrypoint = Some(vec![PROGRAM.to_owned()]);
     plan.command = Some(vec![VERB.to_owned()]);
+
     plan.tmpfs =
         BTreeMap::from([("/tmp".to_owned(), "rw,nosuid,nodev,noexec,mode=1777,size=16m".to_owned())]);
-    // Runs as root, because only root can read the file; it needs none of root's capabilities.
+    // The vault runs as root, because only root can read the daemon's file. It needs none of root's capabilities.
     plan.capabilities = Vec::new();
     plan.read_only_root = true;
     Ok(plan)

@@ -26,8 +26,9 @@ pub(super) fn resolve(
     demand_volume_at(service, spec, WEB_DATA)?;
     let mut plan = compose::plan(service, spec, inputs, web_image())?;
     config_files::mount(&mut plan, inputs.config);
+
     plan.tmpfs = BTreeMap::from([("/run".to_owned(), "rw,nosuid,nodev,noexec,mode=755,size=16m".to_owned())]);
-    // Runs as root, because only root can read the files.
+    // Caddy runs as root, because only root can read the daemon's files.
     plan.capabilities = vec!["NET_BIND_SERVICE".to_owned()];
     plan.read_only_root = true;
     Ok(plan)

@@ -1,5 +1,5 @@
-//! The authority that signs the names of a home's LAN, and mail's. Phones trust its root, so it has a key of its own, and name
-//! constraints keep it from signing for anybody else.
+//! The authority that signs the names of a home's LAN, and mail's. Phones trust its root, so it has a key of its own,
+//! and name constraints keep it from signing for anybody else.
 
 use super::certificate::ChainAndKey;
 use rcgen::{
@@ -17,12 +17,12 @@ use thermidor_model::mail::own_certificate::{VALID_AFTER, VALID_BEFORE};
 use thermidor_model::spec::{LAN_DOMAINS, is_lan_name};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// The sealed secret that has its root and key. So it is on every radiator, and in the backups of the home itself.
+/// The sealed secret with the authority's root and key. It is on every radiator, and in the backups of the home itself.
 pub const AUTHORITY_SECRET: &str = "web/authority";
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-const KEY_BEGINS: &str = "-----BEGIN PRIVATE KEY-----";
+const KEY_PEM_HEADER: &str = "-----BEGIN PRIVATE KEY-----";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the authority for the names of the LAN is unusable: {0}")]
@@ -42,7 +42,7 @@ pub struct WebRoot {
     pub pem: String,
     /// The name under which devices list it.
     pub name: String,
-    /// SHA-256, as devices show it.
+    /// The SHA-256 of the certificate, as devices show it.
     pub fingerprint: String,
     /// The names that it may sign, with what is below them, and the addresses.
     pub permitted: BTreeSet<String>,
@@ -53,8 +53,10 @@ impl WebRoot {
         let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(unusable)?;
         let (_, root) = X509Certificate::from_der(&der).map_err(unusable)?;
         let name = root.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+
         let constraints = root.name_constraints().map_err(unusable)?;
-        let subtrees = constraints.iter().flat_map(|found| found.value.permitted_subtrees.iter().flatten());
+        let subtrees =
+            constraints.iter().flat_map(|extension| extension.value.permitted_subtrees.iter().flatten());
         let permitted: BTreeSet<String> = subtrees
             .filter_map(|subtree| match subtree.base {
                 GeneralName::DNSName(name) => Some(name.to_owned()),
@@ -62,6 +64,7 @@ impl WebRoot {
                 _ => None,
             })
             .collect();
+
         let hash = ring::digest::digest(&ring::digest::SHA256, &der);
         let pairs: Vec<String> = hash.as_ref().iter().map(|byte| format!("{byte:02X}")).collect();
         let name = name.ok_or_else(|| unusable("its certificate has no name"))?.to_owned();
@@ -73,7 +76,7 @@ impl WebRoot {
     }
 }
 
-/// A constraint has an address, and then a mask of the same length.
+/// Returns the address of an IP constraint, which consists of an address and a mask of the same length.
 fn address_of(subnet: &[u8]) -> Option<IpAddr> {
     let address = &subnet[..subnet.len() / 2];
     let ipv4 = <[u8; 4]>::try_from(address).map(IpAddr::from);
@@ -98,7 +101,11 @@ impl WebAuthority {
     pub fn create(home: &str, names: &BTreeSet<String>) -> Result<Self, WebAuthorityError> {
         let key = new_key().map_err(unusable)?;
         // A device can't tell two roots of one name apart.
-        Self::signed(&format!("Thermidor {home} {:04x}", rand::random::<u16>()), key.serialize_pem(), names)
+        Self::with_new_root(
+            &format!("Thermidor {home} {:04x}", rand::random::<u16>()),
+            key.serialize_pem(),
+            names,
+        )
     }
 
     /// The same authority with a root that permits these names too; `None` if it does so already. Key and name stay, so
@@ -107,7 +114,7 @@ impl WebAuthority {
         if self.root.permits(names) {
             return Ok(None);
         }
-        Self::signed(&self.root.name, self.key_pem.clone(), &(names | &self.root.permitted)).map(Some)
+        Self::with_new_root(&self.root.name, self.key_pem.clone(), &(names | &self.root.permitted)).map(Some)
     }
 
     /// Identifies the key, so it stays when the root is extended.
@@ -115,24 +122,32 @@ impl WebAuthority {
         blake3::hash(self.key_pem.as_bytes()).to_hex()[..12].to_owned()
     }
 
-    fn signed(name: &str, key_pem: String, names: &BTreeSet<String>) -> Result<Self, WebAuthorityError> {
+    fn with_new_root(
+        name: &str,
+        key_pem: String,
+        names: &BTreeSet<String>,
+    ) -> Result<Self, WebAuthorityError> {
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        // Fixed, so that a wrong clock does no lasting harm.
+
+        // The dates are fixed, so that a wrong clock does no lasting harm.
         params.not_before = date_time_ymd(2020, 1, 1);
         params.not_after = date_time_ymd(2070, 1, 1);
-        // The default is made from the key, and Firefox refuses two certificates with one issuer and number.
+        // The default number is made from the key, and Firefox refuses two certificates with one issuer and number.
         params.serial_number = Some(SerialNumber::from(rand::random::<u64>() | 1));
         params.name_constraints = Some(constraints(names));
-        let root = params.self_signed(&KeyPair::from_pem(&key_pem).map_err(unusable)?).map_err(unusable)?;
+
+        let key = KeyPair::from_pem(&key_pem).map_err(unusable)?;
+        let root = params.self_signed(&key).map_err(unusable)?;
         Ok(Self { root: WebRoot::read(&root.pem())?, key_pem })
     }
 
-    /// A server's certificate for these names and that key, DER. It is valid for 90 days, and for two days before.
+    /// Signs a server's certificate for these names and that key, and returns it as DER. It is valid from two days ago
+    /// until 90 days from now.
     pub fn certify(
         &self,
         names: Vec<String>,
@@ -140,7 +155,8 @@ impl WebAuthority {
         now_ms: u64,
     ) -> Result<Vec<u8>, WebAuthorityError> {
         let now = Duration::from_millis(now_ms);
-        Ok(self.sign_server(names, key, now.saturating_sub(2 * DAY)..now + 90 * DAY)?.der().to_vec())
+        let validity = now.saturating_sub(2 * DAY)..now + 90 * DAY;
+        Ok(self.sign_server(names, key, validity)?.der().to_vec())
     }
 
     /// A mail server's certificate for these names and addresses. Without `key_pem` it gets a new key.
@@ -157,15 +173,15 @@ impl WebAuthority {
         Ok(ChainAndKey { chain_pem: certificate.pem(), key_pem: key.serialize_pem() })
     }
 
-    /// `validity` counts from 1970.
+    /// Signs a server's certificate. `validity` is in time since 1970.
     fn sign_server(
         &self,
         names: Vec<String>,
         key: &KeyPair,
         validity: Range<Duration>,
     ) -> Result<rcgen::Certificate, WebAuthorityError> {
-        let own = KeyPair::from_pem(&self.key_pem).map_err(unusable)?;
-        let issuer = rcgen::Issuer::from_ca_cert_pem(&self.root.pem, own).map_err(unusable)?;
+        let authority_key = KeyPair::from_pem(&self.key_pem).map_err(unusable)?;
+        let issuer = rcgen::Issuer::from_ca_cert_pem(&self.root.pem, authority_key).map_err(unusable)?;
 
         let mut params = CertificateParams::new(names).map_err(unusable)?;
         params.distinguished_name = DistinguishedName::new();
@@ -180,7 +196,8 @@ impl WebAuthority {
 
     /// Reads the value of [`AUTHORITY_SECRET`].
     pub fn read(secret: &str) -> Result<Self, WebAuthorityError> {
-        let (root, key) = secret.split_at(secret.find(KEY_BEGINS).ok_or_else(|| unusable("it has no key"))?);
+        let key_start = secret.find(KEY_PEM_HEADER).ok_or_else(|| unusable("it has no key"))?;
+        let (root, key) = secret.split_at(key_start);
         super::certificate::fits(root, key).map_err(unusable)?;
         Ok(Self { root: WebRoot::read(root)?, key_pem: key.to_owned() })
     }
@@ -198,11 +215,11 @@ fn constraints(wanted: &BTreeSet<String>) -> NameConstraints {
     let names: Vec<&str> = wanted.iter().map(String::as_str).filter(is_further_name).collect();
     let domains: Vec<&str> = LAN_DOMAINS.into_iter().chain(names.iter().copied()).collect();
 
-    let only =
+    let single_address =
         |address: &IpAddr| CidrSubnet::from_addr_prefix(*address, if address.is_ipv4() { 32 } else { 128 });
     let mut permitted: Vec<_> =
         domains.iter().map(|name| GeneralSubtree::DnsName((*name).to_owned())).collect();
-    permitted.extend(addresses.iter().map(only).map(GeneralSubtree::IpAddress));
+    permitted.extend(addresses.iter().map(single_address).map(GeneralSubtree::IpAddress));
 
     // A name without a dot may be a top-level domain too, as `photos` is.
     let below = names.iter().filter(|name| !name.contains('.')).map(|name| format!(".{name}"));

@@ -1,13 +1,17 @@
-//! The files of the web server. `front.json` configures the Caddy that serves clients; it names no site, so it stays
-//! the same when sites change. Each site is an empty file `NAME@INNER_PORT`, which that Caddy looks up for every
-//! request; `NAME@lan@INNER_PORT` answers only private addresses, and those that begin as a file `lan-PREFIX` says.
-//! Only sites with a path have routes in `front.json`; a name that has no other site ends in `@paths`.
-//! A name of mail has `@mail` before its inner port, and no port unless it has calendars. Webmail is a site with a path.
-//! `keeper.json` configures the Caddy that obtains certificates. The entrypoint adds the names in `once-found` to it when
-//! they are in the DNS. `signer.json` is the same for only the names that the home signs; the entrypoint runs it before
-//! `front` listens, until the files in `home-signed` are in the storage.
-//! A public name that answers only the LAN has its certificate from the daemon, in `NAME.pem`. `front` fetches that
-//! from itself for each handshake, so a renewal cuts no connection, and the key is never on the volume.
+//! The files of the web server.
+//!
+//! - `front.json` configures the Caddy that serves clients. It names no site, so it stays the same when sites change.
+//!   Only sites with a path have routes in it.
+//! - Each site is an empty file `NAME@INNER_PORT`, which that Caddy looks up for every request. `NAME@lan@INNER_PORT`
+//!   answers only private addresses, and those that begin as a file `lan-PREFIX` says. A name that has only sites with
+//!   a path ends in `@paths`. A name of mail has `@mail` before its inner port, and no port unless it has calendars.
+//!   Webmail is a site with a path.
+//! - `keeper.json` configures the Caddy that obtains certificates. The entrypoint adds the names in `once-found` to it
+//!   when they are in the DNS.
+//! - `signer.json` is the same for only the names that the home signs. The entrypoint runs it before `front` listens,
+//!   until the files in `home-signed` are in the storage.
+//! - A public name that answers only the LAN has its certificate from the daemon, in `NAME.pem`. `front` fetches that
+//!   from itself for each handshake, so a renewal cuts no connection, and the key is never on the volume.
 
 use super::certificate::ChainAndKey;
 use super::web_authority::{WebAuthority, WebRoot};
@@ -41,8 +45,8 @@ pub struct WebFacts {
     pub certificates: BTreeMap<String, ChainAndKey>,
     /// The MTA-STS policy of each mail service.
     pub policies: BTreeMap<ServiceName, String>,
-    /// Those whose first DNS records the home is about to write. An authority that is asked before fails, remembers for
-    /// a while that the name does not exist, and allows few failures.
+    /// The services whose first DNS records the home is about to write. An authority that is asked before then fails,
+    /// remembers for a while that the name does not exist, and allows few failures.
     pub awaiting_records: BTreeSet<ServiceName>,
     /// Former host names, which have no site, but whose certificates are renewed.
     pub former_hosts: BTreeSet<String>,
@@ -63,12 +67,17 @@ pub fn write(
 ) -> io::Result<bool> {
     let mut files = render(home, authority, facts)?;
     files.insert("thefts".into(), format!("{thefts}\n"));
-    files.extend(account.filter(|account| account.thefts == thefts).into_iter().flat_map(AcmeAccount::files));
+    if let Some(account) = account
+        && account.thefts == thefts
+    {
+        files.extend(account.files());
+    }
     files.extend(lan_prefixes()?.into_iter().flat_map(prefix_files).map(|name| (name, String::new())));
     config_files::write(folder, &files)
 }
 
-/// Caddy compares texts, and in an address `::` may stand for the zeros at the end of its prefix.
+/// Returns a file name for each way to write a prefix. Caddy compares texts, and in an address `::` may stand for the
+/// zeros at the end of its prefix.
 fn prefix_files(prefix: LanPrefix) -> Vec<String> {
     let name = |groups: usize| {
         let texts: Vec<String> = prefix[..groups].iter().map(|group| format!("{group:x}")).collect();
@@ -85,77 +94,23 @@ fn render(
     let (_, server, settings) =
         home.web_server().ok_or_else(|| io::Error::other("no web server is declared"))?;
     let mut files = BTreeMap::new();
-    let mut names = Vec::new();
-    let all = home.web_names();
-    let mail_sites = home.mail_sites();
-    let mut once_found = String::new();
-    for (service, name) in &all {
-        let name = name.as_str();
-        if !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-".contains(&b)) {
-            return Err(io::Error::other(format!("`{name}` is not a host name")));
-        }
-        let lan = if settings.is_for_lan_only(name) { "@lan" } else { "" };
-        let of_mail = mail_sites.iter().find(|site| site.name == name && site.service == *service);
-        let mail = if of_mail.is_some() { "@mail" } else { "" };
-        let sites = home.sites().map(|(_, site)| site).filter(|site| site.name == name);
-        let port = match sites.min_by_key(|site| site.path.len()) {
-            Some(site) if site.path.is_empty() => destination(site),
-            Some(_) if of_mail.is_none() => "@paths".to_owned(),
-            _ => String::new(),
-        };
-        files.insert(format!("{name}{lan}{mail}{port}"), String::new());
-        let policy = facts.policies.get(*service).map_or("", String::as_str);
-        files.extend(of_mail.into_iter().flat_map(|site| mail_pages::files(home, site, policy)));
-        let is_public = !settings.is_signed_at_home(name);
-        if settings.closed_names.contains(name) {
-            let given = facts.certificates.get(name);
-            files
-                .extend(given.map(|it| (format!("{name}.pem"), format!("{}\n{}", it.chain_pem, it.key_pem))));
-        } else if is_public && of_mail.is_some_and(|site| site.role != MailSiteRole::Host) {
-            once_found.extend([name, "\n"]);
-        } else if is_public && of_mail.is_some() && facts.awaiting_records.contains(*service) {
-            continue;
-        } else if is_public || authority.is_some() {
-            names.push(name);
-        }
-    }
-    names.extend(
-        facts
-            .former_hosts
-            .iter()
-            .filter(|host| all.iter().all(|(_, name)| name != *host))
-            .map(String::as_str),
-    );
-    files.insert("once-found".into(), once_found);
-    let mut front: Value = serde_json::from_str(include_str!("../../web/front.json"))?;
-    let https =
-        server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
-    let private =
-        thermidor_model::lan::PRIVATE_NETWORKS.map(|(network, length)| format!("{network}/{length}"));
-    let lan_only =
-        include_str!("../../web/lan_only.json").replace("\"@private@\"", &serde_json::to_string(&private)?);
-    let lan_only: Value = serde_json::from_str(&lan_only)?;
-    let mail: Value = serde_json::from_str(include_str!("../../web/mail/routes.json"))?;
-    prepend(&mut front, "https", vec![mail, forward(false), forward(true)]);
-    prepend(&mut front, "https", choose_path(home));
-    prepend(&mut front, "https", vec![lan_only, announce_http3()]);
-    prepend(&mut front, "https", find_site(https));
-    prepend(&mut front, "http", find_site(https));
-    let obtaining = |names: &[&str]| {
-        json!({
-            "admin": front["admin"],
-            "storage": front["storage"],
-            "apps": { "tls": { "certificates": { "automate": names } } },
-        })
-    };
+    let names = add_site_files(home, settings, authority.is_some(), facts, &mut files)?;
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let home_names: Vec<&str> =
         names.iter().copied().filter(|name| settings.is_signed_at_home(name)).collect();
-    let mut keeper = obtaining(&names);
-    let signer = obtaining(&home_names);
+
+    // The three Caddies share one storage.
+    let https =
+        server.ports.iter().find(|port| port.target == WEB_HTTPS).map_or(WEB_HTTPS, |port| port.published);
+    let front = front_config(home, https)?;
+    let mut keeper = obtaining_config(&front, &names);
+    let signer = obtaining_config(&front, &home_names);
     if let Some((gateway, generation)) = &facts.way_in {
         // Caddy ignores the label, but a change restarts it. Otherwise it would wait out its failures, for up to hours.
         keeper["@id"] = format!("through-{gateway}-{generation}").into();
     }
+
+    // Each of them learns who issues which certificate.
     let acme = acme_issuer(settings, &mut files);
     for (role, mut config, on_demand) in
         [("front", front, true), ("keeper", keeper, false), ("signer", signer, false)]
@@ -166,13 +121,7 @@ fn render(
             let issuer = json!({ "module": "internal", "ca": id });
             let subjects = home_subjects(settings, &names);
             policies.insert(0, json!({ "subjects": subjects, "issuers": [issuer], "on_demand": on_demand }));
-            config["apps"]["pki"]["certificate_authorities"][id.as_str()] = json!({
-                "name": "Thermidor",
-                "install_trust": false,
-                "root": { "certificate": format!("{CURRENT}/home.crt"), "private_key": format!("{CURRENT}/home.key") },
-                // Each has its own intermediate, because Caddy renews that without a lock.
-                "storage": { "module": "file_system", "root": format!("/run/thermidor/{role}") },
-            });
+            config["apps"]["pki"]["certificate_authorities"][id.as_str()] = authority_config(role);
         }
         if role == "front" && !settings.closed_names.is_empty() {
             let source = json!({ "via": "http", "url": GIVEN_CERTIFICATE_URL });
@@ -181,6 +130,108 @@ fn render(
         config["apps"]["tls"]["automation"]["policies"] = policies.into();
         files.insert(format!("{role}.json"), config.to_string());
     }
+
+    add_authority_files(authority, &home_names, &mut files);
+    Ok(files)
+}
+
+/// Adds the files of each name, and returns the names whose certificates Caddy obtains from the start.
+fn add_site_files(
+    home: &HomeSpec,
+    settings: &WebSpec,
+    has_authority: bool,
+    facts: &WebFacts,
+    files: &mut BTreeMap<String, String>,
+) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    let all = home.web_names();
+    let mail_sites = home.mail_sites();
+    let mut once_found = String::new();
+    for (service, name) in &all {
+        let name = name.as_str();
+        if !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-".contains(&b)) {
+            return Err(io::Error::other(format!("`{name}` is not a host name")));
+        }
+
+        let lan = if settings.is_for_lan_only(name) { "@lan" } else { "" };
+        let mail_site = mail_sites.iter().find(|site| site.name == name && site.service == *service);
+        let mail = if mail_site.is_some() { "@mail" } else { "" };
+        let sites = home.sites().map(|(_, site)| site).filter(|site| site.name == name);
+        let port = match sites.min_by_key(|site| site.path.len()) {
+            Some(site) if site.path.is_empty() => destination(site),
+            Some(_) if mail_site.is_none() => "@paths".to_owned(),
+            _ => String::new(),
+        };
+        files.insert(format!("{name}{lan}{mail}{port}"), String::new());
+
+        let policy = facts.policies.get(*service).map_or("", String::as_str);
+        files.extend(mail_site.into_iter().flat_map(|site| mail_pages::files(home, site, policy)));
+
+        // Decide where the name's certificate comes from.
+        let is_public = !settings.is_signed_at_home(name);
+        if settings.closed_names.contains(name) {
+            if let Some(given) = facts.certificates.get(name) {
+                files.insert(format!("{name}.pem"), format!("{}\n{}", given.chain_pem, given.key_pem));
+            }
+        } else if is_public && mail_site.is_some_and(|site| site.role != MailSiteRole::Host) {
+            once_found.extend([name, "\n"]);
+        } else if is_public && mail_site.is_some() && facts.awaiting_records.contains(*service) {
+            continue;
+        } else if is_public || has_authority {
+            names.push(name.to_owned());
+        }
+    }
+
+    let former_hosts = facts.former_hosts.iter().filter(|host| all.iter().all(|(_, name)| name != *host));
+    names.extend(former_hosts.cloned());
+    files.insert("once-found".into(), once_found);
+    Ok(names)
+}
+
+/// The configuration of the Caddy that serves clients. `https` is the published port.
+fn front_config(home: &HomeSpec, https: u16) -> io::Result<Value> {
+    let mut front: Value = serde_json::from_str(include_str!("../../web/front.json"))?;
+    let private =
+        thermidor_model::lan::PRIVATE_NETWORKS.map(|(network, length)| format!("{network}/{length}"));
+    let lan_only =
+        include_str!("../../web/lan_only.json").replace("\"@private@\"", &serde_json::to_string(&private)?);
+    let lan_only: Value = serde_json::from_str(&lan_only)?;
+    let mail: Value = serde_json::from_str(include_str!("../../web/mail/routes.json"))?;
+
+    prepend(&mut front, "https", vec![mail, forward(false), forward(true)]);
+    prepend(&mut front, "https", choose_path(home));
+    prepend(&mut front, "https", vec![lan_only, announce_http3()]);
+    prepend(&mut front, "https", find_site(https));
+    prepend(&mut front, "http", find_site(https));
+    Ok(front)
+}
+
+/// The configuration of a Caddy that only obtains the certificates of these names, in the storage of `front`.
+fn obtaining_config(front: &Value, names: &[&str]) -> Value {
+    json!({
+        "admin": front["admin"],
+        "storage": front["storage"],
+        "apps": { "tls": { "certificates": { "automate": names } } },
+    })
+}
+
+/// The settings with which the Caddy of this role signs as the home's authority.
+fn authority_config(role: &str) -> Value {
+    json!({
+        "name": "Thermidor",
+        "install_trust": false,
+        "root": { "certificate": format!("{CURRENT}/home.crt"), "private_key": format!("{CURRENT}/home.key") },
+        // Each Caddy has its own intermediate, because Caddy renews that without a lock.
+        "storage": { "module": "file_system", "root": format!("/run/thermidor/{role}") },
+    })
+}
+
+/// Adds the authority's root and key, the list of the certificates that it signs, and the page that offers the root.
+fn add_authority_files(
+    authority: Option<&WebAuthority>,
+    home_names: &[&str],
+    files: &mut BTreeMap<String, String>,
+) {
     let mut home_signed = String::new();
     if let Some(authority) = authority {
         let id = issuer_id(authority);
@@ -189,12 +240,12 @@ fn render(
         files.insert("home.key".into(), authority.key_pem.clone());
     }
     files.insert("home-signed".into(), home_signed);
+
     let wait = || "The home is creating its certificate. Try again in a minute.\n".to_owned();
     files.insert("page.html".into(), authority.map_or_else(wait, |authority| page(&authority.root)));
-    Ok(files)
 }
 
-/// Caddy stores certificates under this id, so a new key leads to new ones.
+/// The authority's id in Caddy. Caddy stores certificates under it, so a new key leads to new certificates.
 fn issuer_id(authority: &WebAuthority) -> String {
     format!("home-{}", authority.id())
 }
@@ -214,6 +265,7 @@ fn find_site(https_port: u16) -> Vec<Value> {
     let lower = |letter: char| json!({ "search": letter, "replace": letter.to_ascii_lowercase() });
     let letters: Vec<Value> = ('A'..='Z').map(lower).collect();
     let published = if https_port == WEB_HTTPS { String::new() } else { format!(":{https_port}") };
+
     let to_lower_case = json!({
         "match": [{ "vars_regexp": { "{http.request.host}": { "pattern": "[A-Z]" } } }],
         "handle": [{ "handler": "headers", "request": { "replace": { "Host": letters } } }],
@@ -247,6 +299,7 @@ fn choose_path(home: &HomeSpec) -> Vec<Value> {
                 json!({ "handler": "headers", "request": { "set": { "X-Forwarded-Prefix": [site.path] } } }),
             );
         }
+
         // `host` also matches spellings such as `[a.lan]`, which find no site's file and so skip the test for the LAN.
         let matcher = json!({
             "vars_regexp": { "site": { "pattern": "@" } },
@@ -258,7 +311,8 @@ fn choose_path(home: &HomeSpec) -> Vec<Value> {
     sites.into_iter().map(route).collect()
 }
 
-/// Caddy would announce its own port, which is not the client's if the web server is published at another.
+/// The route that announces HTTP/3. Caddy would announce its own port, which is not the client's if the web server is
+/// published at another.
 fn announce_http3() -> Value {
     let header = json!({ "Alt-Svc": ["h3=\":{http.request.port}\"; ma=2592000"] });
     json!({
@@ -275,6 +329,7 @@ fn forward(tls: bool) -> Value {
         // Apps sign their own certificates, and the ingress leads to nobody else.
         transport["tls"] = json!({ "insecure_skip_verify": true, "server_name": "{http.request.host}" });
     }
+
     let retry = json!({
         "retries": 8,
         "try_duration": "8s",
@@ -294,7 +349,7 @@ fn forward(tls: bool) -> Value {
     json!({ "match": [{ "vars_regexp": { "site": { "name": "site", "pattern": pattern } } }], "handle": [proxy] })
 }
 
-/// Adds the file of `acme_root`, if there is one.
+/// Returns the settings of the ACME issuer, and adds the file of `acme_root`, if there is one.
 fn acme_issuer(settings: &WebSpec, files: &mut BTreeMap<String, String>) -> Value {
     // `front` answers the challenges, which it finds in the storage. `keeper` must only stay away from its ports.
     let challenges = json!({
@@ -304,6 +359,7 @@ fn acme_issuer(settings: &WebSpec, files: &mut BTreeMap<String, String>) -> Valu
     });
     let mut issuer =
         json!({ "module": "acme", "ca": settings.acme, "email": settings.email, "challenges": challenges });
+
     if let Some(pem) = &settings.acme_root_pem {
         let name = format!("acme-{}.crt", short_hash(pem));
         issuer["trusted_roots_pem_files"] = json!([format!("{CURRENT}/{name}")]);
@@ -318,6 +374,7 @@ fn home_subjects(settings: &WebSpec, names: &[&str]) -> Vec<String> {
     for domain in LAN_DOMAINS {
         subjects.extend((1..=DOTS_MAX).map(|labels| format!("{}{domain}", "*.".repeat(labels))));
     }
+
     for name in names.iter().filter(|name| settings.is_signed_at_home(name)) {
         let dots = name.matches('.').count();
         if dots > DOTS_MAX || (dots > 0 && settings.home_names.contains(*name)) {
@@ -340,7 +397,7 @@ fn page(root: &WebRoot) -> String {
 /// volume that lacks it: CAA records may allow no other account.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct AcmeAccount {
-    /// Its two files below `caddy/acme`, without their endings.
+    /// The path of the account's two files below `caddy/acme`, without their endings.
     pub path: String,
     pub json: String,
     pub key_pem: String,
@@ -388,6 +445,7 @@ mod tests {
             "",
             Some(&authority),
         );
+
         assert_eq!(one["front.json"], more["front.json"]);
         assert_ne!(one["keeper.json"], more["keeper.json"]);
         let sites: Vec<&String> = more.keys().filter(|name| name.contains('@')).collect();
@@ -403,6 +461,7 @@ mod tests {
             keeper_tls(&files(sites, "", None))["certificates"]["automate"],
             json!(["cloud.example.org"])
         );
+
         let authority = WebAuthority::create("maison", &BTreeSet::new()).unwrap();
         let tls = keeper_tls(&files(sites, "", Some(&authority)));
         let subjects = tls["automation"]["policies"][0]["subjects"].as_array().unwrap();
@@ -438,6 +497,7 @@ mod tests {
         let files = files("[ { name: a.example.org, internet: false }, b.example.org ]", dns, None);
         assert!(files.keys().any(|file| file.starts_with("a.example.org@lan@")));
         assert_eq!(keeper_tls(&files)["certificates"]["automate"], json!(["b.example.org"]));
+
         let front: Value = serde_json::from_str(&files["front.json"]).unwrap();
         let policy = &front["apps"]["tls"]["automation"]["policies"][0];
         assert_eq!(policy["subjects"], json!(["a.example.org"]));
@@ -461,6 +521,7 @@ mod tests {
             files.contains_key("mail.example.org@mail")
                 && !files["apple_mail.example.org"].contains("CalDAV")
         );
+
         let facts = WebFacts { awaiting_records: ["mail".parse().unwrap()].into(), ..WebFacts::default() };
         let early = render(&home, None, &facts).unwrap();
         assert_eq!(
@@ -477,6 +538,7 @@ mod tests {
         assert!(files.contains_key("a.lan@lan@paths"));
         let front = &files["front.json"];
         assert!(front.find("@lan@").unwrap() < front.find("/api/*").unwrap(), "{front}");
+
         let front: Value = serde_json::from_str(front).unwrap();
         let routes = front["apps"]["http"]["servers"]["https"]["routes"].as_array().unwrap();
         let route = routes.iter().find(|route| route["group"] == "paths").unwrap();

@@ -9,7 +9,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::WorkerSpec;
 
-/// With its secrets opened, so it has no `Debug`.
+/// What a filler runs. Its secrets are in clear text, so it has no `Debug`.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Work {
     Boinc(BoincAccount),
@@ -31,7 +31,7 @@ pub fn folders(paths: &Paths, name: &ServiceName) -> BoincFolders {
     }
 }
 
-/// Those that may have files or a container on this radiator.
+/// Returns the fillers that may have files or a container on this radiator.
 pub fn installed(paths: &Paths) -> Vec<ServiceName> {
     let images = std::fs::read_dir(images_folder(paths)).into_iter().flatten().flatten();
     let names = images.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).chain([boinc::name()]);
@@ -39,13 +39,17 @@ pub fn installed(paths: &Paths) -> Vec<ServiceName> {
 }
 
 impl Work {
-    /// Creates its folders, and plans its container on them.
+    /// Creates the filler's folders, and plans its container on them.
     pub fn prepare(&self, folders: &BoincFolders) -> io::Result<ContainerSpec> {
         let mut plan = folders.plan();
         let (spec, environment) = match self {
-            Self::Boinc(account) => return folders.prepare(account).map(|()| plan),
+            Self::Boinc(account) => {
+                folders.prepare(account)?;
+                return Ok(plan);
+            }
             Self::Image(spec, environment) => (spec, environment),
         };
+
         folders.make_data()?;
         let mut data = plan.mounts.swap_remove(0);
         data.path = spec.data.clone().unwrap_or_default();
@@ -55,7 +59,7 @@ impl Work {
             image: ImageSource::pull(&spec.image),
             command: spec.command.clone(),
             environment: [home].into_iter().chain(environment.clone()).collect(),
-            mounts: spec.data.iter().map(|_| data.clone()).collect(),
+            mounts: if spec.data.is_some() { vec![data] } else { Vec::new() },
             hostname: spec.name.to_string(),
             // A first process ignores the signal to end unless it has a handler.
             init: true,

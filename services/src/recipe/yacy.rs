@@ -14,20 +14,24 @@ use thermidor_model::spec::{PortSpec, RecipeSpec, ServiceSpec, YacySpec};
 pub const IMAGE: &str = "yacy/yacy_search_server:latest";
 /// The value of `image:` that selects the stand-in, for tests without a registry.
 pub const STAND_IN: &str = "thermidor/yacy-standin";
+
 /// The folder with all of YaCy's data.
 pub const DATA: &str = "/opt/yacy_search_server/DATA";
 /// YaCy's own hook waits up to 30 s for the index; Docker's default of 10 s would kill it.
 pub const STOP_GRACE_S: u64 = 60;
 /// A page that needs no login and answers as soon as YaCy is up.
+#[deprecated = "ALIVE=>PROBE_PATH"]
 pub const ALIVE: &str = "/Status.html";
+
 /// The port of its web pages.
 pub const HTTP: u16 = 8090;
 const HTTPS: u16 = 8443;
 pub(crate) const PORT_VARIABLE: &str = "YACY_PORT";
+
 /// Replaces the image's public administrator password and adjusts YaCy's settings, then starts the given command.
-const LOCK: &str = include_str!("yacy.sh");
+const ENTRYPOINT_SCRIPT: &str = include_str!("yacy.sh");
 /// The command of the image.
-const START: [&str; 3] = ["/bin/sh", "/opt/yacy_search_server/startYACY.sh", "-f"];
+const IMAGE_COMMAND: [&str; 3] = ["/bin/sh", "/opt/yacy_search_server/startYACY.sh", "-f"];
 
 /// The image of the stand-in, which implements YaCy's documented endpoints.
 pub fn stand_in() -> ImageSource {
@@ -42,7 +46,7 @@ pub fn stand_in() -> ImageSource {
     )
 }
 
-/// The port on which it listens. It tells other peers that one, so it is the published port wherever that can be.
+/// The port on which YaCy listens. It announces that port to other peers, so this is the published port where possible.
 pub fn http_port(spec: &ServiceSpec) -> u16 {
     let published = spec.ports.iter().find(|port| port.target == HTTP).map(|port| port.published);
     let is_free = |port: &u16| *port >= 1024 && spec.ports.iter().all(|other| other.target != *port);
@@ -52,7 +56,7 @@ pub fn http_port(spec: &ServiceSpec) -> u16 {
         .unwrap_or(HTTP)
 }
 
-/// The port of the container that home.yaml means with this one.
+/// The port of the container that home.yaml means by `declared`.
 pub fn target(spec: &ServiceSpec, declared: u16) -> u16 {
     if declared == HTTP { http_port(spec) } else { declared }
 }
@@ -81,6 +85,7 @@ pub(super) fn resolve(
         None => ImageSource::pull(IMAGE),
     };
     let mut plan = compose::plan(service, spec, inputs, source)?;
+
     // YaCy maps YACY_FOO_BAR to its setting foo.bar, which its first start ignores for the heap. What is not named here
     // stays as a person has set it.
     let heap_mib = settings.declared_heap_mib();
@@ -88,7 +93,7 @@ pub(super) fn resolve(
     let defaults = [
         (
             "YACY_NETWORK_UNIT_DEFINITION",
-            settings.declared_network().map(|it| format!("defaults/yacy.network.{it}.unit")),
+            settings.declared_network().map(|network| format!("defaults/yacy.network.{network}.unit")),
         ),
         ("YACY_JAVASTART_XMX", heap_mib.map(|mib| format!("Xmx{mib}m"))),
         ("_JAVA_OPTIONS", heap_mib.map(|mib| format!("-Xmx{mib}m"))),
@@ -96,19 +101,24 @@ pub(super) fn resolve(
         ("YACY_SERVER_HTTPS", (!has_https).then(|| "false".to_owned())),
         ("CONTRIBUTE_PAUSE_MS", settings.contributes.map(|pages| (2 * 60_000 / pages.max(1)).to_string())),
     ];
-    for (name, value) in defaults.into_iter().filter_map(|(name, value)| Some((name, value?))) {
-        plan.environment.entry(name.to_owned()).or_insert(value);
+    for (name, value) in defaults {
+        if let Some(value) = value {
+            plan.environment.entry(name.to_owned()).or_insert(value);
+        }
     }
+
     if let Some(secret) = &settings.password {
         let password = (inputs.secret)(secret).ok_or_else(|| RecipeError::NoSecret(secret.0.clone()))?;
         plan.environment.insert("ADMIN_PASSWORD".into(), password);
     }
-    let lock = ["/bin/sh", "-c", LOCK, "yacy"].map(String::from).to_vec();
-    let started = match (plan.entrypoint.replace(lock), plan.command.take()) {
-        (None, None) => START.map(String::from).to_vec(),
+
+    // Our script runs first, and then starts what the container would have run.
+    let wrapper = ["/bin/sh", "-c", ENTRYPOINT_SCRIPT, "yacy"].map(String::from).to_vec();
+    let command_line = match (plan.entrypoint.replace(wrapper), plan.command.take()) {
+        (None, None) => IMAGE_COMMAND.map(String::from).to_vec(),
         (entrypoint, command) => [entrypoint, command].into_iter().flatten().flatten().collect(),
     };
-    plan.command = Some(started);
+    plan.command = Some(command_line);
     Ok(plan)
 }
 

@@ -18,11 +18,11 @@ const EMPTY_TAR: &[u8] = &[0; 1024];
 const PROGRAM_FOLDERS: [&str; 4] = ["/usr", "/bin", "/lib", "/lib64"];
 const NOBODY: &str = "65534:65534";
 
-/// Others, such as gVisor, take the namespace's addresses for themselves.
+/// The runtimes that work with a holder. Others, such as gVisor, take the namespace's addresses for themselves.
 const RUNTIMES: [&str; 3] = ["runc", "crun", "nvidia"];
 
 impl ContainerSpec {
-    /// Without ports, no client waits for its start.
+    /// Whether a holder is worth having for this container. If it has no ports, no client waits for its start.
     pub fn wants_holder(&self) -> bool {
         !self.reach.is_default_bridge() && !self.ports.is_empty()
     }
@@ -30,7 +30,7 @@ impl ContainerSpec {
 
 impl Engine {
     /// Gives the container of that name a holder, which also joins the `further` networks, and changes its request to
-    /// match. Returns false and changes nothing if it gets none. An earlier container of that name must not be running.
+    /// match. Returns false and changes nothing if it gets none. An earlier container of that name must not run.
     pub(in crate::docker) async fn give_holder(
         &self,
         service: &ServiceName,
@@ -39,6 +39,7 @@ impl Engine {
         further: &[(String, EndpointSettings)],
     ) -> Result<bool, EngineError> {
         let Some(name) = self.holder_name(service, container).await? else { return Ok(false) };
+
         let mut joining = body.clone();
         let holder = take_network(&mut joining, &self.config.home, self.config.cgroup_parent.clone());
         let id = match self.create_holder(&name, holder, further).await {
@@ -50,27 +51,29 @@ impl Engine {
                 return Ok(false);
             }
         };
+
         joining.host_config.get_or_insert_default().network_mode = Some(format!("container:{id}"));
         joining.labels.get_or_insert_default().insert(LABEL_HOLDER.to_owned(), id);
         *body = joining;
         Ok(true)
     }
 
-    /// Has a standby's container created again if that gives it a holder and loses no file that it has written.
+    /// Marks a standby's container to be created again, if that gives it a holder and loses no file that it has
+    /// written.
     pub async fn outdate_for_holder(&self, plan: &ContainerSpec) -> Result<(), EngineError> {
         let name = self.container(&plan.service);
         if plan.wants_holder()
-            && let Some(found) = self.inspect_alone(&name).await?
-            && found.label(LABEL_HOLDER).is_none()
-            && (plan.read_only_root || found.started_at().is_none())
+            && let Some(container) = self.inspect_alone(&name).await?
+            && container.label(LABEL_HOLDER).is_none()
+            && (plan.read_only_root || container.started_at().is_none())
             && self.holder_name(&plan.service, &name).await?.is_some()
         {
-            self.holders.to_change.lock().insert(found.last_run());
+            self.holders.to_change.lock().insert(container.last_run());
         }
         Ok(())
     }
 
-    /// `None`: that container can't have a holder here.
+    /// Returns the name for a container's holder, or `None` if the container can't have a holder here.
     async fn holder_name(
         &self,
         service: &ServiceName,
@@ -81,11 +84,13 @@ impl Engine {
         if !is_allowed || self.is_trial || self.holders.failed.lock().contains(&name) {
             return Ok(None);
         }
+
         let facts = self.facts().await?;
-        Ok((!facts.is_podman && RUNTIMES.contains(&facts.default_runtime.as_str())).then_some(name))
+        let is_supported = !facts.is_podman && RUNTIMES.contains(&facts.default_runtime.as_str());
+        Ok(is_supported.then_some(name))
     }
 
-    /// Returns its id.
+    /// Creates a holder, in place of an earlier one of that name, and returns its id.
     async fn create_holder(
         &self,
         name: &str,
@@ -106,6 +111,7 @@ impl Engine {
         if self.find_image(IMAGE).await?.is_some() {
             return Ok(());
         }
+
         let client = self.client().await?;
         let options = CreateImageOptionsBuilder::default().from_src("-").repo(IMAGE).build();
         let progress = client.create_image(Some(options), Some(bollard::body_full(EMPTY_TAR.into())), None);
@@ -113,7 +119,8 @@ impl Engine {
     }
 }
 
-/// The holder's request. The engine refuses these settings for the container that joins, and gives it the holder's.
+/// Moves the network settings out of a container's request, and returns the holder's request with them. The engine
+/// refuses these settings for the container that joins, and gives it the holder's.
 fn take_network(
     from: &mut ContainerCreateBody,
     home: &str,
@@ -124,6 +131,7 @@ fn take_network(
         (LABEL_WATCHTOWER.to_owned(), false.to_string()),
     ]);
     labels.extend(from.labels.clone().unwrap_or_default().remove_entry(LABEL_NETWORK));
+
     let folders = PROGRAM_FOLDERS.into_iter().filter(|folder| Path::new(folder).is_dir());
     let host = from.host_config.get_or_insert_default();
     let host_config = HostConfig {
@@ -132,16 +140,17 @@ fn take_network(
         dns: host.dns.take(),
         dns_search: host.dns_search.take(),
         dns_options: host.dns_options.take(),
-        mounts: Some(folders.map(read_only).collect()),
+        mounts: Some(folders.map(read_only_mount).collect()),
         readonly_rootfs: Some(true),
         init: Some(false),
         cap_drop: Some(vec!["ALL".into()]),
         security_opt: Some(vec!["no-new-privileges".into()]),
         log_config: Some(HostConfigLogConfig { typ: Some("none".into()), config: None }),
-        // Outside of an app's group, which must be empty on a standby.
+        // The holder stays outside of an app's group, which must be empty on a standby.
         cgroup_parent,
         ..HostConfig::default()
     };
+
     ContainerCreateBody {
         hostname: from.hostname.take(),
         domainname: from.domainname.take(),
@@ -158,8 +167,8 @@ fn take_network(
     }
 }
 
-/// Without the mounts below it, which the holder would keep busy.
-fn read_only(folder: &str) -> Mount {
+/// Mounts a folder of the radiator without the mounts below it, which the holder would keep busy.
+fn read_only_mount(folder: &str) -> Mount {
     Mount {
         typ: Some(MountType::BIND),
         source: Some(folder.into()),

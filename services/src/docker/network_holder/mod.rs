@@ -1,6 +1,6 @@
-//! A *network holder* is an idle container whose network namespace a service or a part joins. Setting that up is most of
-//! Docker's work in a start, and a holder does it before a failover. Each run of a holder serves one start, so no socket or
-//! route of an earlier one is left.
+//! A *network holder* is an idle container whose network namespace a service or a part joins. Setting that up is most
+//! of Docker's work in a start, and a holder does it before a failover. Each run of a holder serves one start, so no
+//! socket or route of an earlier one is left.
 
 mod create;
 
@@ -12,9 +12,9 @@ use std::fs;
 use thermidor_model::ServiceName;
 use tokio::sync::OwnedMutexGuard;
 
-/// Label of a holder: its home. It has none of the labels by which services are found.
+/// The label of a holder that names its home. A holder has none of the labels by which services are found.
 const LABEL_HOLDER_OF: &str = "thermidor.network-holder";
-/// Label of a container: the id of its holder.
+/// The label of a container that has the id of its holder.
 pub(super) const LABEL_HOLDER: &str = "thermidor.held-by";
 
 impl Engine {
@@ -29,17 +29,20 @@ impl Engine {
             || (!container.state.running && self.holders.to_change.lock().contains(&container.last_run()))
     }
 
-    /// Looks after the holders of stopped containers: starts those of standbys, and stops other used ones, so that the
+    /// Maintains the holders of stopped containers: starts those of standbys, and stops other used ones, so that the
     /// name of a part that has ended no longer resolves. Removes those whose container is gone. Starts and stops none
     /// while the engine `is_busy` with starts, for which clients wait.
+    #[deprecated = "tend_network_holders=>maintain_network_holders"]
     pub async fn tend_network_holders(
         &self,
         is_standby: impl Fn(&ServiceName) -> bool,
         is_busy: impl Fn() -> bool,
     ) -> Result<(), EngineError> {
-        // Before the containers: a holder starts only once its container exists.
+        // Holders are listed before the containers, because a holder starts only once its container exists.
         let holders = self.labelled(LABEL_HOLDER_OF).await?.into_iter();
-        let mut running: HashSet<String> = holders.filter(|it| it.is_running()).map(|it| it.id).collect();
+        let mut running: HashSet<String> =
+            holders.filter(|holder| holder.is_running()).map(|holder| holder.id).collect();
+
         let mut result = Ok(());
         for (service, containers) in self.by_service().await? {
             for container in containers {
@@ -50,35 +53,43 @@ impl Engine {
                     is_standby(&service)
                 };
                 if is_due && !container.is_running() && !is_busy() {
-                    match self.tend_holder(&container.id, holder, is_standby(&service)).await {
+                    match self.maintain_holder(&container.id, holder, is_standby(&service)).await {
                         Err(e) if e.is_temporary() => return Err(e),
-                        tended => result = result.and(tended),
+                        Err(e) if result.is_ok() => result = Err(e),
+                        _ => {}
                     }
                 }
             }
         }
+
+        // The holders that remain belong to no container.
         for orphan in running {
             self.remove_holder(&orphan).await?;
         }
         result
     }
 
-    async fn tend_holder(&self, container: &str, holder: &str, is_standby: bool) -> Result<(), EngineError> {
+    async fn maintain_holder(
+        &self,
+        container: &str,
+        holder: &str,
+        is_standby: bool,
+    ) -> Result<(), EngineError> {
         let _no_start = self.apps.lock(holder.to_owned()).await;
-        let stopped = self.inspect_alone(container).await?.filter(|found| !found.state.running);
-        match stopped {
-            None => Ok(()),
-            // The next try to start its container needs it.
-            Some(_) if !is_standby && self.holders.unanswered.lock().contains_key(holder) => Ok(()),
-            Some(_) if !is_standby => self.kill_named(holder, "a network holder").await.map(drop),
-            Some(container) if self.config.has_network_holders => {
-                self.freshen_holder(&container, holder).await
+        let stopped = self.inspect_alone(container).await?.filter(|container| !container.state.running);
+        let Some(container) = stopped else { return Ok(()) };
+
+        if !is_standby {
+            // The next attempt to start the container needs a holder whose restart is pending.
+            if !self.holders.pending_restarts.lock().contains_key(holder) {
+                self.kill_named(holder, "a network holder").await?;
             }
-            Some(container) => {
-                self.holders.to_change.lock().insert(container.last_run());
-                Ok(())
-            }
+        } else if self.config.has_network_holders {
+            self.refresh_holder(&container, holder).await?;
+        } else {
+            self.holders.to_change.lock().insert(container.last_run());
         }
+        Ok(())
     }
 
     /// Makes the holder of a stopped container ready, if it has one. Keep the result until the container has started.
@@ -88,39 +99,38 @@ impl Engine {
     ) -> Result<Option<OwnedMutexGuard<()>>, EngineError> {
         let Some(holder) = container.label(LABEL_HOLDER) else { return Ok(None) };
         let claim = self.apps.lock(holder.clone()).await;
+
         // The engine may still be busy with an earlier request to start it, and answers only after that.
         if self.holders.is_fresh(holder)
             || !self.inspect_alone(&container.id).await?.is_some_and(|now| now.state.running)
         {
-            self.freshen_holder(container, holder).await?;
+            self.refresh_holder(container, holder).await?;
         }
         self.holders.forget(holder);
         Ok(Some(claim))
     }
 
-    /// If that is refused, the container counts as outdated, and is created again.
-    async fn freshen_holder(&self, container: &Inspected, id: &str) -> Result<(), EngineError> {
+    /// Restarts a container's holder unless it is fresh. If the restart is refused, the container counts as outdated,
+    /// and is created again.
+    async fn refresh_holder(&self, container: &Inspected, id: &str) -> Result<(), EngineError> {
         let holder = self.inspect_alone(id).await?;
         if let Some(running) = holder.as_ref().filter(|holder| holder.state.running) {
-            self.holders.note_late_restart(id, running.started_at());
+            self.holders.record_late_restart(id, running.started_at());
             if self.holders.is_fresh(id) {
                 return Ok(());
             }
         }
+
         self.holders.forget(id);
         let client = self.client().await?;
         let resolvers = resolver_files();
-        let restarted = match holder.as_ref().filter(|holder| holder.has_failed_by_itself()) {
-            Some(_) => Err(EngineError::Unfit("`sleep infinity` has failed in its network holder".into())),
-            None => {
-                self.call(
-                    "start a network holder",
-                    self.config.limits.act,
-                    client.restart_container(id, None),
-                )
-                .await
-            }
+        let restarted = if holder.as_ref().is_some_and(Inspected::has_failed_by_itself) {
+            Err(EngineError::Unfit("`sleep infinity` has failed in its network holder".into()))
+        } else {
+            let restart = client.restart_container(id, None);
+            self.call("start a network holder", self.config.limits.act, restart).await
         };
+
         let name = holder.as_ref().and_then(Inspected::plain_name);
         match &restarted {
             Ok(()) => {
@@ -130,26 +140,34 @@ impl Engine {
                 }
             }
             Err(e) if e.is_temporary() => {
-                let before = holder.as_ref().and_then(Inspected::started_at).cloned();
-                self.holders.unanswered.lock().insert(id.to_owned(), (before, resolvers));
+                let previous_start = holder.as_ref().and_then(Inspected::started_at).cloned();
+                let restart = PendingRestart { previous_start, resolvers };
+                self.holders.pending_restarts.lock().insert(id.to_owned(), restart);
             }
             Err(_) => {
                 self.note_lost_network(container).await?;
+                // The holder is to blame only if the container is not marked already, as it is for a lost network.
                 let has_its_networks = self.unstartable.lock().insert(container.id.clone());
-                self.holders.failed.lock().extend(name.filter(|_| has_its_networks));
+                if has_its_networks && let Some(name) = name {
+                    self.holders.failed.lock().insert(name);
+                }
             }
         }
         restarted
     }
 
-    /// Gives a running container the addresses of its holder, or notes that somebody has stopped or restarted that.
+    /// Gives a running container the addresses of its holder, or marks it as cut off if somebody has stopped or
+    /// restarted the holder.
     pub(super) async fn add_held_network(&self, container: &mut Inspected) -> Result<(), EngineError> {
-        let Some(id) = container.label(LABEL_HOLDER).filter(|_| container.state.running) else {
+        let Some(id) = container.label(LABEL_HOLDER) else { return Ok(()) };
+        if !container.state.running {
             return Ok(());
-        };
+        }
+
         let holder = self.inspect_alone(id).await?.unwrap_or_default();
-        let namespace = |of: &Inspected| fs::read_link(format!("/proc/{}/ns/net", of.state.pid)).ok();
-        // In this order, a container that has just ended has lost nothing.
+        let namespace =
+            |container: &Inspected| fs::read_link(format!("/proc/{}/ns/net", container.state.pid)).ok();
+        // The holder is read first, so that a container that has just ended does not count as cut off.
         let held = namespace(&holder);
         container.is_cut_off = namespace(container).is_some_and(|own| Some(own) != held);
         if !container.is_cut_off {
@@ -165,7 +183,10 @@ impl Engine {
         if holders.is_empty() {
             return Ok(());
         }
-        for container in self.by_service().await?.values().flatten().filter(|it| it.is_running()) {
+
+        for container in
+            self.by_service().await?.values().flatten().filter(|container| container.is_running())
+        {
             holders.retain(|holder| container.label(LABEL_HOLDER) != Some(&holder.id));
         }
         for holder in holders {
@@ -178,10 +199,10 @@ impl Engine {
     pub(super) async fn remove_with_holder(
         &self,
         container: &Inspected,
-        shown: &str,
+        display_name: &str,
         own_volumes: bool,
     ) -> Result<(), EngineError> {
-        self.remove_named(&container.id, shown, own_volumes).await?;
+        self.remove_named(&container.id, display_name, own_volumes).await?;
         match container.label(LABEL_HOLDER) {
             Some(holder) => self.remove_holder(holder).await,
             None => Ok(()),
@@ -200,7 +221,8 @@ impl Inspected {
         (self.id.clone(), self.started_at().cloned())
     }
 
-    /// Higher codes are those of signals, and Docker's 255 after a power cut.
+    /// Whether the container's program has ended with an error. Higher codes than these are those of signals, and
+    /// Docker's 255 after a power cut.
     fn has_failed_by_itself(&self) -> bool {
         !self.state.running && (1..128).contains(&self.state.exit_code)
     }
@@ -215,37 +237,45 @@ fn resolver_files() -> ResolverFiles {
     RESOLVER_FILES.map(|path| fs::read(path).ok())
 }
 
+/// A restart of a holder to which the engine has not responded, and which may still happen.
+struct PendingRestart {
+    /// When the holder was last started before the request.
+    previous_start: Option<String>,
+    resolvers: ResolverFiles,
+}
+
 /// What the client of the engine keeps in memory about network holders.
 #[derive(Default)]
 pub(in crate::docker) struct HolderMemory {
     allowed: Mutex<HashSet<ServiceName>>,
-    /// By id: those that this process has started and no container has joined since.
+    /// The holders that this process has started and no container has joined since, by id.
     unused: Mutex<HashMap<String, ResolverFiles>>,
-    /// By id: those whose restart was not answered and may still happen, with the time of the start before it.
-    unanswered: Mutex<HashMap<String, (Option<String>, ResolverFiles)>>,
-    /// The names of those that did not start. Their containers do without.
+    /// The restarts that may still happen, by the holder's id.
+    pending_restarts: Mutex<HashMap<String, PendingRestart>>,
+    /// The names of the holders that did not start. Their containers do without.
     failed: Mutex<HashSet<String>>,
-    /// Containers that work, but are to gain or lose a holder: id and last start. Another start may write files, so
-    /// it ends the mark.
+    /// The id and last start of containers that work, but are to gain or lose a holder. Another start may write files,
+    /// so it ends the mark.
     to_change: Mutex<HashSet<(String, Option<String>)>>,
 }
 
 impl HolderMemory {
+    /// Whether a holder is unused, and was started with the radiator's present name servers.
     fn is_fresh(&self, id: &str) -> bool {
         self.unused.lock().get(id) == Some(&resolver_files())
     }
 
     /// Counts a holder as unused if the engine has restarted it after the time limit. Another restart could be as slow.
-    fn note_late_restart(&self, id: &str, started_at: Option<&String>) {
-        let asked = self.unanswered.lock().remove(id);
-        if let Some((_, resolvers)) = asked.filter(|(before, _)| before.as_ref() != started_at) {
-            self.unused.lock().insert(id.to_owned(), resolvers);
+    fn record_late_restart(&self, id: &str, started_at: Option<&String>) {
+        let Some(restart) = self.pending_restarts.lock().remove(id) else { return };
+        if restart.previous_start.as_ref() != started_at {
+            self.unused.lock().insert(id.to_owned(), restart.resolvers);
         }
     }
 
-    /// The holder is used or removed.
+    /// Forgets a holder that is being used, restarted or removed.
     fn forget(&self, id: &str) {
-        self.unanswered.lock().remove(id);
+        self.pending_restarts.lock().remove(id);
         self.unused.lock().remove(id);
     }
 }

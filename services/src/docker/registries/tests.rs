@@ -1,4 +1,4 @@
-//! Logins, refusals and pauses, also with an engine of the test's own.
+//! Tests of logins, refusals and cooldowns, some of them with a fake engine.
 
 use super::*;
 use crate::docker::container_spec::tests::plan;
@@ -39,6 +39,7 @@ async fn an_image_is_pulled_with_the_login_of_its_registry() {
     for image in ["quay.io/x", "localhost/x", "kept.example/x", "gone.example/x", "ghcr.io:5000/x"] {
         assert_eq!(user(image).await, None, "{image}");
     }
+
     let all = registries.logins().await.unwrap();
     let mut keys: Vec<_> = all.keys().map(String::as_str).collect();
     keys.sort_unstable();
@@ -60,13 +61,16 @@ async fn credential_helpers_are_used() {
         shell.args(["-c", script]);
         shell
     };
+
     let password = r#"printf '{"ServerURL":"%s","Username":"%s","Secret":"sesame"}' "$(cat)" "$0""#;
-    let login = ask_helper(program(password), "ghcr.io").await.unwrap();
+    let login = query_helper(program(password), "ghcr.io").await.unwrap();
     assert_eq!((login.username.as_deref(), login.password.as_deref()), (Some("get"), Some("sesame")));
+
     let token = r#"cat >/dev/null; echo '{"Username":"<token>","Secret":"t"}'"#;
-    let login = ask_helper(program(token), "ghcr.io").await.unwrap();
+    let login = query_helper(program(token), "ghcr.io").await.unwrap();
     assert_eq!((login.username, login.identitytoken.as_deref()), (None, Some("t")));
-    let none = ask_helper(program("cat >/dev/null; echo credentials not found; exit 1"), "ghcr.io").await;
+
+    let none = query_helper(program("cat >/dev/null; echo credentials not found; exit 1"), "ghcr.io").await;
     assert_eq!(none.unwrap_err().to_string(), "credentials not found");
 }
 
@@ -77,15 +81,17 @@ fn pauses_after_download_limits_get_longer() {
     for minutes in [1, 2, 4, 8, 16, 32, 60, 60] {
         assert!(registries.check("nginx:1", now).is_ok());
         registries.explain("nginx:1", refused(500, "toomanyrequests: You have reached your limit"), now);
-        let pause = Duration::from_secs(minutes * 60);
-        let why = registries.check("other/image", now + pause - BACKOFF.first / 2).unwrap_err().to_string();
+        let cooldown = Duration::from_secs(minutes * 60);
+        let message =
+            registries.check("other/image", now + cooldown - BACKOFF.first / 2).unwrap_err().to_string();
         assert!(
-            why.contains("Docker Hub allows no more downloads") && why.contains("`registries:`"),
-            "{why}"
+            message.contains("Docker Hub allows no more downloads") && message.contains("`registries:`"),
+            "{message}"
         );
         assert!(registries.check("ghcr.io/me/app", now).is_ok(), "another registry");
-        now += pause;
+        now += cooldown;
     }
+
     now += 2 * BACKOFF.max;
     registries.explain("nginx:1", refused(429, ""), now);
     assert!(
@@ -94,7 +100,7 @@ fn pauses_after_download_limits_get_longer() {
     );
 
     registries.explain("nginx:1", refused(429, ""), now);
-    registries.note_login(HUB, Some(&DockerCredentials::default()));
+    registries.record_login(HUB, Some(&DockerCredentials::default()));
     assert!(registries.check("nginx:1", now).is_ok(), "another login has its own limit");
 
     registries.explain(
@@ -109,26 +115,34 @@ fn pauses_after_download_limits_get_longer() {
 fn a_refusal_of_a_registry_is_explained_with_a_remedy() {
     let registries = Registries::new(PathBuf::new());
     let explained = |why: &str| registries.explain("ghcr.io/me/app:1", refused(500, why), Instant::now());
+
     let denied = "Head \"https://ghcr.io/v2/me/app/manifests/1\": denied";
-    let why = explained(denied).to_string();
-    assert!(why.contains("does not exist") && why.contains("`registries:`"), "{why}");
-    assert!(why.ends_with(denied), "{why}");
-    registries.note_login("ghcr.io", Some(&DockerCredentials::default()));
-    let why = explained("unauthorized").to_string();
-    assert!(why.contains("refuses it to the account") && why.contains("`docker login ghcr.io`"), "{why}");
+    let message = explained(denied).to_string();
+    assert!(message.contains("does not exist") && message.contains("`registries:`"), "{message}");
+    assert!(message.ends_with(denied), "{message}");
+
+    registries.record_login("ghcr.io", Some(&DockerCredentials::default()));
+    let message = explained("unauthorized").to_string();
+    assert!(
+        message.contains("refuses it to the account") && message.contains("`docker login ghcr.io`"),
+        "{message}"
+    );
+
     let offline = "Get \"https://ghcr.io/v2/\": dial tcp: lookup ghcr.io: connect: network is unreachable";
-    let why = explained(offline).to_string();
-    assert!(why.contains("internet connection and DNS") && why.ends_with(offline), "{why}");
+    let message = explained(offline).to_string();
+    assert!(message.contains("internet connection and DNS") && message.ends_with(offline), "{message}");
+
     for other in ["no space left on device", "open /var/lib/docker/tmp: permission denied"] {
         assert!(matches!(explained(other), EngineError::Refused { .. }), "{other}");
     }
+
     let build = EngineError::Image { image: "thermidor/web:1".into(), why: "the command failed".into() };
     let build = build.with_output("npm: 429 Too Many Requests".into());
-    let why = registries.explain("thermidor/web:1", build, Instant::now()).to_string();
-    assert!(why.contains("npm") && registries.check("nginx", Instant::now()).is_ok(), "{why}");
+    let message = registries.explain("thermidor/web:1", build, Instant::now()).to_string();
+    assert!(message.contains("npm") && registries.check("nginx", Instant::now()).is_ok(), "{message}");
 }
 
-/// An engine whose registry allows no downloads. It stores the heads of all requests.
+/// An image supply with one login from home.yaml.
 struct DeclaredLogin;
 
 impl ImageSupply for DeclaredLogin {
@@ -155,8 +169,8 @@ async fn a_login_of_home_yaml_counts_first_and_reaches_a_build() {
     let both = registries(dir.path(), SETTINGS);
     assert!(both.supply.set(Arc::new(DeclaredLogin)).is_ok());
     assert_eq!(both.login("ghcr.io/a/b").await.unwrap().username.as_deref(), Some("anna"));
-    let why = both.explain("ghcr.io/a/b", refused(401, "unauthorized"), Instant::now()).to_string();
-    assert!(why.contains("`registries:`"), "{why}");
+    let message = both.explain("ghcr.io/a/b", refused(401, "unauthorized"), Instant::now()).to_string();
+    assert!(message.contains("`registries:`"), "{message}");
 
     let for_build = settings_with(&both.logins().await.unwrap(), dir.path()).to_string();
     let read = registries(dir.path(), &for_build);
@@ -165,9 +179,10 @@ async fn a_login_of_home_yaml_counts_first_and_reaches_a_build() {
     }
 }
 
-async fn serve(listener: UnixListener, asked: Arc<Mutex<Vec<String>>>) {
+/// Acts as an engine whose registry allows no downloads. Stores the heads of all requests.
+async fn serve(listener: UnixListener, requests: Arc<Mutex<Vec<String>>>) {
     while let Ok((mut stream, _)) = listener.accept().await {
-        let asked = asked.clone();
+        let requests = requests.clone();
         tokio::spawn(async move {
             let mut head = Vec::new();
             while let Ok(byte) = stream.read_u8().await {
@@ -175,6 +190,7 @@ async fn serve(listener: UnixListener, asked: Arc<Mutex<Vec<String>>>) {
                 if !head.ends_with(b"\r\n\r\n") {
                     continue;
                 }
+
                 let text = String::from_utf8(std::mem::take(&mut head)).unwrap();
                 let (status, body) = if text.starts_with("POST") {
                     ("500 Internal Server Error", r#"{"message":"toomanyrequests: slow down"}"#)
@@ -183,7 +199,8 @@ async fn serve(listener: UnixListener, asked: Arc<Mutex<Vec<String>>>) {
                 } else {
                     ("200 OK", r#"{"ApiVersion":"1.41"}"#)
                 };
-                asked.lock().push(text);
+                requests.lock().push(text);
+
                 let length = body.len();
                 let head = format!(
                     "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {length}"
@@ -199,19 +216,22 @@ async fn the_engine_gets_the_login_and_is_not_asked_again_during_a_pause() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("config.json"), SETTINGS).unwrap();
     let socket = dir.path().join("docker.sock");
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let serving = tokio::spawn(serve(UnixListener::bind(&socket).unwrap(), asked.clone()));
+    let requests = Arc::new(Mutex::new(Vec::new()));
+    let serving = tokio::spawn(serve(UnixListener::bind(&socket).unwrap(), requests.clone()));
     let docker_settings = dir.path().to_owned();
     let config = EngineConfig { socket, docker_settings, ..EngineConfig::new("maison", dir.path()) };
     let engine = Engine::new(config).unwrap();
+
     for _ in 0..2 {
-        let why = engine.ensure_image(&plan().image).await.unwrap_err().to_string();
-        assert!(why.contains("Docker Hub allows no more downloads"), "{why}");
+        let message = engine.ensure_image(&plan().image).await.unwrap_err().to_string();
+        assert!(message.contains("Docker Hub allows no more downloads"), "{message}");
     }
     serving.abort();
-    let asked = asked.lock();
-    let pulls: Vec<_> = asked.iter().filter(|head| head.starts_with("POST")).collect();
-    assert_eq!(pulls.len(), 1, "{asked:?}");
+
+    let requests = requests.lock();
+    let pulls: Vec<_> = requests.iter().filter(|head| head.starts_with("POST")).collect();
+    assert_eq!(pulls.len(), 1, "{requests:?}");
+
     let headers = pulls[0].lines().filter_map(|line| line.split_once(": "));
     let mut logins = headers.filter(|(name, _)| name.eq_ignore_ascii_case("x-registry-auth"));
     let (_, login) = logins.next().unwrap();
