@@ -1,5 +1,5 @@
-//! Notes how long the requests to an attached device wait, so that the daemon can tell a volume that has stalled from
-//! one that is only busy.
+//! Records how long the requests to an attached device wait, so that the daemon can tell a volume that has stalled
+//! from one that is only busy.
 
 use crate::device::{Device, Done, Fault};
 use parking_lot::Mutex;
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Whether a volume's device gets on with its requests.
+/// Shows whether a volume's device makes progress with its requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Activity {
     /// How long the oldest unanswered request has waited since the last pause; zero if there is none.
@@ -74,7 +74,7 @@ impl Drop for OpenRequest {
     }
 }
 
-/// A device whose requests are noted in [`Requests`].
+/// A device whose requests are recorded in [`Requests`].
 pub struct TrackedDevice {
     pub device: Arc<dyn Device>,
     pub requests: Requests,

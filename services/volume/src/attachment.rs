@@ -22,25 +22,28 @@ use thermidor_model::VolumeName;
 use thermidor_replication::PrimaryEvent;
 
 /// A volume process that is silent for this long is stuck, and its FUSE connection is aborted.
+#[deprecated = "STALL_MAX=>STALL_TIMEOUT"]
 pub const STALL_MAX: Duration = Duration::from_secs(10);
 /// How long a lease may have ended before the watchdog acts; the process itself should be faster.
+#[deprecated = "UNLEASED_MAX=>UNLEASED_TIMEOUT"]
 pub const UNLEASED_MAX: Duration = Duration::from_secs(2);
+
 /// How long a second attempt to detach waits for programs that use the volume; the service is down meanwhile.
-const IN_USE_AGAIN_MAX: Duration = Duration::from_secs(1);
+const SECOND_DETACH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the in-sync replicas may take to confirm the last writes when detaching.
-const HAND_OVER_MAX: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(5);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// What is needed to attach a device.
 pub struct Attachment {
     pub volume: VolumeName,
-    pub places: VolumePaths,
+    pub paths: VolumePaths,
     pub lease_page: PathBuf,
     pub service: String,
     pub service_epoch: u64,
-    /// The watchdog's command; empty: no watchdog.
+    /// The watchdog's command. If it is empty, no watchdog is started.
     pub watchdog: Vec<OsString>,
-    /// Where the device's requests are noted.
+    /// Where the device's requests are recorded.
     pub requests: Requests,
     /// Whether a file system may be created if there is none.
     pub may_format: bool,
@@ -62,7 +65,7 @@ pub enum AttachError {
     NeverUsed,
     #[error("the device has failed: {0}")]
     Fenced(String),
-    #[error("not every up-to-date copy confirmed the last writes within {} s", HAND_OVER_MAX.as_secs())]
+    #[error("not every up-to-date copy confirmed the last writes within {} s", HAND_OVER_TIMEOUT.as_secs())]
     Unconfirmed,
 }
 
@@ -77,11 +80,13 @@ impl Attachment {
     pub fn mount(&self, primary: &Primary) -> Result<(), AttachError> {
         let mut start = [0; 2048];
         primary.read(&mut start, 0).map_err(|fault| AttachError::Fenced(fault.to_string()))?;
+
         let format = !is_formatted(&start);
         if format && !self.may_format {
             return Err(AttachError::Unformatted);
         }
-        self.places.attach(primary.size_bytes(), format)?;
+
+        self.paths.attach(primary.size_bytes(), format)?;
         Ok(())
     }
 }
@@ -89,17 +94,20 @@ impl Attachment {
 /// The parts of an attached device that are needed to grow it.
 pub struct Grower {
     pub(super) primary: Arc<Primary>,
-    pub(super) places: VolumePaths,
+    pub(super) paths: VolumePaths,
     pub(super) notifier: Notifier,
 }
 
+/// A device that is exported, watched and mounted.
 pub struct AttachedDevice {
     primary: Arc<Primary>,
-    places: VolumePaths,
+    paths: VolumePaths,
     export: Option<ExportSession>,
+    /// The minor device number of the export, which identifies its FUSE connection.
     minor: u32,
-    beating: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
-    /// A planned detach was refused because a program uses the volume.
+    /// The flag that stops the heartbeat thread, and that thread.
+    heartbeat: Option<(Arc<AtomicBool>, JoinHandle<()>)>,
+    /// Whether a planned detach was refused because a program uses the volume.
     refused: bool,
     /// The frozen file system, on which writers wait until the device is cut off.
     frozen: Option<File>,
@@ -112,34 +120,38 @@ impl AttachedDevice {
         attachment: &Attachment,
         mount: impl FnOnce() -> Result<T, AttachError>,
     ) -> Result<(Self, T), AttachError> {
-        let places = attachment.places.clone();
-        let fuse = places.fuse();
+        let paths = attachment.paths.clone();
+        let fuse = paths.fuse();
         let device = TrackedDevice { device: primary.clone(), requests: attachment.requests.clone() };
         let export = fuse_export::serve(Arc::new(device), &fuse, attachment.volume.as_str())
             .map_err(AttachError::Export)?;
+
         let minor = mountinfo::mount_at(&fuse)
             .and_then(|m| m.map(|m| m.minor).ok_or_else(|| io::Error::other("the export is not mounted")))
             .map_err(AttachError::Export)?;
+
         let mut attached = Self {
             primary,
-            places,
+            paths,
             export: Some(export),
             minor,
-            beating: None,
+            heartbeat: None,
             refused: false,
             frozen: None,
         };
+
         match attached.watch(attachment).and_then(|()| mount()) {
             Ok(mounted) => Ok((attached, mounted)),
             Err(e) => {
-                if let Err(left) = attached.force_remove(&format!("attaching failed: {e}")) {
-                    tracing::error!(error = %left, "can't clean up after a failed attach");
+                if let Err(cleanup_error) = attached.force_remove(&format!("attaching failed: {e}")) {
+                    tracing::error!(error = %cleanup_error, "can't clean up after a failed attach");
                 }
                 Err(e)
             }
         }
     }
 
+    /// Starts the watchdog, and the thread that sends heartbeats to it.
     fn watch(&mut self, attachment: &Attachment) -> Result<(), AttachError> {
         if attachment.watchdog.is_empty() {
             return Ok(());
@@ -150,6 +162,7 @@ impl AttachedDevice {
             );
             return Ok(());
         };
+
         let watch = Watch {
             abort,
             lease_page: attachment.lease_page.clone(),
@@ -158,15 +171,16 @@ impl AttachedDevice {
             stall_max_ms: slowness::stretched(STALL_MAX).as_millis() as u64,
             unleased_max_ms: UNLEASED_MAX.as_millis() as u64,
         };
-        let dog = Watchdog::start(&attachment.watchdog, &watch).map_err(AttachError::Watchdog)?;
+        let watchdog = Watchdog::start(&attachment.watchdog, &watch).map_err(AttachError::Watchdog)?;
+
         let ended = Arc::new(AtomicBool::new(false));
         let primary = self.primary.clone();
         let stop = ended.clone();
         let thread = std::thread::Builder::new()
             .name("volume-beat".into())
-            .spawn(move || beat(dog, &primary, &stop))
+            .spawn(move || send_heartbeats(watchdog, &primary, &stop))
             .map_err(AttachError::Watchdog)?;
-        self.beating = Some((ended, thread));
+        self.heartbeat = Some((ended, thread));
         Ok(())
     }
 
@@ -174,8 +188,8 @@ impl AttachedDevice {
     /// the first call fails and the device stays attached. The next call detaches it anyway, and programs that still
     /// use it get errors: a forgotten shell must not block a move.
     pub fn detach(&mut self) -> Result<(), AttachError> {
-        let within = if self.refused { IN_USE_AGAIN_MAX } else { RELEASE_MAX };
-        match self.places.detach_within(within) {
+        let timeout = if self.refused { SECOND_DETACH_TIMEOUT } else { RELEASE_MAX };
+        match self.paths.detach_within(timeout) {
             Ok(()) => {}
             Err(e) if e.is_in_use() && self.refused => return self.detach_in_use(&e),
             Err(e) => {
@@ -183,6 +197,7 @@ impl AttachedDevice {
                 return Err(e.into());
             }
         }
+
         self.end_export()?;
         let outcome = self.confirm_last_writes();
         self.end_watch();
@@ -190,9 +205,9 @@ impl AttachedDevice {
     }
 
     /// Freezes the file system first, so that nothing is written after the last confirmed write. Later writes fail.
-    fn detach_in_use(&mut self, why: &DeviceError) -> Result<(), AttachError> {
-        tracing::warn!(error = %why, "detaching the volume although it is in use");
-        self.frozen = self.places.freeze()?;
+    fn detach_in_use(&mut self, reason: &DeviceError) -> Result<(), AttachError> {
+        tracing::warn!(error = %reason, "detaching the volume although it is in use");
+        self.frozen = self.paths.freeze()?;
         let outcome = self.confirm_last_writes();
         self.force_remove("it was detached while it was in use")?;
         outcome
@@ -204,16 +219,16 @@ impl AttachedDevice {
         let since = Instant::now();
         loop {
             let view = self.primary.view();
-            match view {
-                _ if view.detached => return Ok(()),
-                _ if view.fenced.is_some() => {
-                    return Err(AttachError::Fenced(view.fenced.unwrap_or_default()));
-                }
-                _ if self.primary.since_last_pause(since.elapsed()) > HAND_OVER_MAX => {
-                    return Err(AttachError::Unconfirmed);
-                }
-                _ => std::thread::sleep(POLL),
+            if view.detached {
+                return Ok(());
             }
+            if let Some(reason) = view.fenced {
+                return Err(AttachError::Fenced(reason));
+            }
+            if self.primary.since_last_pause(since.elapsed()) > HAND_OVER_TIMEOUT {
+                return Err(AttachError::Unconfirmed);
+            }
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -223,37 +238,39 @@ impl AttachedDevice {
     }
 
     /// Makes the device fail at once: pending requests get errors. Removes nothing yet.
-    pub fn cut(&self, why: &str) {
-        cut(&self.primary, &self.places, self.minor, why);
+    pub fn cut(&self, reason: &str) {
+        cut(&self.primary, &self.paths, self.minor, reason);
     }
 
     /// Returns a function that cuts the device off from another thread while this one is busy.
     pub fn cut_off_handle(&self) -> impl Fn(&str) + Send + Sync + 'static {
         let primary = self.primary.clone();
-        let places = self.places.clone();
+        let paths = self.paths.clone();
         let minor = self.minor;
-        move |why| cut(&primary, &places, minor, why)
+        move |reason| cut(&primary, &paths, minor, reason)
     }
 
     /// Returns what is needed to enlarge the device while it is in use.
     pub fn grower(&self) -> Option<Grower> {
         let notifier = self.export.as_ref()?.notifier();
-        Some(Grower { primary: self.primary.clone(), places: self.places.clone(), notifier })
+        Some(Grower { primary: self.primary.clone(), paths: self.paths.clone(), notifier })
     }
 
     /// Cuts off a failed device and removes everything.
-    pub fn force_remove(&mut self, why: &str) -> Result<(), AttachError> {
-        self.cut(why);
+    pub fn force_remove(&mut self, reason: &str) -> Result<(), AttachError> {
+        self.cut(reason);
         match self.frozen.take() {
             Some(root) => loop_device::thaw(&root),
             // Another program may have frozen it.
-            None => self.places.thaw(),
+            None => self.paths.thaw(),
         }
-        let loops = self.places.detach_by_force();
+
+        let loops = self.paths.detach_by_force();
         let export = self.end_export();
         self.end_watch();
+
         match loops {
-            // Harmless after the cut: every access fails, and the device disappears with its last user.
+            // This is harmless after the cut: every access fails, and the device disappears with its last user.
             Err(e @ DeviceError::Held(_)) => {
                 tracing::warn!(error = %e, "another program still holds a device that was cut off")
             }
@@ -264,16 +281,16 @@ impl AttachedDevice {
 
     fn end_export(&mut self) -> Result<(), AttachError> {
         if let Some(export) = self.export.take() {
-            // Lazily, because a loop device that is still held must not block the mountpoint.
-            mountinfo::unmount_all(&self.places.fuse(), true).map_err(AttachError::Export)?;
-            // Its threads end with the connection, which exists as long as that loop device.
+            // The unmount is lazy, because a loop device that is still held must not block the mountpoint.
+            mountinfo::unmount_all(&self.paths.fuse(), true).map_err(AttachError::Export)?;
+            // The export's threads end with the connection, which exists as long as that loop device.
             drop(export);
         }
         Ok(())
     }
 
     fn end_watch(&mut self) {
-        if let Some((ended, thread)) = self.beating.take() {
+        if let Some((ended, thread)) = self.heartbeat.take() {
             ended.store(true, Ordering::Release);
             thread.thread().unpark();
             if thread.join().is_err() {
@@ -283,21 +300,21 @@ impl AttachedDevice {
     }
 }
 
-fn cut(primary: &Primary, places: &VolumePaths, minor: u32, why: &str) {
-    primary.fence(why.to_string());
-    if let Err(e) = loop_device::abort(&places.fuse(), minor) {
+fn cut(primary: &Primary, paths: &VolumePaths, minor: u32, reason: &str) {
+    primary.fence(reason.to_string());
+    if let Err(e) = loop_device::abort(&paths.fuse(), minor) {
         tracing::warn!(error = %e, "can't abort the FUSE connection");
     }
 }
 
 /// Sends heartbeats to the watchdog while the owner's loop makes progress.
-fn beat(mut dog: Watchdog, primary: &Primary, ended: &AtomicBool) {
-    let mut last = None;
+fn send_heartbeats(mut watchdog: Watchdog, primary: &Primary, ended: &AtomicBool) {
+    let mut last_beats = None;
     while !ended.load(Ordering::Acquire) {
         let beats = primary.view().beats;
-        if last != Some(beats) {
-            last = Some(beats);
-            if let Err(e) = dog.beat() {
+        if last_beats != Some(beats) {
+            last_beats = Some(beats);
+            if let Err(e) = watchdog.beat() {
                 tracing::warn!(error = %e, "the watchdog has ended unexpectedly");
                 return;
             }

@@ -23,15 +23,17 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufR
 use tokio::net::UnixStream;
 
 pub const LINE_MAX_BYTES: u64 = 1 << 20;
-/// Time limit of requests that need no disk.
-const QUICK: Duration = Duration::from_secs(3);
-/// Time limit of attaching (journal replay, creating the file system) and detaching (writing everything back).
-const SLOW: Duration = Duration::from_secs(60);
 
-/// Time limit of a trim, which walks the whole file system.
-const TRIM: Duration = Duration::from_secs(600);
+/// The timeout for requests that need no disk.
+const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout for attaching (journal replay, creating the file system) and detaching (writing everything back).
+const SLOW_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Longest time before [`Request::Await`] is answered.
+/// The timeout for a trim, which walks the whole file system.
+const TRIM_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The longest time before [`Request::Await`] is answered.
+#[deprecated = "AWAIT_MAX=>AWAIT_TIMEOUT"]
 pub const AWAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A request of the daemon.
@@ -40,7 +42,7 @@ pub const AWAIT_MAX: Duration = Duration::from_secs(2);
 pub enum Request {
     /// The volume's current record; sent after every change, and harmless to repeat.
     Configure(Configuration),
-    /// Become the primary: export and mount the device. Each epoch once.
+    /// Become the primary: export and mount the device. Each epoch can be attached only once.
     Attach {
         epoch: u64,
         /// The epoch of the service, under which the guard holds the lease.
@@ -54,8 +56,8 @@ pub enum Request {
     Status,
     /// Return how long the device's requests wait; answered with [`Reply::Activity`].
     Activity,
-    /// Return the status once it differs from this one; after [`AWAIT_MAX`] at the latest. Each reply counts as the
-    /// next such request, until the caller disconnects.
+    /// Return the status once it differs from this one, or after [`AWAIT_TIMEOUT`] at the latest. Each reply counts as
+    /// the next such request, until the caller disconnects.
     Await(Status),
     /// Free blocks that the mounted file system does not use; answered with [`Reply::Trimmed`].
     Trim,
@@ -68,8 +70,8 @@ pub enum Request {
     RemoveSnapshot(SnapshotName),
     /// Compare all replicas; answered with [`Reply::Checking`].
     Check,
-    /// Check this replica's image, which has failed, and use it again. `None`: only return the progress. Answered with
-    /// [`Reply::ImageCheck`].
+    /// Check this replica's image, which has failed, and use it again. With `None`, only return the progress.
+    /// Answered with [`Reply::ImageCheck`].
     CheckImage(Option<CheckOptions>),
     /// Check the whole file system before it is mounted the next time.
     FullCheck(FullCheck),
@@ -128,13 +130,13 @@ pub enum Refused {
     /// The image is missing, truncated or damaged, or has another identity.
     #[error("{0}")]
     NoImage(String),
-    /// A step failed, and why.
+    /// A step failed for this reason.
     #[error("{0}")]
     Failed(String),
     /// The request is invalid.
     #[error("{0}")]
     Garbage(String),
-    /// It can't be done now, and what a person can do about that.
+    /// The request can't be carried out now. `hint` says what a person can do about that.
     #[error("{text}: {hint}")]
     Advised { text: String, hint: String },
 }
@@ -149,25 +151,25 @@ impl Refused {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     pub pid: u32,
-    /// Its role; `Failed` contains the reason.
+    /// The replica's role; `Failed` contains the reason.
     pub state: ReplicaState,
     /// The image's epoch; on the primary the epoch that it serves.
     pub epoch: u64,
     /// Where the volume is mounted.
     pub mounted: Option<PathBuf>,
-    /// On the primary: what the replica that is furthest behind lacks. Elsewhere: what this replica is known to lack.
-    /// Bytes.
+    /// On the primary, the bytes that the replica that is furthest behind lacks. Elsewhere, the bytes that this replica
+    /// is known to lack.
     pub behind_bytes: u64,
     /// Bytes allocated on the disk.
     pub used_bytes: u64,
-    /// Length of the device, bytes.
+    /// The length of the device, in bytes.
     #[serde(default)]
     pub size_bytes: u64,
     /// On the primary: the progress of the replicas.
     pub replicas: BTreeMap<NodeId, ReplicaView>,
-    /// Version of the in-sync set in the last record it received.
+    /// The version of the in-sync set in the last record that the process received.
     pub set_version: u64,
-    /// The in-sync set: on the primary the current one, elsewhere that of the last record it received.
+    /// The in-sync set. The primary reports the current set, other replicas the set in their last record.
     pub in_sync: BTreeSet<NodeId>,
     /// Why the attached device was last cut off.
     pub fenced: Option<String>,
@@ -179,6 +181,7 @@ pub struct Status {
     pub scrub: Option<ScrubRecord>,
     /// Why the image is smaller than the volume should be.
     #[serde(default)]
+    #[deprecated = "short=>growth_error"]
     pub short: Option<String>,
     /// See [`ReplicaReport`].
     #[serde(default)]
@@ -189,7 +192,7 @@ pub struct Status {
     /// See [`ReplicaReport`].
     #[serde(default)]
     pub disk_full: bool,
-    /// Why it can't listen for the primary.
+    /// Why the process can't listen for the primary.
     #[serde(default)]
     pub blocked_port: Option<String>,
     #[serde(default)]
@@ -200,11 +203,11 @@ pub struct Status {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaView {
     pub connected: bool,
-    /// Whether flushes wait for it.
+    /// Whether flushes wait for this replica.
     pub counted: bool,
     /// Bytes that still have to be compared or copied.
     pub behind_bytes: u64,
-    /// Its resync in this session.
+    /// The progress of the replica's resync in this session.
     #[serde(default, rename = "catch_up")]
     pub resync: Option<ResyncProgress>,
 }
@@ -215,24 +218,25 @@ impl Status {
         let views = |status: &Self| {
             status.replicas.iter().map(|(node, r)| (*node, r.connected, r.counted)).collect::<Vec<_>>()
         };
-        let words = |s: &Self| {
-            let words = (s.fenced.clone(), s.short.clone(), s.blocked_port.clone());
-            (s.pid, s.state.clone(), s.epoch, s.mounted.clone(), s.set_version, s.unproved, words)
+        let summary = |s: &Self| {
+            let errors = (s.fenced.clone(), s.short.clone(), s.blocked_port.clone());
+            (s.pid, s.state.clone(), s.epoch, s.mounted.clone(), s.set_version, s.unproved, errors)
         };
-        let found = |s: &Self| {
+        let scrub_summary = |s: &Self| {
             s.scrub.as_ref().map(|e| (e.pass, e.running, e.asked, e.repaired_ever, e.open.clone()))
         };
-        words(self) == words(other)
+
+        summary(self) == summary(other)
             && self.in_sync == other.in_sync
             && self.health == other.health
             && views(self) == views(other)
-            && found(self) == found(other)
+            && scrub_summary(self) == scrub_summary(other)
     }
 
     /// The running resyncs, by replica.
     fn resyncs(&self) -> BTreeMap<NodeId, ResyncProgress> {
-        let lacks = |(node, view): (&NodeId, &ReplicaView)| Some((*node, view.resync?));
-        self.replicas.iter().filter(|(_, view)| view.behind_bytes > 0).filter_map(lacks).collect()
+        let resync_of = |(node, view): (&NodeId, &ReplicaView)| Some((*node, view.resync?));
+        self.replicas.iter().filter(|(_, view)| view.behind_bytes > 0).filter_map(resync_of).collect()
     }
 
     /// The report that the radiator sends to the leader.
@@ -242,7 +246,7 @@ impl Status {
             state: self.state.clone(),
             behind_bytes: if self.state == ReplicaState::Active { 0 } else { self.behind_bytes },
             used_bytes: self.used_bytes,
-            // One that is still growing would soon be longer than reported.
+            // An image that is still growing would soon be longer than reported.
             not_grown_bytes: self.short.as_ref().map_or(0, |_| self.size_bytes),
             resyncs: self.resyncs(),
             scrub: self.scrub.clone(),
@@ -271,6 +275,7 @@ pub fn socket(run_dir: &Path, volume: &VolumeName) -> PathBuf {
     run_dir.join(format!("volume-{volume}.sock"))
 }
 
+/// The daemon's client for the process of one volume.
 #[derive(Debug, Clone)]
 pub struct VolumeControl {
     volume: VolumeName,
@@ -282,7 +287,7 @@ pub struct VolumeControl {
 pub struct Connection(Option<BufReader<UnixStream>>);
 
 impl VolumeControl {
-    /// For that volume's process, no matter which daemon started it.
+    /// Creates a client for a volume's process, no matter which daemon started that process.
     pub fn new(run_dir: &Path, volume: VolumeName) -> Self {
         Self { socket: socket(run_dir, &volume), volume }
     }
@@ -293,23 +298,25 @@ impl VolumeControl {
         let (program, arguments) = command.split_first().ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidInput, "no command for the volume process")
         })?;
-        // A process that fails at each start never gets to do that itself.
+
+        // A process that fails at each start never gets to shorten its log itself.
         if let Err(e) = super::log_limit::shorten(log) {
             tracing::warn!(path = %log.display(), error = %e, "can't shorten the log");
         }
+
         let log = std::fs::OpenOptions::new().create(true).append(true).open(log)?;
-        let mut apart = std::process::Command::new(program);
-        apart
+        let mut process = std::process::Command::new(program);
+        process
             .args(arguments)
             .envs(super::memory::ALLOCATOR_SETTINGS)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        Ok(apart)
+        Ok(process)
     }
 
     pub fn spawn(command: &[OsString], log: &Path) -> io::Result<()> {
-        // Dropped, not killed: the runtime reaps it if it ends before us.
+        // Dropping the child does not kill it. The runtime reaps it if it ends before this process.
         tokio::process::Command::from(Self::command(command, log)?).spawn().map(drop)
     }
 
@@ -319,47 +326,48 @@ impl VolumeControl {
 
     /// Sends the volume's record.
     pub async fn configure(&self, configuration: Configuration) -> Result<(), ControlError> {
-        self.ask(&Request::Configure(configuration), SLOW).await.map(drop)
+        self.send(&Request::Configure(configuration), SLOW_TIMEOUT).await.map(drop)
     }
 
     /// Attaches the device and returns its mountpoint.
     pub async fn attach(&self, epoch: u64, service_epoch: u64) -> Result<PathBuf, ControlError> {
-        match self.ask(&Request::Attach { epoch, service_epoch }, SLOW).await? {
+        match self.send(&Request::Attach { epoch, service_epoch }, SLOW_TIMEOUT).await? {
             Reply::Attached { mount } => Ok(mount),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
     pub async fn detach(&self, force: bool) -> Result<(), ControlError> {
-        self.ask(&Request::Detach { force }, SLOW).await.map(drop)
+        self.send(&Request::Detach { force }, SLOW_TIMEOUT).await.map(drop)
     }
 
     pub async fn status(&self) -> Result<Status, ControlError> {
-        match self.ask(&Request::Status, slowness::stretched(QUICK)).await? {
+        match self.send(&Request::Status, slowness::stretched(QUICK_TIMEOUT)).await? {
             Reply::Status(status) => Ok(status),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
     pub async fn activity(&self) -> Result<Activity, ControlError> {
-        match self.ask(&Request::Activity, slowness::stretched(QUICK)).await? {
+        match self.send(&Request::Activity, slowness::stretched(QUICK_TIMEOUT)).await? {
             Reply::Activity(activity) => Ok(activity),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
-    /// Kills the process that listens on the socket. It need not answer for that.
+    /// Kills the process that listens on the socket. This works even if the process does not respond.
     pub async fn kill(&self) -> io::Result<()> {
         let listener = UnixStream::connect(&self.socket).await?.peer_cred()?;
         let pid = listener.pid().and_then(Pid::from_raw).ok_or(io::ErrorKind::NotFound)?;
         Ok(kill_process(pid, Signal::KILL)?)
     }
 
-    /// Waits until the status differs from `seen`, for up to [`AWAIT_MAX`]. A caller that goes on waiting
+    /// Waits until the status differs from `seen`, for up to [`AWAIT_TIMEOUT`]. A caller that goes on waiting
     /// passes the last answer, and the same `connection`.
+    #[deprecated = "changed=>wait_for_change"]
     pub async fn changed(&self, seen: &Status, connection: &mut Connection) -> Result<Status, ControlError> {
-        let within = AWAIT_MAX + slowness::stretched(QUICK);
-        match self.ask_over(connection, &Request::Await(seen.clone()), within).await? {
+        let timeout = AWAIT_MAX + slowness::stretched(QUICK_TIMEOUT);
+        match self.send_over(connection, &Request::Await(seen.clone()), timeout).await? {
             Reply::Status(status) => Ok(status),
             other => Err(self.unexpected_reply(&other)),
         }
@@ -367,41 +375,42 @@ impl VolumeControl {
 
     /// Starts a comparison of all replicas and returns the number of the pass.
     pub async fn check(&self) -> Result<u64, ControlError> {
-        match self.ask(&Request::Check, SLOW).await? {
+        match self.send(&Request::Check, SLOW_TIMEOUT).await? {
             Reply::Checking { pass } => Ok(pass),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
-    /// Begins to check the image of a failed replica, and uses it again if possible. `None`: only returns the progress.
+    /// Begins to check the image of a failed replica, and uses it again if possible. If `begin` is `None`, only returns
+    /// the progress.
     pub async fn check_image(&self, begin: Option<CheckOptions>) -> Result<ImageCheck, ControlError> {
-        match self.ask(&Request::CheckImage(begin), slowness::stretched(QUICK)).await? {
-            Reply::ImageCheck(found) => Ok(found),
+        match self.send(&Request::CheckImage(begin), slowness::stretched(QUICK_TIMEOUT)).await? {
+            Reply::ImageCheck(check) => Ok(check),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
     pub async fn full_check(&self, check: FullCheck) -> Result<(), ControlError> {
-        self.ask(&Request::FullCheck(check), slowness::stretched(QUICK)).await.map(drop)
+        self.send(&Request::FullCheck(check), slowness::stretched(QUICK_TIMEOUT)).await.map(drop)
     }
 
     /// Frees blocks that the mounted file system does not use and returns their size in bytes.
     pub async fn trim(&self) -> Result<u64, ControlError> {
-        match self.ask(&Request::Trim, TRIM).await? {
+        match self.send(&Request::Trim, TRIM_TIMEOUT).await? {
             Reply::Trimmed { bytes } => Ok(bytes),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
     pub async fn take_snapshot(&self, name: SnapshotName) -> Result<SnapshotView, ControlError> {
-        match self.ask(&Request::TakeSnapshot(name), SLOW).await? {
+        match self.send(&Request::TakeSnapshot(name), SLOW_TIMEOUT).await? {
             Reply::Snapshots(mut one) if one.len() == 1 => Ok(one.remove(0)),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
     pub async fn snapshots(&self) -> Result<Vec<SnapshotView>, ControlError> {
-        match self.ask(&Request::Snapshots, slowness::stretched(QUICK)).await? {
+        match self.send(&Request::Snapshots, slowness::stretched(QUICK_TIMEOUT)).await? {
             Reply::Snapshots(all) => Ok(all),
             other => Err(self.unexpected_reply(&other)),
         }
@@ -409,23 +418,23 @@ impl VolumeControl {
 
     /// Mounts a snapshot read-only and returns its mountpoint.
     pub async fn mount_snapshot(&self, name: SnapshotName) -> Result<PathBuf, ControlError> {
-        match self.ask(&Request::MountSnapshot(name), SLOW).await? {
+        match self.send(&Request::MountSnapshot(name), SLOW_TIMEOUT).await? {
             Reply::Attached { mount } => Ok(mount),
             other => Err(self.unexpected_reply(&other)),
         }
     }
 
     pub async fn unmount_snapshot(&self, name: SnapshotName) -> Result<(), ControlError> {
-        self.ask(&Request::UnmountSnapshot(name), SLOW).await.map(drop)
+        self.send(&Request::UnmountSnapshot(name), SLOW_TIMEOUT).await.map(drop)
     }
 
     /// Deletes a snapshot that is not mounted.
     pub async fn remove_snapshot(&self, name: SnapshotName) -> Result<(), ControlError> {
-        self.ask(&Request::RemoveSnapshot(name), SLOW).await.map(drop)
+        self.send(&Request::RemoveSnapshot(name), SLOW_TIMEOUT).await.map(drop)
     }
 
     pub async fn quit(&self) -> Result<(), ControlError> {
-        self.ask(&Request::Quit, SLOW).await.map(drop)
+        self.send(&Request::Quit, SLOW_TIMEOUT).await.map(drop)
     }
 
     fn unexpected_reply(&self, reply: &Reply) -> ControlError {
@@ -433,26 +442,28 @@ impl VolumeControl {
         ControlError::Broken { volume: self.volume.clone(), source }
     }
 
-    async fn ask(&self, request: &Request, within: Duration) -> Result<Reply, ControlError> {
-        self.ask_over(&mut Connection::default(), request, within).await
+    async fn send(&self, request: &Request, timeout: Duration) -> Result<Reply, ControlError> {
+        self.send_over(&mut Connection::default(), request, timeout).await
     }
 
-    /// Returns the connection's next reply. If it has none, the request is sent over a new one.
-    async fn ask_over(
+    /// Returns the connection's next reply. If the connection is not open, sends the request over a new one.
+    async fn send_over(
         &self,
         connection: &mut Connection,
         request: &Request,
-        within: Duration,
+        timeout: Duration,
     ) -> Result<Reply, ControlError> {
         let volume = &self.volume;
         let broken = |source| ControlError::Broken { volume: volume.clone(), source };
-        let asked = async {
+        let exchange = async {
+            // A connection that the process has closed is replaced.
             let mut open = connection.0.take();
             if let Some(replies) = &mut open
                 && replies.fill_buf().await.map_err(broken)?.is_empty()
             {
                 open = None;
             }
+
             let mut replies = match open {
                 Some(replies) => replies,
                 None => {
@@ -463,11 +474,13 @@ impl VolumeControl {
                     BufReader::new(stream)
                 }
             };
+
             let reply = next_line(&mut replies).await.map_err(broken)?;
             connection.0 = Some(replies);
             Ok::<Reply, ControlError>(reply)
         };
-        match tokio::time::timeout(within, asked).await {
+
+        match tokio::time::timeout(timeout, exchange).await {
             Err(_) => Err(ControlError::Silent(volume.clone())),
             Ok(Err(e)) => Err(e),
             Ok(Ok(Reply::Refused(why))) => Err(ControlError::Refused { volume: volume.clone(), why }),

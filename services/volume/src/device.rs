@@ -5,7 +5,7 @@
 pub enum Fault {
     #[error("outside of the device")]
     Refused,
-    /// It has failed for good: the lease has ended, the disk failed, or the service failed over.
+    /// The device has failed for good: the lease has ended, the disk failed, or the service failed over.
     #[error("the device has failed")]
     Failed,
 }

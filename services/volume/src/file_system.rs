@@ -16,7 +16,7 @@ pub struct FileSystem {
 }
 
 impl FileSystem {
-    /// `None`: the volume is not mounted here.
+    /// Opens the volume's file system. Returns `None` if the volume is not mounted here.
     pub fn open(paths: &VolumePaths) -> io::Result<Option<Self>> {
         match paths.mounted_root() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -28,8 +28,8 @@ impl FileSystem {
         DiskSpace::of_file(&self.root)
     }
 
-    /// Blocks while the file system is frozen, as a write would. It removes an attribute of a namespace that does not exist,
-    /// which the kernel refuses after that wait, and before ext4 would begin a transaction.
+    /// Blocks while the file system is frozen, as a write would. It removes an attribute of a namespace that does not
+    /// exist, which the kernel refuses after that wait, and before ext4 would begin a transaction.
     pub fn wait_until_writable(&self) -> io::Result<()> {
         match rustix::fs::fremovexattr(&self.root, "thermidor.absent") {
             Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
@@ -37,15 +37,15 @@ impl FileSystem {
         }
     }
 
-    /// Writes everything to the device, and returns once every in-sync replica has it on its disk. If nothing has changed,
-    /// the device gets only a flush, which the primary answers without its disk or the network.
+    /// Writes everything to the device, and returns once every in-sync replica has it on its disk. If nothing has
+    /// changed, the device gets only a flush, which the primary answers without its disk or the network.
     pub fn write_back(&self) -> io::Result<()> {
         Ok(rustix::fs::syncfs(&self.root)?)
     }
 }
 
-/// Sets or clears the mount option `sync` of the volume at this mountpoint. With it, a write or a change of a folder returns
-/// only once every in-sync replica has it. Each new mount begins without it.
+/// Sets or clears the mount option `sync` of the volume at this mountpoint. With it, a write or a change of a folder
+/// returns only once every in-sync replica has it. Each new mount begins without it.
 pub fn set_sync_writes(mountpoint: &Path, wanted: bool) -> io::Result<()> {
     let paths = VolumePaths { dir: mountpoint.parent().unwrap_or(mountpoint).into() };
     // A volume that is a folder has no export, and lies on a file system of the machine, which is left alone.
@@ -54,6 +54,7 @@ pub fn set_sync_writes(mountpoint: &Path, wanted: bool) -> io::Result<()> {
     let Some(FileSystem { root }) = mounted else {
         return if wanted { Err(io::Error::other("it has no file system of its own")) } else { Ok(()) };
     };
+
     let flags = fstatvfs(&root)?.f_flag;
     if flags.contains(StatVfsMountFlags::SYNCHRONOUS) == wanted {
         return Ok(());
@@ -62,6 +63,7 @@ pub fn set_sync_writes(mountpoint: &Path, wanted: bool) -> io::Result<()> {
     if flags.contains(StatVfsMountFlags::RDONLY) {
         return Err(io::ErrorKind::ReadOnlyFilesystem.into());
     }
+
     let options = fspick(&root, "", FsPickFlags::FSPICK_EMPTY_PATH | FsPickFlags::FSPICK_CLOEXEC)?;
     fsconfig_set_flag(&options, if wanted { "sync" } else { "async" })?;
     Ok(fsconfig_reconfigure(&options)?)

@@ -4,17 +4,17 @@ use bytes::{Buf, Bytes, BytesMut};
 use std::io;
 use thermidor_replication::{EXTENT_BYTES, Frame};
 
-/// Longest frame without its payload, bytes.
+/// The longest frame without its payload.
 const FRAME_MAX_BYTES: usize = 1 << 20;
 const PAYLOAD_MAX_BYTES: u64 = EXTENT_BYTES;
-/// Bytes of the length before a frame.
+/// The size of the length field before a frame.
 const LENGTH_BYTES: usize = 4;
 
 /// A frame to send.
 #[derive(Debug)]
 pub struct Outgoing {
     pub frame: Frame,
-    /// Its payload. For a `Copy` or an `Extent` it is read from the image just before it is sent.
+    /// The frame's payload. For a `Copy` or an `Extent` it is read from the image just before it is sent.
     pub payload: Bytes,
 }
 
@@ -28,25 +28,29 @@ pub fn encode(frame: &Frame, to: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes a frame and its payload from the received bytes; `None`: the rest has not arrived yet.
+/// Takes a frame and its payload from the received bytes. Returns `None` if they have not arrived completely.
 pub fn decode(received: &mut BytesMut) -> io::Result<Option<(Frame, Bytes)>> {
-    let invalid = |words: &'static str| io::Error::new(io::ErrorKind::InvalidData, words);
+    let invalid = |message: &'static str| io::Error::new(io::ErrorKind::InvalidData, message);
+
     let Some(length) = received.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let length = u32::from_le_bytes(*length) as usize;
     if length > FRAME_MAX_BYTES {
         return Err(invalid("a frame is too long"));
     }
+
     let Some(bytes) = received.get(LENGTH_BYTES..LENGTH_BYTES + length) else { return Ok(None) };
     let frame: Frame = postcard::from_bytes(bytes).map_err(|_| invalid("a frame is invalid"))?;
     let payload = frame.payload();
     if payload > PAYLOAD_MAX_BYTES {
         return Err(invalid("a payload is too long"));
     }
-    let whole = LENGTH_BYTES + length + payload as usize;
-    if received.len() < whole {
-        received.reserve(whole - received.len());
+
+    let total_length = LENGTH_BYTES + length + payload as usize;
+    if received.len() < total_length {
+        received.reserve(total_length - received.len());
         return Ok(None);
     }
+
     received.advance(LENGTH_BYTES + length);
     Ok(Some((frame, received.split_to(payload as usize).freeze())))
 }
@@ -66,16 +70,17 @@ mod tests {
         encode(&op(3), &mut stream).unwrap();
         stream.extend_from_slice(b"abc");
         encode(&Frame::Ping, &mut stream).unwrap();
+
         for cut in 0..stream.len() {
             let mut received = BytesMut::new();
-            let mut found = vec![];
+            let mut frames = vec![];
             for part in [&stream[..cut], &stream[cut..]] {
                 received.extend_from_slice(part);
                 while let Some(frame) = decode(&mut received).unwrap() {
-                    found.push(frame);
+                    frames.push(frame);
                 }
             }
-            assert_eq!(found, [(op(3), Bytes::from_static(b"abc")), (Frame::Ping, Bytes::new())]);
+            assert_eq!(frames, [(op(3), Bytes::from_static(b"abc")), (Frame::Ping, Bytes::new())]);
             assert!(received.is_empty());
         }
     }

@@ -16,7 +16,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// The name of the only file.
 pub const FILE: &str = "device";
-/// Largest read or write that the kernel sends at once, bytes.
+/// The largest read or write that the kernel sends at once.
 pub const REQUEST_MAX_BYTES: usize = 1 << 20;
 
 const THREADS: usize = 4;
@@ -51,6 +51,7 @@ pub fn serve(device: Arc<dyn Device>, point: &Path, volume: &str) -> io::Result<
         MountOption::NoSuid,
         MountOption::NoExec,
     ];
+
     let mut session = Session::new(Export { device }, point, &config)?;
     let unmounter = session.unmount_callable();
     let threads = session.spawn()?;
@@ -74,8 +75,8 @@ impl ExportSession {
 impl Drop for ExportSession {
     fn drop(&mut self) {
         if let Err(e) = self.unmounter.unmount() {
-            // Usual after a lazy unmount while it is in use. fuser tries again and does not wait if that fails too. It
-            // must do so on this thread, because later the path may belong to another export.
+            // This is usual after a lazy unmount of an export in use. fuser tries again and does not wait if that fails
+            // too. It must do so on this thread, because later the path may belong to another export.
             tracing::debug!(error = %e, "can't unmount a FUSE export");
             return;
         }
@@ -93,6 +94,7 @@ impl Drop for ExportSession {
 }
 
 /// Makes the kernel read the size again.
+#[deprecated = "resized=>notify_resized"]
 pub fn resized(notifier: &Notifier) -> io::Result<()> {
     // A negative offset invalidates only the attributes.
     notifier.inval_inode(FILE_INODE, -1, 0)
@@ -104,8 +106,8 @@ struct Export {
 
 impl Export {
     fn attributes(&self, inode: INodeNo) -> FileAttr {
-        let root = inode == INodeNo::ROOT;
-        let size = if root { 0 } else { self.device.size_bytes() };
+        let is_root = inode == INodeNo::ROOT;
+        let size = if is_root { 0 } else { self.device.size_bytes() };
         FileAttr {
             ino: inode,
             size,
@@ -114,8 +116,8 @@ impl Export {
             mtime: UNIX_EPOCH,
             ctime: UNIX_EPOCH,
             crtime: UNIX_EPOCH,
-            kind: if root { FileType::Directory } else { FileType::RegularFile },
-            perm: if root { 0o500 } else { 0o600 },
+            kind: if is_root { FileType::Directory } else { FileType::RegularFile },
+            perm: if is_root { 0o500 } else { 0o600 },
             nlink: 1,
             uid: 0,
             gid: 0,
@@ -129,18 +131,18 @@ impl Export {
 impl Filesystem for Export {
     fn init(&mut self, _: &Request, kernel: &mut KernelConfig) -> io::Result<()> {
         // An older kernel may refuse some of these; the device then works more slowly.
-        let refused = |what: &str| tracing::info!(what, "the kernel's FUSE lacks an optional feature");
+        let log_missing = |what: &str| tracing::info!(what, "the kernel's FUSE lacks an optional feature");
         if kernel.add_capabilities(InitFlags::FUSE_ASYNC_DIO).is_err() {
-            refused("asynchronous direct I/O");
+            log_missing("asynchronous direct I/O");
         }
         if kernel.set_max_background(BACKGROUND_MAX).is_err() {
-            refused("128 requests in the background");
+            log_missing("128 requests in the background");
         }
         if kernel.set_congestion_threshold(BACKGROUND_MAX).is_err() {
-            refused("a congestion threshold of 128");
+            log_missing("a congestion threshold of 128");
         }
         if kernel.set_max_write(REQUEST_MAX_BYTES as u32).is_err() {
-            refused("writes of 1 MiB");
+            log_missing("writes of 1 MiB");
         }
         Ok(())
     }
@@ -183,6 +185,7 @@ impl Filesystem for Export {
             (INodeNo::ROOT, FileType::Directory, ".."),
             (FILE_INODE, FileType::RegularFile, FILE),
         ];
+
         for (number, (inode, kind, name)) in entries.into_iter().enumerate().skip(offset as usize) {
             if reply.add(inode, number as u64 + 1, kind, name) {
                 break;
@@ -244,16 +247,17 @@ impl Filesystem for Export {
         if mode.bits() != PUNCH_HOLE && mode.bits() & ZERO_RANGE == 0 {
             return reply.error(Errno::EOPNOTSUPP);
         }
-        self.device.punch(offset, length, answer(reply));
+        self.device.punch(offset, length, reply_when_done(reply));
     }
 
     fn fsync(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.device.flush(answer(reply));
+        self.device.flush(reply_when_done(reply));
     }
 }
 
-/// Called by the thread that receives the last confirmation, so that no serving thread waits.
-fn answer(reply: ReplyEmpty) -> Done {
+/// Returns a callback that sends the reply. The thread that receives the last confirmation calls it, so that no
+/// serving thread waits.
+fn reply_when_done(reply: ReplyEmpty) -> Done {
     Box::new(move |outcome| match outcome {
         Ok(()) => reply.ok(),
         Err(fault) => reply.error(fault.into()),

@@ -9,21 +9,21 @@ pub struct Health {
     pub damage: Option<Damage>,
     /// Set if e2fsck has succeeded in this epoch.
     pub checked: Option<Checked>,
-    /// This replica was repaired since it was mounted, so ext4 may still have the wrong data in its cache.
+    /// Whether this replica was repaired since it was mounted, so that ext4 may still have wrong data in its cache.
     pub has_stale_cache: bool,
     /// The snapshots that were taken before repairs, the oldest first.
     pub snapshots: Vec<SnapshotName>,
-    /// Those of them that were given up, and why. They are listed until a person removes them.
+    /// The snapshots in `snapshots` that were given up, and why. They are listed until a person removes them.
     #[serde(default)]
     pub given_up: BTreeMap<SnapshotName, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Damage {
-    /// The next attach repairs it.
+    /// The next attach repairs the damage.
     Due,
     Repairing,
-    /// It needs a person.
+    /// The damage needs a person's attention.
     Unrepaired(Obstacle),
 }
 
@@ -50,7 +50,7 @@ pub enum Obstacle {
     BeyondRepair(String),
 }
 
-/// A person asks for a repair that may delete damaged files.
+/// A person's request for a repair that may delete damaged files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FullCheck {
     /// Go on even if no snapshot can be taken, and overwrite replicas that differ from the active one.

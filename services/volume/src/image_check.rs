@@ -10,8 +10,8 @@ use thermidor_model::scrub::{ChecksumState, offset_text};
 use thermidor_replication::EXTENT_BYTES;
 
 /// How long the disk is read before the progress is updated.
-const SLICE: Duration = Duration::from_millis(200);
-/// Lost parts that are listed; further extents are only counted.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// The most lost parts that are listed. Further extents are only counted.
 const PARTS_MAX: usize = 100;
 
 /// How a failed image is to be checked.
@@ -29,7 +29,8 @@ pub struct ImageCheck {
     pub stage: CheckStage,
     /// Extents that were read.
     pub done: u64,
-    /// Extents of the image; 0: not known yet.
+    /// The number of extents in the image, or 0 if it is not known yet.
+    #[deprecated = "of=>total"]
     pub of: u64,
     /// Lost parts, in their order on the device.
     pub lost: Vec<LostPart>,
@@ -48,7 +49,7 @@ pub enum CheckStage {
     Lossy,
     /// The image is used again.
     Used,
-    /// The image can't be used, and why.
+    /// The image can't be used, for this reason.
     Failed(String),
 }
 
@@ -69,7 +70,7 @@ pub enum Loss {
 
 impl LostPart {
     fn describe(&self) -> String {
-        let place = if self.first == self.last {
+        let range = if self.first == self.last {
             offset_text(self.first)
         } else {
             format!("{} to {}", offset_text(self.first), offset_text(self.last))
@@ -78,7 +79,7 @@ impl LostPart {
             Loss::Unreadable => "the disk can't read all of it",
             Loss::Changed => "the disk returns other data than was written",
         };
-        format!("{place}: {loss}")
+        format!("{range}: {loss}")
     }
 }
 
@@ -91,18 +92,22 @@ impl ImageCheck {
         self.is_older || !self.lost.is_empty()
     }
 
-    /// What is lost, for people.
+    /// Describes what is lost, one line for each part.
     pub fn losses(&self) -> Vec<String> {
         let older = "the disk was put back to an older state: the latest writes are missing";
-        let mut words: Vec<String> = self.is_older.then(|| older.to_string()).into_iter().collect();
-        words.extend(self.lost.iter().map(LostPart::describe));
-        if self.lost_more > 0 {
-            words.push(format!("and {} more MiB", self.lost_more));
+        let mut lines = Vec::new();
+        if self.is_older {
+            lines.push(older.to_string());
         }
-        words
+        lines.extend(self.lost.iter().map(LostPart::describe));
+        if self.lost_more > 0 {
+            lines.push(format!("and {} more MiB", self.lost_more));
+        }
+        lines
     }
 
-    /// Before the first extent of an image. `written_count`: the last header that was surely written to its disk.
+    /// Begins the check of an image. `written_count` is the count of the last header that was surely written to its
+    /// disk.
     pub(super) fn of_image(image: &Image, written_count: u64) -> Self {
         Self {
             of: image.size_bytes().div_ceil(EXTENT_BYTES),
@@ -112,8 +117,8 @@ impl ImageCheck {
     }
 
     fn add(&mut self, extent: u64, loss: Loss) {
-        let before = self.lost.last_mut().filter(|part| part.last + 1 == extent && part.loss == loss);
-        if let Some(part) = before {
+        let adjacent = self.lost.last_mut().filter(|part| part.last + 1 == extent && part.loss == loss);
+        if let Some(part) = adjacent {
             part.last = extent;
         } else if self.lost.len() < PARTS_MAX {
             self.lost.push(LostPart { first: extent, last: extent, loss });
@@ -122,16 +127,16 @@ impl ImageCheck {
         }
     }
 
-    /// Reads on for a moment. Fails if the disk reads nothing any longer, rather than one place.
-    pub(super) fn read_on(&mut self, image: &Image) -> io::Result<()> {
+    /// Reads further extents for a moment. Fails if the whole disk has stopped reading, rather than one sector.
+    pub(super) fn read_more(&mut self, image: &Image) -> io::Result<()> {
         let began = Instant::now();
-        while self.done < self.of && began.elapsed() < SLICE {
+        while self.done < self.of && began.elapsed() < PROGRESS_INTERVAL {
             let extent = self.done;
-            let found = image.scrub_extent(extent);
-            if found.hash.is_none() {
+            let scan = image.scrub_extent(extent);
+            if scan.hash.is_none() {
                 image.read_header_again()?;
                 self.add(extent, Loss::Unreadable);
-            } else if found.checksum == ChecksumState::Broken {
+            } else if scan.checksum == ChecksumState::Broken {
                 self.add(extent, Loss::Changed);
             }
             self.done += 1;
@@ -151,11 +156,11 @@ mod tests {
     use thermidor_replication::{Op, OpKind};
 
     fn read(image: &Image) -> ImageCheck {
-        let mut found = ImageCheck::of_image(image, image.durable_count());
-        while found.done < found.of {
-            found.read_on(image).unwrap();
+        let mut check = ImageCheck::of_image(image, image.durable_count());
+        while check.done < check.of {
+            check.read_more(image).unwrap();
         }
-        found
+        check
     }
 
     #[test]
@@ -190,13 +195,13 @@ mod tests {
 
     #[test]
     fn a_long_list_of_losses_is_truncated() {
-        let mut found = ImageCheck { is_older: true, ..ImageCheck::default() };
+        let mut check = ImageCheck { is_older: true, ..ImageCheck::default() };
         for extent in 0..2 * PARTS_MAX as u64 + 6 {
-            found.add(2 * extent, Loss::Unreadable);
+            check.add(2 * extent, Loss::Unreadable);
         }
-        let words = found.losses();
-        assert_eq!(words.len(), PARTS_MAX + 2);
-        assert!(words[0].contains("the latest writes are missing"), "{words:?}");
-        assert_eq!(words[PARTS_MAX + 1], "and 106 more MiB");
+        let lines = check.losses();
+        assert_eq!(lines.len(), PARTS_MAX + 2);
+        assert!(lines[0].contains("the latest writes are missing"), "{lines:?}");
+        assert_eq!(lines[PARTS_MAX + 1], "and 106 more MiB");
     }
 }

@@ -16,7 +16,7 @@ use std::thread::JoinHandle;
 use thermidor_model::scrub::ScrubRecord;
 use thermidor_replication::{LocalEffect, LocalEvent, PieceHashes, Pieces};
 
-/// Longest queue of a thread; the protocol has only a few jobs outstanding.
+/// The longest queue of a thread; the protocol has only a few jobs outstanding.
 const JOBS_MAX: usize = 256;
 
 /// After so many bytes without a flush the disk begins to write them, while more arrive.
@@ -25,14 +25,15 @@ const WRITE_OUT_BYTES: u64 = 8 << 20;
 /// A job for one of the threads.
 type Job = Box<dyn FnOnce(&Image) + Send>;
 
+/// An image, and the threads that wait for its disk.
 #[derive(Debug)]
 pub struct Disk {
     image: Arc<Image>,
-    /// In this order: `fdatasync`; marks and headers; hashing; the search for bit rot.
+    /// The queues for `fdatasync`, for marks and headers, for hashing, and for the search for bit rot, in this order.
     queues: Vec<SyncSender<Job>>,
     threads: Vec<JoinHandle<()>>,
     /// The message of the first error, for the header.
-    words: Arc<Mutex<String>>,
+    first_error: Arc<Mutex<String>>,
     /// Whether a write failed because the disk was full.
     full: Arc<AtomicBool>,
     headers: Headers,
@@ -49,14 +50,14 @@ pub struct LocalHashes(Arc<Mutex<BTreeMap<u64, io::Result<PieceHashes>>>>);
 /// Two threads write headers; an older one must not overwrite a newer one.
 #[derive(Debug, Default)]
 struct Headers {
-    given: AtomicU64,
+    issued: AtomicU64,
     written: Arc<Mutex<u64>>,
 }
 
 impl Headers {
     /// Returns a function that writes the current header, unless a newer one was written meanwhile.
     fn writer(&self) -> impl FnOnce(&Image, &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> + use<> {
-        let stamp = self.given.fetch_add(1, Ordering::Relaxed) + 1;
+        let stamp = self.issued.fetch_add(1, Ordering::Relaxed) + 1;
         let written = self.written.clone();
         move |image, write| {
             let mut newest = written.lock();
@@ -71,12 +72,13 @@ impl Headers {
     }
 }
 
-const SYNCS: usize = 0;
-const MARKS: usize = 1;
-const HASHES: usize = 2;
-const SCRUBS: usize = 3;
+const SYNC_QUEUE: usize = 0;
+const MARK_QUEUE: usize = 1;
+const HASH_QUEUE: usize = 2;
+const SCRUB_QUEUE: usize = 3;
 
 /// The message for a full disk.
+#[deprecated = "FULL=>DISK_FULL_MESSAGE"]
 pub(super) const FULL: &str = "the disk is full: free some space, and this replica resumes automatically";
 
 /// The message for an error of the disk.
@@ -85,17 +87,18 @@ pub(super) fn error_text(error: &io::Error) -> String {
 }
 
 /// The protocol's event for an error of the disk.
+#[deprecated = "failed=>failure_event"]
 pub(super) fn failed(error: &io::Error) -> LocalEvent {
     LocalEvent::Failed { error: error_text(error) }
 }
 
-/// The event for a failed write or sync. If the disk is full, the image is as after a crash. Marks and headers may fail for
-/// that reason too, on file systems that write everything to a new place.
+/// The event for a failed write or sync. If the disk is full, the image is as after a crash. Marks and headers may
+/// fail for that reason too, on file systems that write everything to a new place.
 fn failed_write(error: &io::Error) -> LocalEvent {
     if is_full_disk(error) { LocalEvent::Full { error: FULL.into() } } else { failed(error) }
 }
 
-fn work(image: &Image, jobs: &Receiver<Job>) {
+fn run_jobs(image: &Image, jobs: &Receiver<Job>) {
     while let Ok(job) = jobs.recv() {
         job(image);
     }
@@ -108,21 +111,24 @@ impl Disk {
             image: image.clone(),
             queues: vec![],
             threads: vec![],
-            words: Arc::default(),
+            first_error: Arc::default(),
             full: Arc::default(),
             headers: Headers::default(),
             unwritten: Arc::default(),
             progress,
         };
+
         for name in ["volume-sync", "volume-mark", "volume-hash", "volume-scrub"] {
             let (queue, jobs) = sync_channel(JOBS_MAX);
             let image = image.clone();
-            let thread = std::thread::Builder::new().name(name.into()).spawn(move || work(&image, &jobs))?;
+            let thread =
+                std::thread::Builder::new().name(name.into()).spawn(move || run_jobs(&image, &jobs))?;
             disk.queues.push(queue);
             disk.threads.push(thread);
         }
-        // Lowest CPU priority; the disk priority follows from it.
-        disk.queue(SCRUBS, |_| {
+
+        // Scrubbing gets the lowest CPU priority, from which its disk priority follows.
+        disk.queue(SCRUB_QUEUE, |_| {
             if let Err(e) = rustix::process::setpriority_process(None, 19) {
                 tracing::debug!(error = %e, "can't lower the priority of the search for bit rot");
             }
@@ -134,16 +140,16 @@ impl Disk {
         &self.image
     }
 
-    /// The message of the first error; empty: none.
+    /// The message of the first error, or an empty string if there was none.
     pub fn error_text(&self) -> String {
-        self.words.lock().clone()
+        self.first_error.lock().clone()
     }
 
     /// Sets the reason for giving up the image, unless an error already did.
-    pub fn set_failure(&self, why: &str) {
-        let mut words = self.words.lock();
-        if words.is_empty() {
-            *words = why.to_string();
+    pub fn set_failure(&self, reason: &str) {
+        let mut first_error = self.first_error.lock();
+        if first_error.is_empty() {
+            *first_error = reason.to_string();
         }
     }
 
@@ -152,29 +158,16 @@ impl Disk {
         self.full.load(Ordering::Acquire)
     }
 
-    /// Carries out an effect. Returns the result if it is available at once; otherwise passes it to `answer` later.
+    /// Carries out an effect. Returns the result if it is available at once; otherwise passes it to `respond` later.
     pub fn execute(
         &self,
         effect: LocalEffect,
         payload: &Bytes,
-        answer: impl FnOnce(LocalEvent) + Send + 'static,
+        respond: impl FnOnce(LocalEvent) + Send + 'static,
     ) -> Option<LocalEvent> {
-        let words = self.words.clone();
-        let full = self.full.clone();
-        let fail = move |e: io::Error| {
-            let event = failed_write(&e);
-            if let LocalEvent::Failed { error } = &event {
-                let mut words = words.lock();
-                if words.is_empty() {
-                    words.clone_from(error);
-                }
-            } else if words.lock().is_empty() {
-                // After a failure, the write that records it is told of the same error.
-                full.store(true, Ordering::Release);
-            }
-            event
-        };
-        let words = self.error_text();
+        let fail = self.failure_recorder();
+        let first_error = self.error_text();
+
         match effect {
             LocalEffect::Store { id, op } => {
                 let stored = self.image.store(&op, payload);
@@ -184,42 +177,41 @@ impl Disk {
             LocalEffect::Sync { id, header } => {
                 let writer = self.headers.writer();
                 let unwritten = self.unwritten.clone();
-                self.queue(SYNCS, move |image| {
+                self.queue(SYNC_QUEUE, move |image| {
                     unwritten.store(0, Ordering::Relaxed);
-                    let noted = writer(image, &mut || image.note(|h| h.image = header.clone()));
-                    answer(
-                        noted.and_then(|()| image.sync()).map_or_else(fail, |()| LocalEvent::Synced { id }),
-                    );
+                    let written = writer(image, &mut || image.note(|h| h.image = header.clone()));
+                    let synced = written.and_then(|()| image.sync());
+                    respond(synced.map_or_else(fail, |()| LocalEvent::Synced { id }));
                 });
             }
             LocalEffect::Mark { mut mark, ahead, unmark, mut note, forget } => {
-                self.queue(MARKS, move |image| {
+                self.queue(MARK_QUEUE, move |image| {
                     let (accepted, declined): (Vec<u64>, Vec<u64>) =
                         ahead.into_iter().partition(|extent| image.is_unused(*extent));
                     mark.extend(&accepted);
                     note.extend(&accepted);
                     let done = image.mark_and_set_dirty(&mark, &unmark, &note, &forget);
-                    answer(done.map_or_else(fail, |()| LocalEvent::Marked { declined }));
+                    respond(done.map_or_else(fail, |()| LocalEvent::Marked { declined }));
                 })
             }
             LocalEffect::SaveHeader { header, note } => {
                 let writer = self.headers.writer();
-                self.queue(MARKS, move |image| {
+                self.queue(MARK_QUEUE, move |image| {
                     let mut save = || {
                         if header.torn {
                             image.invalidate_checksums()?;
                         }
-                        image.save(&header, &words)
+                        image.save(&header, &first_error)
                     };
                     let done = image.set_dirty(&note, &[]).and_then(|()| writer(image, &mut save));
-                    answer(done.map_or_else(fail, |()| LocalEvent::HeaderSaved));
+                    respond(done.map_or_else(fail, |()| LocalEvent::HeaderSaved));
                 });
             }
-            LocalEffect::Scrub { id, extent } => self.queue(SCRUBS, move |image| {
+            LocalEffect::Scrub { id, extent } => self.queue(SCRUB_QUEUE, move |image| {
                 let found = image.scrub_extent(extent);
-                answer(LocalEvent::Scrubbed { id, found, holes_after: image.holes_after(extent) });
+                respond(LocalEvent::Scrubbed { id, found, holes_after: image.holes_after(extent) });
             }),
-            LocalEffect::StoreChecksum { extent, hash } => self.queue(MARKS, move |image| {
+            LocalEffect::StoreChecksum { extent, hash } => self.queue(MARK_QUEUE, move |image| {
                 // Without a checksum, the search for bit rot only has less evidence.
                 if let Err(e) = image.store_checksum(extent, &hash) {
                     tracing::warn!(extent, error = %e, "can't store the checksum of an extent");
@@ -230,18 +222,37 @@ impl Disk {
             }
             LocalEffect::Note(record) => {
                 let progress = self.progress.clone();
-                self.queue(SCRUBS, move |_| scrub_progress::save(&progress, &record));
+                self.queue(SCRUB_QUEUE, move |_| scrub_progress::save(&progress, &record));
             }
         }
         None
     }
 
-    /// Otherwise the time of a long stream and that of its flush would add up.
+    /// Returns a function that records the error of a write, and converts it to the protocol's event.
+    fn failure_recorder(&self) -> impl FnOnce(io::Error) -> LocalEvent + use<> {
+        let first_error = self.first_error.clone();
+        let full = self.full.clone();
+        move |e| {
+            let event = failed_write(&e);
+            if let LocalEvent::Failed { error } = &event {
+                let mut first_error = first_error.lock();
+                if first_error.is_empty() {
+                    first_error.clone_from(error);
+                }
+            } else if first_error.lock().is_empty() {
+                // After a failure, the write that records it gets the same error.
+                full.store(true, Ordering::Release);
+            }
+            event
+        }
+    }
+
+    /// Lets the disk begin to write a long stream. Otherwise the time of the stream and that of its flush would add up.
     fn write_out_if_due(&self, stored_bytes: u64) {
         let before = self.unwritten.fetch_add(stored_bytes, Ordering::Relaxed);
         if before < WRITE_OUT_BYTES && before + stored_bytes >= WRITE_OUT_BYTES {
             let unwritten = self.unwritten.clone();
-            self.queue(SYNCS, move |image| {
+            self.queue(SYNC_QUEUE, move |image| {
                 unwritten.store(0, Ordering::Relaxed);
                 image.begin_to_write_out();
             });
@@ -252,12 +263,12 @@ impl Disk {
     pub fn hash(
         &self,
         extents: Vec<u64>,
-        answer: impl FnOnce(io::Result<Vec<(u64, PieceHashes)>>) + Send + 'static,
+        respond: impl FnOnce(io::Result<Vec<(u64, PieceHashes)>>) + Send + 'static,
     ) {
-        self.queue(HASHES, move |image| {
+        self.queue(HASH_QUEUE, move |image| {
             let hashes =
                 extents.into_iter().map(|extent| image.hash_for_resync(extent).map(|hash| (extent, hash)));
-            answer(hashes.collect());
+            respond(hashes.collect());
         });
     }
 
@@ -265,7 +276,7 @@ impl Disk {
     pub fn begin_comparison(&self, extents: Vec<u64>) -> LocalHashes {
         let hashes = LocalHashes::default();
         let results = hashes.0.clone();
-        self.queue(HASHES, move |image| {
+        self.queue(HASH_QUEUE, move |image| {
             results.lock().extend(extents.into_iter().map(|extent| (extent, image.hash_to_compare(extent))));
         });
         hashes
@@ -276,21 +287,21 @@ impl Disk {
         &self,
         ours: LocalHashes,
         theirs: Vec<(u64, PieceHashes)>,
-        answer: impl FnOnce(BTreeMap<u64, Pieces>) + Send + 'static,
+        respond: impl FnOnce(BTreeMap<u64, Pieces>) + Send + 'static,
     ) {
-        self.queue(HASHES, move |image| {
+        self.queue(HASH_QUEUE, move |image| {
             let mut ours = std::mem::take(&mut *ours.0.lock());
             let differing = theirs.iter().map(|(extent, theirs)| match ours.remove(extent) {
                 Some(ours) => (*extent, image.differing_pieces(*extent, ours, theirs)),
                 None => (*extent, Pieces::ALL),
             });
-            answer(differing.collect());
+            respond(differing.collect());
         });
     }
 
     /// Reads an extent from the disk, past the page cache.
-    pub fn read_extent(&self, extent: u64, answer: impl FnOnce(io::Result<Vec<u8>>) + Send + 'static) {
-        self.queue(SCRUBS, move |image| answer(image.extent_from_disk(extent)));
+    pub fn read_extent(&self, extent: u64, respond: impl FnOnce(io::Result<Vec<u8>>) + Send + 'static) {
+        self.queue(SCRUB_QUEUE, move |image| respond(image.extent_from_disk(extent)));
     }
 
     /// The progress of the search for bit rot, whichever primary made it.
@@ -332,9 +343,11 @@ mod tests {
         let image = Image::create(&dir.path().join("image"), &name, ReplicaId(1), 1 << 20).unwrap();
         let disk = Disk::start(Arc::new(image), dir.path().join("scrub")).unwrap();
         let (sender, receiver) = channel();
+
         let op = Op { kind: OpKind::Write, offset: 0, len: 2 };
         let store = |op| disk.execute(LocalEffect::Store { id: 7, op }, &Bytes::from_static(b"ab"), |_| {});
         assert_eq!(store(op), Some(LocalEvent::Stored { id: 7 }));
+
         let header = ImageHeader { promised: 4, ..ImageHeader::new(name, ReplicaId(1), 1 << 20) };
         for effect in [
             LocalEffect::Sync { id: 8, header: header.clone() },
@@ -347,33 +360,38 @@ mod tests {
         }
         drop(sender);
         let answers: Vec<_> = receiver.iter().take(3).collect();
-        for answer in
+        for respond in
             [LocalEvent::Synced { id: 8 }, LocalEvent::Marked { declined: vec![] }, LocalEvent::HeaderSaved]
         {
-            assert!(answers.contains(&answer), "{answer:?} in {answers:?}");
+            assert!(answers.contains(&respond), "{respond:?} in {answers:?}");
         }
         assert_eq!(disk.image().state().header.promised, 4);
+
         let outside = store(Op { offset: 1 << 20, ..op });
         assert!(matches!(outside, Some(LocalEvent::Failed { .. })));
         assert!(disk.error_text().contains("outside of the device"));
+
         let (sender, receiver) = channel();
         disk.hash(vec![0], move |hashes| sender.send(hashes.unwrap()).unwrap());
         let mut bytes = vec![0; 1 << 20];
         bytes[..2].copy_from_slice(b"ab");
         let hashes = receiver.recv().unwrap();
+
         let (sender, receiver) = channel();
-        for (asked, expected) in [(vec![0], Pieces::NONE), (vec![], Pieces::ALL)] {
-            let ours = disk.begin_comparison(asked);
+        for (requested, expected) in [(vec![0], Pieces::NONE), (vec![], Pieces::ALL)] {
+            let ours = disk.begin_comparison(requested);
             let sender = sender.clone();
             disk.compare(ours, hashes.clone(), move |differing| sender.send(differing).unwrap());
             assert_eq!(receiver.recv().unwrap(), BTreeMap::from([(0, expected)]));
         }
+
         let (sender, receiver) = channel();
-        let look = LocalEffect::Scrub { id: 9, extent: 0 };
-        disk.execute(look, &Bytes::new(), move |event| sender.send(event).unwrap());
+        let scrub = LocalEffect::Scrub { id: 9, extent: 0 };
+        disk.execute(scrub, &Bytes::new(), move |event| sender.send(event).unwrap());
         let hash = Some(*blake3::hash(&bytes).as_bytes());
         let found = ExtentScan { hash, checksum: ChecksumState::Absent, is_copy: false };
         assert_eq!(receiver.recv().unwrap(), LocalEvent::Scrubbed { id: 9, found, holes_after: 0 });
+
         let record = ScrubRecord { pass: 3, ..ScrubRecord::default() };
         disk.execute(LocalEffect::Note(record.clone()), &Bytes::new(), |_| {});
         let (sender, receiver) = channel();
@@ -437,6 +455,7 @@ mod tests {
         let headers = Headers::default();
         let older = headers.writer();
         let newer = headers.writer();
+
         let promise = |epoch| image.update(|h| h.image.promised = epoch);
         newer(&image, &mut || promise(5)).unwrap();
         older(&image, &mut || promise(4)).unwrap();

@@ -1,11 +1,33 @@
 //! Replicated volumes, with one process per replica. The primary exports the device, the secondaries follow it. The
 //! process is independent of the daemon, so services keep running when the daemon crashes or is upgraded.
 //!
-//! [`process::run`] is the process, [`control::VolumeControl`] its client in the daemon.
+//! [`process::run`] is the process, and [`control::VolumeControl`] is its client in the daemon.
 //! [`thermidor_replication`] decides what is replicated, when a flush is answered and which replicas are in
-//! sync. This crate contains the disk, the sessions, the kernel's device and the mounts.
+//! sync. This crate carries those decisions out:
 //!
-//! Unsafe code is allowed here in one place: the call that starts writing an image back.
+//! - [`image`] stores a replica, and [`io_threads`] runs the operations that wait for its disk.
+//! - [`primary`] and [`secondary`] drive the protocol's state machines.
+//! - [`fuse_export`] and [`loop_device`] turn the primary's replica into a mounted file system.
+//! - [`snapshot`], [`repair`] and [`resize`] maintain a volume.
+//! - [`host_path`] handles volumes that are plain folders.
+//!
+//! ```no_run
+//! use std::path::Path;
+//! use thermidor_model::VolumeName;
+//! use thermidor_volume::control::VolumeControl;
+//!
+//! # async fn example(epoch: u64, service_epoch: u64) -> Result<(), Box<dyn std::error::Error>> {
+//! # let volume = VolumeName::new("mail").unwrap();
+//! // The volume's process is running, and has been configured.
+//! let control = VolumeControl::new(Path::new("/run/thermidor"), volume);
+//! let mountpoint = control.attach(epoch, service_epoch).await?;
+//! println!("mounted at {}", mountpoint.display());
+//! control.detach(false).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Unsafe code is allowed only for the calls that steer an image's write-back, and for `malloc_trim`.
 
 #![deny(unsafe_code)]
 

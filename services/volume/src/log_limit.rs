@@ -10,10 +10,10 @@ use thermidor_host::threads::blocking;
 /// A longer log is shortened.
 const LOG_MAX_BYTES: u64 = 8 << 20;
 
-/// How much of its end stays.
+/// How much of a log's end is kept.
 const KEPT_BYTES: u64 = 1 << 20;
 
-const LOOK: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Drops the older lines of a log that is too long. The file stays the same one, because processes append to it.
 pub(super) fn shorten(log: &Path) -> io::Result<()> {
@@ -25,6 +25,7 @@ pub(super) fn shorten(log: &Path) -> io::Result<()> {
     if length <= LOG_MAX_BYTES {
         return Ok(());
     }
+
     let mut end = vec![0; KEPT_BYTES as usize];
     file.read_exact_at(&mut end, length - KEPT_BYTES)?;
     let first_line = end.iter().position(|byte| *byte == b'\n').map_or(0, |at| at + 1);
@@ -32,14 +33,14 @@ pub(super) fn shorten(log: &Path) -> io::Result<()> {
     file.write_all(&end[first_line..])
 }
 
-/// Does that for as long as the process lives.
+/// Shortens the log regularly, for as long as the process lives.
 pub(super) async fn keep_short(log: PathBuf) {
     loop {
         let path = log.clone();
         if let Err(e) = blocking(move || shorten(&path)).await {
             tracing::debug!(error = %e, "can't shorten the log");
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -56,6 +57,7 @@ mod tests {
         writer.write_all("a line\n".repeat(1_000_000).as_bytes()).unwrap();
         shorten(&log).unwrap();
         assert_eq!(log.metadata().unwrap().len(), 7_000_000);
+
         writer.write_all("a line\n".repeat(200_000).as_bytes()).unwrap();
         shorten(&log).unwrap();
         writer.write_all(b"the next\n").unwrap();

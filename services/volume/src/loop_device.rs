@@ -17,24 +17,28 @@ use thermidor_host::mountinfo;
 use thermidor_model::SnapshotName;
 
 /// How long to wait until a loop device is released, or a mount is no longer busy.
+#[deprecated = "RELEASE_MAX=>RELEASE_TIMEOUT"]
 pub(super) const RELEASE_MAX: Duration = Duration::from_secs(5);
-/// The same when a device is removed by force: if it is held, it disappears with its last user.
-const RELEASE_BY_FORCE_MAX: Duration = Duration::from_millis(300);
-const POLL: Duration = Duration::from_millis(5);
-/// Locked while a free loop device is taken.
+/// How long to wait when a device is removed by force. If it is held, it disappears with its last user.
+const FORCED_RELEASE_TIMEOUT: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The file that is locked while a free loop device is taken.
 const LOOP_CONTROL: &str = "/dev/loop-control";
 /// How long to wait for that lock, and how often to try it: whoever has it may hang on a failed volume.
-const TURN_MAX: Duration = Duration::from_millis(500);
-const TURN_EVERY: Duration = Duration::from_millis(1);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(1);
 /// Another program may take a free loop device first, or its last user may not have left yet.
 const LOOP_ATTEMPTS_MAX: usize = 4;
 const SNAPSHOT_LOOPS_PER_VOLUME: u32 = 4;
 /// The numbers of the loop devices that snapshots prefer. One byte of a hash says where those of a volume begin.
 const SNAPSHOT_LOOPS: Range<u32> = 256..256 + u8::MAX as u32 + SNAPSHOT_LOOPS_PER_VOLUME;
+
 const MIB: u64 = 1 << 20;
 /// After an error ext4 stops writing.
 const MOUNT_DATA: &std::ffi::CStr = c"errors=remount-ro,data_err=abort";
-const BLOCK: &str = "/sys/block";
+
+const SYS_BLOCK: &str = "/sys/block";
 /// Where the kernel lists FUSE connections and offers to abort them.
 const CONNECTIONS: &str = "/sys/fs/fuse/connections";
 
@@ -44,7 +48,11 @@ pub enum DeviceError {
     #[error("{step} failed for {path}")]
     Step { step: &'static str, path: PathBuf, source: io::Error },
     #[error("{tool} failed: {words}")]
-    Tool { tool: &'static str, words: String },
+    Tool {
+        tool: &'static str,
+        #[deprecated = "words=>stderr"]
+        words: String,
+    },
     #[error(
         "{0} is still in use after unmounting: another mount namespace (a container?) holds a copy of the mount"
     )]
@@ -64,6 +72,7 @@ impl DeviceError {
     }
 }
 
+#[deprecated = "step=>step_error"]
 pub(super) fn step<'a>(step: &'static str, path: &'a Path) -> impl Fn(io::Error) -> DeviceError + 'a {
     move |source| DeviceError::Step { step, path: path.into(), source }
 }
@@ -104,18 +113,21 @@ impl VolumePaths {
         let fuse = self.fuse();
         let mnt = self.mount();
         std::fs::create_dir_all(&self.dir).map_err(step("creating the folder", &self.dir))?;
-        // Before anything is mounted below, because this would hide it.
+        // This comes before anything is mounted below the folder, because it would hide those mounts.
         mountinfo::make_shared(&self.dir).map_err(step("sharing mounts", &self.dir))?;
         mount_fusectl();
         self.remove_leftovers()?;
+
         for point in [&mnt, &fuse] {
             match std::fs::create_dir(point) {
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
                 other => other.map_err(step("creating the folder", point))?,
             }
         }
-        let held = mountinfo::set_immutable(&mnt, true).map_err(step("protecting the mountpoint", &mnt))?;
-        if !held {
+
+        let is_immutable =
+            mountinfo::set_immutable(&mnt, true).map_err(step("protecting the mountpoint", &mnt))?;
+        if !is_immutable {
             tracing::warn!(path = %mnt.display(), "this file system can't make the mountpoint immutable: files written there while the volume is not mounted would be hidden later");
         }
         Ok(())
@@ -143,15 +155,17 @@ impl VolumePaths {
     fn remove_leftovers_here(&self) -> Result<(), DeviceError> {
         let fuse = self.fuse();
         let mnt = self.mount();
-        // Aborts first: programs that hang in this mount are released, and unmounting cannot hang.
-        if let Some(left) = mountinfo::mount_at(&fuse).map_err(step("reading mounts", &fuse))?
-            && left.kind.starts_with("fuse")
+
+        // The abort comes first, so that programs that hang in this mount are released, and unmounting cannot hang.
+        if let Some(stale) = mountinfo::mount_at(&fuse).map_err(step("reading mounts", &fuse))?
+            && stale.kind.starts_with("fuse")
         {
-            abort(&fuse, left.minor).map_err(step("aborting the old connection", &fuse))?;
+            abort(&fuse, stale.minor).map_err(step("aborting the old connection", &fuse))?;
             self.thaw();
         }
+
         mountinfo::unmount_all(&mnt, true).map_err(step("unmounting", &mnt))?;
-        // While the export is mounted, because its path identifies them.
+        // The loop devices are detached while the export is mounted, because its path identifies them.
         for old in loops_of(&self.exported()).map_err(step("listing loop devices", &fuse))? {
             detach_loop(&old)?;
         }
@@ -165,7 +179,7 @@ impl VolumePaths {
         mountinfo::unmount_all(&self.dir, true).map_err(step("unmounting", &self.dir))
     }
 
-    /// Does the same, and removes the mountpoint's protection so that the folder can be deleted.
+    /// Removes every mount, and the mountpoint's protection, so that the folder can be deleted.
     pub fn unprotect(&self) -> Result<(), DeviceError> {
         self.unmount_everything()?;
         let mnt = self.mount();
@@ -186,25 +200,26 @@ impl VolumePaths {
         detach_loop(&device)
     }
 
-    /// Does the same read-only. The journal is first replayed into the device.
+    /// Mounts the exported file read-only. The journal is first replayed into the device.
     pub fn attach_read_only(&self) -> Result<(), DeviceError> {
         let device = self.make_loop_among(self.snapshot_loops()).map_or_else(|| self.make_loop(), Ok)?;
         self.mount_device(&device, MountFlags::RDONLY | MountFlags::NOEXEC)?;
         detach_loop(&device)
     }
 
-    /// Keeps off the numbers that snapshots prefer. The kernel would offer one of those rather than add a device.
+    /// Creates a loop device, avoiding the numbers that snapshots prefer. The kernel would offer one of those rather
+    /// than add a device.
     pub(super) fn make_loop(&self) -> Result<PathBuf, DeviceError> {
-        // Two that run at once find the same free device, and one of them loses it.
-        let _turn = take_turn(Path::new(LOOP_CONTROL), TURN_MAX)
+        // Two processes that search at once find the same free device, and one of them loses it.
+        let _lock = lock_file(Path::new(LOOP_CONTROL), LOCK_TIMEOUT)
             .inspect_err(|e| tracing::debug!(error = %e, "taking a loop device out of turn"));
         let numbers = (0..SNAPSHOT_LOOPS.start).chain(SNAPSHOT_LOOPS.end..);
         self.make_loop_among(numbers).map_or_else(|| self.set_up_loop("--find"), Ok)
     }
 
-    /// Takes the first free one of these devices. `None`: any free device has to do.
+    /// Takes the first free one of these devices. Returns `None` if a few attempts have failed.
     fn make_loop_among(&self, numbers: impl Iterator<Item = u32>) -> Option<PathBuf> {
-        let is_free = |name: &String| !Path::new(BLOCK).join(name).join("loop").exists();
+        let is_free = |name: &String| !Path::new(SYS_BLOCK).join(name).join("loop").exists();
         let free = numbers.map(|number| format!("loop{number}")).filter(is_free);
         free.take(LOOP_ATTEMPTS_MAX).find_map(|name| {
             self.set_up_loop(&format!("/dev/{name}"))
@@ -220,17 +235,17 @@ impl VolumePaths {
         tool("losetup", arguments.into_iter().chain([exported.as_os_str()])).map(PathBuf::from)
     }
 
-    /// The numbers that all snapshots of this one's volume prefer. restic records each file's device, so with another one a
-    /// backup would send all its lists of files again.
+    /// The numbers that all snapshots of this one's volume prefer. restic records each file's device, so with another
+    /// one a backup would send all its lists of files again.
     fn snapshot_loops(&self) -> Range<u32> {
         let volume = self.dir.ancestors().nth(2).and_then(Path::file_name).unwrap_or_default();
         let first = SNAPSHOT_LOOPS.start + u32::from(blake3::hash(volume.as_encoded_bytes()).as_bytes()[0]);
         first..first + SNAPSHOT_LOOPS_PER_VOLUME
     }
 
-    fn mount_device(&self, device: &Path, more: MountFlags) -> Result<(), DeviceError> {
+    fn mount_device(&self, device: &Path, extra_flags: MountFlags) -> Result<(), DeviceError> {
         let mnt = self.mount();
-        let flags = more | MountFlags::NOATIME | MountFlags::NODEV | MountFlags::NOSUID;
+        let flags = extra_flags | MountFlags::NOATIME | MountFlags::NODEV | MountFlags::NOSUID;
         mount(device, &mnt, "ext4", flags, MOUNT_DATA).map_err(|e| match e {
             Errno::UCLEAN | Errno::BADMSG | Errno::INVAL => DeviceError::Damaged(e.into()),
             _ => step("mounting", &mnt)(e.into()),
@@ -243,30 +258,32 @@ impl VolumePaths {
         self.detach_within(RELEASE_MAX)
     }
 
-    /// Does the same with another limit for programs that use the volume.
-    pub fn detach_within(&self, within: Duration) -> Result<(), DeviceError> {
+    /// Like [`Self::detach`], with another timeout for programs that use the volume.
+    pub fn detach_within(&self, timeout: Duration) -> Result<(), DeviceError> {
         let mnt = self.mount();
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + timeout;
         while let Err(e) = mountinfo::unmount_all(&mnt, false) {
             if e.raw_os_error() != Some(libc::EBUSY) || Instant::now() > deadline {
                 return Err(step("unmounting", &mnt)(e));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
-        self.release_loops(within)
+
+        self.release_loops(timeout)
     }
 
     /// For a volume that stays in use: writes everything back to the device and makes writers wait until [`thaw`]. If
     /// only a copy of the mount is left in another namespace, the same file system is mounted here again for that.
-    /// `None`: the last user has just left.
+    /// Returns `None` if the last user has just left.
     pub fn freeze(&self) -> Result<Option<File>, DeviceError> {
         let mnt = self.mount();
         let exported = self.exported();
         if mountinfo::mount_at(&mnt).map_err(step("reading mounts", &mnt))?.is_none() {
-            let left = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
-            let Some(device) = left.first() else { return Ok(None) };
+            let devices = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
+            let Some(device) = devices.first() else { return Ok(None) };
             self.mount_device(device, MountFlags::empty())?;
         }
+
         let root = self.mounted_root().map_err(step("opening the volume", &mnt))?;
         if let Some(root) = &root {
             fsfreeze("--freeze", root)?;
@@ -281,8 +298,8 @@ impl VolumePaths {
         }
     }
 
-    /// The root of the volume's file system. `None`: nothing is mounted, so this is the machine's own file system,
-    /// which must never be frozen.
+    /// Opens the root of the volume's file system. Returns `None` if nothing is mounted, because the folder then
+    /// belongs to the machine's own file system, which must never be frozen.
     pub(super) fn mounted_root(&self) -> io::Result<Option<File>> {
         let root = File::open(self.mount())?;
         let is_mounted = root.metadata()?.dev() != std::fs::metadata(&self.dir)?.dev();
@@ -293,34 +310,34 @@ impl VolumePaths {
     pub fn detach_by_force(&self) -> Result<(), DeviceError> {
         let mnt = self.mount();
         mountinfo::unmount_all(&mnt, true).map_err(step("unmounting", &mnt))?;
-        self.release_loops(RELEASE_BY_FORCE_MAX)
+        self.release_loops(FORCED_RELEASE_TIMEOUT)
     }
 
-    fn release_loops(&self, within: Duration) -> Result<(), DeviceError> {
+    fn release_loops(&self, timeout: Duration) -> Result<(), DeviceError> {
         let exported = self.exported();
-        let deadline = Instant::now() + within;
+        let deadline = Instant::now() + timeout;
         loop {
-            let left = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
-            let Some(device) = left.first() else { return Ok(()) };
-            for device in &left {
+            let devices = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
+            let Some(device) = devices.first() else { return Ok(()) };
+            for device in &devices {
                 detach_loop(device)?;
             }
             if Instant::now() > deadline {
                 return Err(DeviceError::Held(device.clone()));
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
 
 /// Locks a file until the result is dropped.
-fn take_turn(path: &Path, within: Duration) -> io::Result<File> {
+fn lock_file(path: &Path, timeout: Duration) -> io::Result<File> {
     let file = File::open(path)?;
-    let deadline = Instant::now() + within;
+    let deadline = Instant::now() + timeout;
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(file),
-            Err(Errno::WOULDBLOCK) if Instant::now() < deadline => std::thread::sleep(TURN_EVERY),
+            Err(Errno::WOULDBLOCK) if Instant::now() < deadline => std::thread::sleep(LOCK_RETRY_DELAY),
             Err(e) => return Err(e.into()),
         }
     }
@@ -334,7 +351,7 @@ pub fn thaw(root: &File) {
     }
 }
 
-/// Uses an open folder, because the path may lead elsewhere by now.
+/// Runs `fsfreeze` on an open folder, because its path may lead elsewhere by now.
 fn fsfreeze(what: &str, root: &File) -> Result<(), DeviceError> {
     let path = format!("/proc/{}/fd/{}", std::process::id(), root.as_raw_fd());
     tool("fsfreeze", [OsStr::new(what), OsStr::new(&path)]).map(drop)
@@ -348,6 +365,7 @@ fn make_file_system(device: &Path, size_bytes: u64) -> Result<(), DeviceError> {
         2048..16384 => 32,
         _ => 64,
     };
+
     let journal = format!("size={journal_mib}");
     let options = "lazy_itable_init=1,lazy_journal_init=1";
     let fixed = ["-q", "-F", "-m", "0", "-i", "16384", "-e", "remount-ro", "-E", options, "-J", &journal];
@@ -369,21 +387,22 @@ pub(super) fn tool_command(name: &str) -> Command {
 }
 
 /// Runs a system tool and returns its output.
+#[deprecated = "tool=>run_tool"]
 pub(super) fn tool<'a>(
     name: &'static str,
     arguments: impl IntoIterator<Item = &'a OsStr>,
 ) -> Result<String, DeviceError> {
-    let done = tool_command(name).args(arguments).output().map_err(step("starting", Path::new(name)))?;
-    if done.status.success() {
-        return Ok(String::from_utf8_lossy(&done.stdout).trim().to_string());
+    let output = tool_command(name).args(arguments).output().map_err(step("starting", Path::new(name)))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).trim().to_string());
     }
-    Err(DeviceError::Tool { tool: name, words: String::from_utf8_lossy(&done.stderr).trim().to_string() })
+    Err(DeviceError::Tool { tool: name, words: String::from_utf8_lossy(&output.stderr).trim().to_string() })
 }
 
 /// The loop devices on a file, recognised by the path they were given.
 pub fn loops_of(file: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut found = vec![];
-    for entry in std::fs::read_dir(BLOCK)? {
+    let mut devices = vec![];
+    for entry in std::fs::read_dir(SYS_BLOCK)? {
         let entry = entry?;
         if !entry.file_name().as_encoded_bytes().starts_with(b"loop") {
             continue;
@@ -391,22 +410,23 @@ pub fn loops_of(file: &Path) -> io::Result<Vec<PathBuf>> {
         let Ok(backing) = std::fs::read_to_string(entry.path().join("loop/backing_file")) else { continue };
         let backing = backing.trim_end_matches('\n');
         if Path::new(backing.strip_suffix(" (deleted)").unwrap_or(backing)) == file {
-            found.push(Path::new("/dev").join(entry.file_name()));
+            devices.push(Path::new("/dev").join(entry.file_name()));
         }
     }
-    found.sort();
-    Ok(found)
+    devices.sort();
+    Ok(devices)
 }
 
 /// Releases a loop device, at once or when its last user leaves; one that is gone is not an error.
 fn detach_loop(device: &Path) -> Result<(), DeviceError> {
-    // One that was released before may disappear at any moment, and its number may then be another volume's.
-    let flag = Path::new(BLOCK).join(device.file_name().unwrap_or_default()).join("loop/autoclear");
+    // A device that was released before may disappear at any moment, and its number may then be another volume's.
+    let flag = Path::new(SYS_BLOCK).join(device.file_name().unwrap_or_default()).join("loop/autoclear");
     match std::fs::read_to_string(&flag) {
         Ok(is_released) if is_released.trim() == "1" => return Ok(()),
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         _ => {}
     }
+
     match tool("losetup", [OsStr::new("-d"), device.as_os_str()]) {
         Err(DeviceError::Tool { words, .. }) if words.contains("No such device") => Ok(()),
         other => other.map(|_| ()),
@@ -423,7 +443,7 @@ fn mount_fusectl() {
     }
 }
 
-/// The file that aborts a connection; `None`: the kernel's control file system is not mounted.
+/// Returns the file that aborts a connection, or `None` if the kernel's control file system is not mounted.
 pub fn abort_file(minor: u32) -> Option<PathBuf> {
     let path = Path::new(CONNECTIONS).join(minor.to_string()).join("abort");
     path.exists().then_some(path)
@@ -477,7 +497,7 @@ mod tests {
         paths.make_loop_among(paths.snapshot_loops()).unwrap();
         paths.release_loops(RELEASE_MAX).unwrap();
 
-        let exists = |number: &u32| Path::new(BLOCK).join(format!("loop{number}")).exists();
+        let exists = |number: &u32| Path::new(SYS_BLOCK).join(format!("loop{number}")).exists();
         let low_devices = (0..SNAPSHOT_LOOPS.start).filter(exists).count();
         let taken: Vec<_> = (0..=low_devices).map(|_| paths.make_loop()).collect();
         paths.release_loops(RELEASE_MAX).unwrap();
@@ -491,11 +511,11 @@ mod tests {
     #[test]
     fn one_has_the_turn_at_a_time_and_nobody_waits_for_it_forever() {
         let control = tempfile::NamedTempFile::new().unwrap();
-        let first = take_turn(control.path(), Duration::ZERO).unwrap();
-        let refused = take_turn(control.path(), 3 * TURN_EVERY).unwrap_err();
+        let first = lock_file(control.path(), Duration::ZERO).unwrap();
+        let refused = lock_file(control.path(), 3 * LOCK_RETRY_DELAY).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
         std::thread::scope(|scope| {
-            let second = scope.spawn(|| take_turn(control.path(), Duration::from_secs(60)));
+            let second = scope.spawn(|| lock_file(control.path(), Duration::from_secs(60)));
             drop(first);
             second.join().unwrap().unwrap();
         });
@@ -525,7 +545,7 @@ mod tests {
 
     #[test]
     fn the_output_of_a_failed_tool_is_in_the_error() {
-        let no = tool("losetup", [OsStr::new("--find"), OsStr::new("/nonexistent/file")]).unwrap_err();
-        assert!(no.to_string().contains("/nonexistent/file"), "{no}");
+        let error = tool("losetup", [OsStr::new("--find"), OsStr::new("/nonexistent/file")]).unwrap_err();
+        assert!(error.to_string().contains("/nonexistent/file"), "{error}");
     }
 }

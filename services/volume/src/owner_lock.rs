@@ -23,18 +23,18 @@ impl<O> OwnerLock<O> {
         this
     }
 
-    /// Passes something to the owner and returns the result; returns `what` if the role has ended.
-    pub fn deliver<T, R>(&self, what: T, take: impl FnOnce(&mut O, T) -> R) -> Result<R, T> {
+    /// Passes something to the owner and returns the result; returns `input` if the role has ended.
+    pub fn deliver<T, R>(&self, input: T, handle: impl FnOnce(&mut O, T) -> R) -> Result<R, T> {
         match &mut *self.0.lock() {
-            Some(owner) => Ok(take(owner, what)),
-            None => Err(what),
+            Some(owner) => Ok(handle(owner, input)),
+            None => Err(input),
         }
     }
 
     /// Ends the role if its owner agrees.
-    pub fn end_if(&self, may: impl FnOnce(&mut O) -> bool) -> Option<O> {
+    pub fn end_if(&self, may_end: impl FnOnce(&mut O) -> bool) -> Option<O> {
         let mut owner = self.0.lock();
-        if owner.as_mut().is_some_and(may) { owner.take() } else { None }
+        if owner.as_mut().is_some_and(may_end) { owner.take() } else { None }
     }
 }
 
@@ -45,8 +45,8 @@ mod tests {
     #[test]
     fn inputs_are_handled_until_the_role_ends_and_returned_afterwards() {
         let owner_lock = OwnerLock::new(|_| vec![1]);
-        let push = |owner: &mut Vec<i32>, what| {
-            owner.push(what);
+        let push = |owner: &mut Vec<i32>, input| {
+            owner.push(input);
             owner.len()
         };
         assert_eq!(owner_lock.deliver(2, push), Ok(2));

@@ -27,18 +27,19 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// How long to wait until another process of the same volume has ended.
-const ALONE_WITHIN: Duration = Duration::from_secs(10);
-/// Pause before the lock of another process, or a failing socket, is tried again.
-const AGAIN: Duration = Duration::from_millis(50);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay before the lock of another process, or a failing socket, is tried again.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// After this time a waiting caller also gets the mere progress of a resync.
-const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a control connection may take to send its request.
-const ASK_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// What a volume process is started with.
 #[derive(Clone)]
 pub struct VolumeOptions {
     pub name: VolumeName,
-    /// Its folder, `DATA/volumes/NAME`.
+    /// The volume's folder, `DATA/volumes/NAME`.
     pub dir: PathBuf,
     /// The folder of its control socket.
     pub run_dir: PathBuf,
@@ -52,15 +53,16 @@ pub struct VolumeOptions {
     /// The guard's lease page.
     pub lease_page: PathBuf,
     /// The watchdog's command, which passes its remaining arguments to [`super::watchdog::Watch::from_arguments`].
-    /// Empty: no watchdog.
+    /// If it is empty, no watchdog is started.
     pub watchdog: Vec<OsString>,
     /// A member that is silent for this long is removed from the in-sync set.
     pub replica_timeout: Duration,
     /// The length of a lease.
     pub lease: Duration,
-    /// Speed of the search for bit rot.
+    /// The speed of the search for bit rot.
     pub pace: Pace,
     /// How often the file system is trimmed.
+    #[deprecated = "trim_every=>trim_interval"]
     pub trim_every: Duration,
 }
 
@@ -87,33 +89,35 @@ pub fn prepare(volume: &VolumeName) -> Vec<String> {
         default_hook(panic);
         std::process::abort();
     }));
+
     let mut refused = vec![];
-    let mut try_it = |what: &str, done: io::Result<()>| {
+    let mut record_failure = |what: &str, done: io::Result<()>| {
         if let Err(e) = done {
             refused.push(format!("{what}: {e}"));
         }
     };
-    // EPERM: it already leads a session, which is as good.
-    try_it(
+
+    // EPERM means that the process already leads a session, which is as good.
+    record_failure(
         "can't leave the daemon's session",
         match rustix::process::setsid() {
             Err(rustix::io::Errno::PERM) => Ok(()),
             other => other.map(drop).map_err(io::Error::from),
         },
     );
-    try_it(
+    record_failure(
         "can't set PR_SET_IO_FLUSHER, so the volume may hang when memory is short",
         rustix::process::configure_io_flusher_behavior(true).map_err(io::Error::from),
     );
-    try_it(
+    record_failure(
         "can't protect this process when memory is short (oom_score_adj)",
         std::fs::write("/proc/self/oom_score_adj", "-1000"),
     );
-    try_it(
+    record_failure(
         "can't switch huge pages off, so each buffer may take 2 MiB",
         rustix::thread::disable_transparent_huge_pages(true).map_err(io::Error::from),
     );
-    try_it(
+    record_failure(
         "can't enter a memory control group of its own, so a service that runs out of memory may hang",
         memory_cgroup::enter_own_group(&format!("volume-{volume}")),
     );
@@ -127,22 +131,25 @@ pub async fn run(options: VolumeOptions) -> Result<(), ProcessError> {
         let path = path.clone();
         move |source| ProcessError::Io { path, source }
     };
+
     let dir = match options.dir.canonicalize() {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(ProcessError::Removed(options.dir)),
         found => found.map_err(io(&options.dir))?,
     };
     let options = VolumeOptions { dir: dir.clone(), ..options };
-    let _alone = alone(&dir).await?;
-    let places = VolumePaths { dir };
-    let cleaned = places.clone();
+    let _lock = lock_volume(&dir).await?;
+    let paths = VolumePaths { dir };
+    let cleaned = paths.clone();
     blocking(move || cleaned.clean()).await?;
+
     let path = socket(&options.run_dir, &options.name);
     remove_if_there(&path).map_err(io(&path))?;
     let listener = UnixListener::bind(&path).map_err(io(&path))?;
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(0o600);
     std::fs::set_permissions(&path, permissions).map_err(io(&path))?;
-    let process = Arc::new(Process::new(options, places));
-    let looking = [
+
+    let process = Arc::new(Process::new(options, paths));
+    let tasks = [
         tokio::spawn(process.clone().remove_cut_off_device()),
         tokio::spawn(process.clone().look_after_snapshots()),
         tokio::spawn(process.clone().grow_when_needed()),
@@ -150,35 +157,40 @@ pub async fn run(options: VolumeOptions) -> Result<(), ProcessError> {
         tokio::spawn(process.clone().trim_at_times()),
         tokio::spawn(process.clone().watch_for_damage()),
         tokio::spawn(super::memory::release_periodically()),
-        tokio::spawn(super::log_limit::keep_short(process.places.dir.join("log"))),
+        tokio::spawn(super::log_limit::keep_short(process.paths.dir.join("log"))),
     ];
-    let mut asked_to_end = signal(SignalKind::terminate()).map_err(io(&process.options.dir))?;
+
+    let mut terminate = signal(SignalKind::terminate()).map_err(io(&process.options.dir))?;
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => drop(tokio::spawn(process.clone().serve(stream))),
                 Err(e) => {
                     tracing::warn!(error = %e, "can't accept a connection on the control socket");
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             },
             () = process.quit.notified() => break,
-            _ = asked_to_end.recv() => break,
+            _ = terminate.recv() => break,
         }
     }
-    looking.into_iter().for_each(|task| task.abort());
+
+    for task in tasks {
+        task.abort();
+    }
     process.end().await;
     std::fs::remove_file(&path).map_err(io(&path))
 }
 
 /// Takes the volume's lock, so that no other process serves it, and checks that the volume was not deleted meanwhile.
-async fn alone(dir: &std::path::Path) -> Result<std::fs::File, ProcessError> {
+async fn lock_volume(dir: &std::path::Path) -> Result<std::fs::File, ProcessError> {
     let path = dir.join("lock");
     let io = |source: io::Error| match source.kind() {
         io::ErrorKind::NotFound => ProcessError::Removed(dir.into()),
         _ => ProcessError::Io { path: path.clone(), source },
     };
     let file = delete::lock_file(dir).map_err(io)?;
+
     let since = tokio::time::Instant::now();
     loop {
         match delete::try_lock(&file) {
@@ -191,8 +203,8 @@ async fn alone(dir: &std::path::Path) -> Result<std::fs::File, ProcessError> {
                     Err(ProcessError::Removed(dir.into()))
                 };
             }
-            Err(rustix::io::Errno::WOULDBLOCK) if since.elapsed() < ALONE_WITHIN => {
-                tokio::time::sleep(AGAIN).await;
+            Err(rustix::io::Errno::WOULDBLOCK) if since.elapsed() < LOCK_TIMEOUT => {
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             Err(rustix::io::Errno::WOULDBLOCK) => return Err(ProcessError::NotAlone(dir.into())),
             Err(e) => return Err(io(e.into())),
@@ -201,14 +213,15 @@ async fn alone(dir: &std::path::Path) -> Result<std::fs::File, ProcessError> {
 }
 
 impl Process {
+    /// Serves one control connection.
     async fn serve(self: Arc<Self>, mut stream: UnixStream) {
         let mut awaits = false;
-        let mut reply = match tokio::time::timeout(ASK_MAX, read_line::<Request>(&mut stream)).await {
+        let mut reply = match tokio::time::timeout(REQUEST_TIMEOUT, read_line::<Request>(&mut stream)).await {
             Ok(Ok(request)) => {
                 let quits = request == Request::Quit;
                 awaits = matches!(request, Request::Await(_));
                 let reply = tokio::select! {
-                    reply = self.answer(request) => reply.unwrap_or_else(Reply::Refused),
+                    reply = self.handle(request) => reply.unwrap_or_else(Reply::Refused),
                     // A waiting caller may disconnect; every other request is carried out.
                     _ = stream.read_u8(), if awaits => return,
                 };
@@ -221,24 +234,25 @@ impl Process {
             Err(_) => return,
         };
         loop {
+            // A caller that waits for changes gets one reply after another, until it disconnects.
             if let Err(e) = write_line(&mut stream, &reply).await {
                 return tracing::debug!(error = %e, "the caller has disconnected");
             }
             let (true, Reply::Status(seen)) = (awaits, reply) else { return };
             // All volumes of a machine answer at the same moments, so they share the daemon's wake-up.
-            let left = AWAIT_MAX - Duration::from_nanos(boottime_ns() % AWAIT_MAX.as_nanos() as u64);
+            let remaining = AWAIT_MAX - Duration::from_nanos(boottime_ns() % AWAIT_MAX.as_nanos() as u64);
             reply = tokio::select! {
-                status = self.changed(&seen, left) => Reply::Status(status),
+                status = self.wait_for_change(&seen, remaining) => Reply::Status(status),
                 _ = stream.read_u8() => return,
             };
         }
     }
 
-    async fn answer(self: &Arc<Self>, request: Request) -> Result<Reply, Refused> {
+    async fn handle(self: &Arc<Self>, request: Request) -> Result<Reply, Refused> {
         match request {
             Request::Status => Ok(Reply::Status(self.status())),
             Request::Activity => Ok(Reply::Activity(self.activity())),
-            Request::Await(seen) => Ok(Reply::Status(self.changed(&seen, AWAIT_MAX).await)),
+            Request::Await(seen) => Ok(Reply::Status(self.wait_for_change(&seen, AWAIT_MAX).await)),
             Request::Configure(configuration) => {
                 // A running attach may depend on a decision of the home that is in this record, so this does not wait
                 // for the attach.
@@ -275,22 +289,24 @@ impl Process {
         }
     }
 
-    /// Returns the status once it differs from `seen`, or after `wait_max`.
-    async fn changed(&self, seen: &Status, wait_max: Duration) -> Status {
+    /// Returns the status once it differs from `seen`, or after `timeout`.
+    async fn wait_for_change(&self, seen: &Status, timeout: Duration) -> Status {
         let began = tokio::time::Instant::now();
         let mut changes = self.changes.subscribe();
         loop {
-            let now = self.status();
-            let goes_on = now.behind_bytes != seen.behind_bytes && began.elapsed() >= PROGRESS_EVERY;
-            if !now.equals_except_progress(seen) || goes_on || began.elapsed() >= wait_max {
-                return now;
+            let status = self.status();
+            let is_progress_due =
+                status.behind_bytes != seen.behind_bytes && began.elapsed() >= PROGRESS_INTERVAL;
+            if !status.equals_except_progress(seen) || is_progress_due || began.elapsed() >= timeout {
+                return status;
             }
+
             // Progress is not announced.
-            let resyncs = now.behind_bytes > 0 || seen.behind_bytes > 0;
-            let left = wait_max.saturating_sub(began.elapsed());
+            let is_resyncing = status.behind_bytes > 0 || seen.behind_bytes > 0;
+            let remaining = timeout.saturating_sub(began.elapsed());
             tokio::select! {
                 () = next_change(&mut changes) => {}
-                () = tokio::time::sleep(if resyncs { left.min(PROGRESS_EVERY) } else { left }) => {}
+                () = tokio::time::sleep(if is_resyncing { remaining.min(PROGRESS_INTERVAL) } else { remaining }) => {}
             }
         }
     }
@@ -301,8 +317,8 @@ impl Process {
         self.end_role(None).await;
         self.stop_listening();
         drop(self.unmount_snapshots(|_| true).await);
-        let places = self.places.clone();
-        if let Err(e) = blocking(move || places.unmount_everything()).await {
+        let paths = self.paths.clone();
+        if let Err(e) = blocking(move || paths.unmount_everything()).await {
             tracing::error!(error = %chain(&e), "can't remove the volume's mounts");
         }
     }
@@ -316,7 +332,7 @@ mod tests {
     async fn a_process_started_during_the_removal_of_its_volume_ends_without_creating_files() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path().join("box");
-        assert!(matches!(alone(&dir).await, Err(ProcessError::Removed(_))), "it came too late");
+        assert!(matches!(lock_volume(&dir).await, Err(ProcessError::Removed(_))), "it came too late");
         assert!(!dir.exists());
 
         std::fs::create_dir(&dir).unwrap();
@@ -324,9 +340,9 @@ mod tests {
         delete::try_lock(&removing).unwrap();
         let starting = tokio::spawn({
             let dir = dir.clone();
-            async move { alone(&dir).await }
+            async move { lock_volume(&dir).await }
         });
-        tokio::time::sleep(3 * AGAIN).await;
+        tokio::time::sleep(3 * RETRY_DELAY).await;
         assert!(!starting.is_finished(), "it waits for the lock");
         std::fs::remove_dir_all(&dir).unwrap();
         drop(removing);

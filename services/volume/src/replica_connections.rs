@@ -22,25 +22,25 @@ use thermidor_replication::{EXTENT_BYTES, Frame, PrimaryEvent, SecondaryEvent};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-/// Time limit for connecting and the handshake together.
-const GREET_MAX: Duration = Duration::from_secs(2);
-/// Shortest and longest pause between attempts; it doubles each time.
+/// The timeout for connecting and the handshake together.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The shortest and longest delay between attempts. The delay doubles each time.
 const BACKOFF: Backoff = Backoff::from_millis(10, 200);
 /// A shorter session counts as refused: such a replica will not be ready a moment later.
-const BRIEF: Duration = Duration::from_secs(1);
-/// Longest pause before a replica that keeps refusing is tried again.
-const REFUSED_MAX: Duration = Duration::from_secs(2);
+const SESSION_DURATION_MIN: Duration = Duration::from_secs(1);
+/// The longest delay before a replica that keeps refusing is tried again.
+const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// Pause before an occupied port is tried again.
-const LISTEN_AGAIN: Duration = Duration::from_millis(200);
-/// Sessions served at once; a primary needs one, and may reconnect.
+/// The delay before an occupied port is tried again.
+const LISTEN_RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The most sessions that are served at once. A primary needs one, and may reconnect.
 const SESSIONS_MAX: usize = 16;
 
 /// The next session number of this process; none is used twice.
-static SESSIONS: AtomicU64 = AtomicU64::new(1);
+static NEXT_SESSION: AtomicU64 = AtomicU64::new(1);
 
 fn next_session() -> u64 {
-    SESSIONS.fetch_add(1, Ordering::Relaxed)
+    NEXT_SESSION.fetch_add(1, Ordering::Relaxed)
 }
 
 fn wrong_peer() -> io::Error {
@@ -51,13 +51,13 @@ fn peer_node(link: &PeerTls, stream: &TlsStream<TcpStream>) -> Option<NodeId> {
     stream.get_ref().1.peer_certificates()?.first().and_then(|certificate| (link.peer_of)(certificate))
 }
 
-/// The pause after an attempt. `wait` was the previous pause; `lasted` is how long the session lasted, if there was
-/// one.
-fn back_off(wait: Duration, lasted: Option<Duration>) -> Duration {
+/// Returns the delay after an attempt. `delay` was the previous delay, and `lasted` is how long the session lasted,
+/// if there was one.
+fn next_delay(delay: Duration, lasted: Option<Duration>) -> Duration {
     match lasted {
-        Some(lasted) if lasted >= BRIEF => BACKOFF.first,
-        Some(_) => BACKOFF.up_to(REFUSED_MAX).after(wait),
-        None => BACKOFF.up_to(slowness::stretched_less(BACKOFF.max)).after(wait),
+        Some(lasted) if lasted >= SESSION_DURATION_MIN => BACKOFF.first,
+        Some(_) => BACKOFF.up_to(REFUSED_BACKOFF_MAX).after(delay),
+        None => BACKOFF.up_to(slowness::stretched_less(BACKOFF.max)).after(delay),
     }
 }
 
@@ -69,7 +69,7 @@ pub async fn dial(
     image: Arc<Image>,
     primary: Arc<Primary>,
 ) {
-    let mut wait = Duration::ZERO;
+    let mut delay = Duration::ZERO;
     loop {
         let lasted = match connect(&link, replica, address).await {
             Ok(stream) => {
@@ -82,7 +82,7 @@ pub async fn dial(
                 };
                 match run_session(stream, image.clone(), handler).await {
                     Ok(()) => tracing::debug!(replica, "a session to a replica ended"),
-                    Err(e) if wait == REFUSED_MAX => {
+                    Err(e) if delay == REFUSED_BACKOFF_MAX => {
                         tracing::debug!(replica, error = %e, "the replica refused the session again")
                     }
                     Err(e) => tracing::info!(replica, error = %e, "a session to a replica ended"),
@@ -94,20 +94,21 @@ pub async fn dial(
                 None
             }
         };
-        wait = back_off(wait, lasted);
-        tokio::time::sleep(wait).await;
+
+        delay = next_delay(delay, lasted);
+        tokio::time::sleep(delay).await;
     }
 }
 
 async fn connect(link: &PeerTls, replica: NodeId, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
-    let greeted = async {
+    let handshake = async {
         let stream = TcpStream::connect(address).await?;
         tune(&stream)?;
         let name = link.server_name.clone();
         let stream = TlsStream::from(TlsConnector::from(link.client.clone()).connect(name, stream).await?);
         if peer_node(link, &stream) == Some(replica) { Ok(stream) } else { Err(wrong_peer()) }
     };
-    tokio::time::timeout(slowness::stretched(GREET_MAX), greeted).await?
+    tokio::time::timeout(slowness::stretched(HANDSHAKE_TIMEOUT), handshake).await?
 }
 
 async fn run_session(
@@ -127,11 +128,11 @@ struct PrimaryFrameHandler {
 }
 
 impl PrimaryFrameHandler {
-    fn deliver(&self, arrived: primary::PrimaryInput) -> bool {
-        self.owner_lock.deliver(arrived, owner::PrimaryOwner::handle_input).is_ok()
+    fn deliver(&self, input: primary::PrimaryInput) -> bool {
+        self.owner_lock.deliver(input, owner::PrimaryOwner::handle_input).is_ok()
     }
 
-    fn note_durable_snapshot(&self, is_kept: bool) {
+    fn record_durable_snapshot(&self, is_kept: bool) {
         if let Some(primary) = self.primary.upgrade() {
             primary.note_durable_snapshot(self.session, is_kept);
         }
@@ -153,9 +154,10 @@ impl FrameHandler for PrimaryFrameHandler {
 
     fn frame(&mut self, frame: Frame, payload: Bytes) -> bool {
         if let Frame::DurableSnapshot { is_kept } = frame {
-            self.note_durable_snapshot(is_kept);
+            self.record_durable_snapshot(is_kept);
             return true;
         }
+
         let replica = self.replica;
         let session = self.session;
         self.deliver(match frame {
@@ -172,7 +174,7 @@ impl FrameHandler for PrimaryFrameHandler {
     }
 
     fn closed(&mut self) {
-        self.note_durable_snapshot(false);
+        self.record_durable_snapshot(false);
         // If the role has ended, it has no sessions.
         let replica = self.replica;
         let session = self.session;
@@ -183,17 +185,17 @@ impl FrameHandler for PrimaryFrameHandler {
 /// Passes the primary's frames to this secondary.
 struct SecondaryFrameHandler {
     process: Arc<Process>,
-    /// Of the image, when the session began.
+    /// The size of the image when the session began.
     size_bytes: u64,
-    /// The epoch and the primary of its `Hello`.
-    caller: (u64, Option<NodeId>),
+    /// The epoch and the primary that the session's `Hello` has named.
+    sender: (u64, Option<NodeId>),
     session: u64,
     owner_lock: OwnerLock<secondary::SecondaryOwner>,
 }
 
 impl SecondaryFrameHandler {
-    fn deliver(&self, arrived: secondary::SecondaryInput) -> bool {
-        self.owner_lock.deliver(arrived, secondary::SecondaryOwner::handle_input).is_ok()
+    fn deliver(&self, input: secondary::SecondaryInput) -> bool {
+        self.owner_lock.deliver(input, secondary::SecondaryOwner::handle_input).is_ok()
     }
 }
 
@@ -205,13 +207,14 @@ impl FrameHandler for SecondaryFrameHandler {
     fn frame(&mut self, frame: Frame, payload: Bytes) -> bool {
         let discards_data = match frame {
             Frame::Hello { epoch, active, size_bytes, .. } => {
-                self.caller = (epoch, Some(active));
+                self.sender = (epoch, Some(active));
                 size_bytes < self.size_bytes
             }
             Frame::Begin { torn } => torn,
             _ => false,
         };
-        if discards_data && !self.process.may_be_resynced_by(self.caller) {
+
+        if discards_data && !self.process.may_be_resynced_by(self.sender) {
             return false;
         }
         self.deliver(secondary::SecondaryInput::Frame { session: self.session, frame, payload })
@@ -232,23 +235,25 @@ async fn accept(
 ) -> io::Result<()> {
     tune(&stream)?;
     let link = process.options.link.clone();
-    let greeted = TlsAcceptor::from(link.server.clone()).accept(stream);
-    let stream = TlsStream::from(tokio::time::timeout(slowness::stretched(GREET_MAX), greeted).await??);
+    let handshake = TlsAcceptor::from(link.server.clone()).accept(stream);
+    let stream =
+        TlsStream::from(tokio::time::timeout(slowness::stretched(HANDSHAKE_TIMEOUT), handshake).await??);
     if !peer_node(&link, &stream).is_some_and(|node| process.is_member(node)) {
         return Err(wrong_peer());
     }
-    let shown = stream.get_ref().1.peer_certificates().map(|shown| shown.to_vec());
+
+    let certificates = stream.get_ref().1.peer_certificates().map(|certificates| certificates.to_vec());
     let handler = SecondaryFrameHandler {
         process,
         size_bytes: image.size_bytes(),
-        caller: (0, None),
+        sender: (0, None),
         session: next_session(),
         owner_lock,
     };
-    let life = replica_session::start(stream, image, handler)?;
+    let handle = replica_session::start(stream, image, handler)?;
     tokio::select! {
-        ended = life.ended() => ended,
-        () = link.wait_until_refused(shown.as_deref()) => Err(wrong_peer()),
+        ended = handle.ended() => ended,
+        () = link.wait_until_refused(certificates.as_deref()) => Err(wrong_peer()),
     }
 }
 
@@ -261,6 +266,7 @@ impl Process {
         };
         let Role::Primary { primary, dialling, .. } = role else { return };
         primary.enqueue(PrimaryEvent::Config(configured.record.clone()));
+
         let wanted: BTreeMap<NodeId, SocketAddr> = configured
             .record
             .replicas
@@ -271,6 +277,7 @@ impl Process {
                 Some((*node, SocketAddr::new(*ip, configured.record.port)))
             })
             .collect();
+
         dialling.retain(|node, (address, task)| {
             let keep = wanted.get(node) == Some(address);
             if !keep {
@@ -300,8 +307,8 @@ impl Process {
         state.listening = Some((port, task.abort_handle()));
     }
 
-    pub(super) async fn accept_all(self: Arc<Self>, address: SocketAddr) {
-        let places = Arc::new(tokio::sync::Semaphore::new(SESSIONS_MAX));
+    /// Binds the port. While that fails, the reason is shown in the status.
+    async fn bind_with_retries(&self, address: SocketAddr) -> TcpListener {
         let mut is_logged = false;
         let listener = loop {
             match TcpListener::bind(address).await {
@@ -310,25 +317,34 @@ impl Process {
                     let holder = PortHolder::find(address.port()).map(|holder| holder.to_string());
                     tracing::warn!(%address, error = %e, holder, "can't listen for the active radiator: trying again");
                     let port = address.port();
-                    let why = holder.unwrap_or_else(|| e.to_string());
+                    let reason = holder.unwrap_or_else(|| e.to_string());
                     self.state.lock().blocked_port =
-                        Some(format!("port {port}, over which it is replicated, is not open: {why}"));
+                        Some(format!("port {port}, over which it is replicated, is not open: {reason}"));
                 }
                 Err(_) => {}
             }
-            tokio::time::sleep(LISTEN_AGAIN).await;
+            tokio::time::sleep(LISTEN_RETRY_DELAY).await;
         };
         self.state.lock().blocked_port = None;
+        listener
+    }
+
+    pub(super) async fn accept_all(self: Arc<Self>, address: SocketAddr) {
+        let permits = Arc::new(tokio::sync::Semaphore::new(SESSIONS_MAX));
+        let listener = self.bind_with_retries(address).await;
+
         loop {
-            let Ok(place) = places.clone().acquire_owned().await else { return };
+            let Ok(permit) = permits.clone().acquire_owned().await else { return };
             let stream = match listener.accept().await {
                 Ok((stream, _)) => stream,
                 Err(e) => {
                     tracing::warn!(error = %e, "can't accept a connection");
-                    tokio::time::sleep(LISTEN_AGAIN).await;
+                    tokio::time::sleep(LISTEN_RETRY_DELAY).await;
                     continue;
                 }
             };
+
+            // Only a secondary whose disk has room serves the connection.
             let (owner_lock, image) = {
                 let state = self.state.lock();
                 let RoleState { disk: Some((_, disk)), role: Role::Secondary(secondary), .. } = &*state
@@ -340,12 +356,13 @@ impl Process {
                 }
                 (secondary.owner_lock(), disk.image().clone())
             };
+
             let this = self.clone();
             tokio::spawn(async move {
                 if let Err(e) = accept(this, stream, image, owner_lock).await {
                     tracing::info!(error = %e, "a session of the active radiator ended");
                 }
-                drop(place);
+                drop(permit);
             });
         }
     }
@@ -355,12 +372,12 @@ impl Process {
             && self.state.lock().configured.as_ref().is_some_and(|c| c.record.replicas.contains_key(&node))
     }
 
-    /// A replica that is in sync by its own record is overwritten only by that record's primary. Another one has to wait
-    /// until this radiator has the home's log, which it never gets if the home has run as two halves.
-    fn may_be_resynced_by(&self, caller: (u64, Option<NodeId>)) -> bool {
+    /// A replica that is in sync by its own record is overwritten only by that record's primary. Another one has to
+    /// wait until this radiator has the home's log, which it never gets if the home has run as two halves.
+    fn may_be_resynced_by(&self, sender: (u64, Option<NodeId>)) -> bool {
         let state = self.state.lock();
         let record = state.configured.as_ref().map(|it| &it.record);
-        record.is_some_and(|it| !it.in_sync.contains(&self.options.node) || (it.epoch, it.active) == caller)
+        record.is_some_and(|it| !it.in_sync.contains(&self.options.node) || (it.epoch, it.active) == sender)
     }
 
     pub(super) fn stop_listening(&self) {
@@ -377,11 +394,12 @@ mod tests {
     #[test]
     fn pauses_grow_for_a_replica_that_refuses_and_not_after_a_long_session() {
         let ms = Duration::from_millis;
-        let refused = |waits: usize| (0..waits).fold(BACKOFF.first, |wait, _| back_off(wait, Some(ms(3))));
-        assert_eq!((refused(1), refused(4), refused(30)), (ms(20), ms(160), REFUSED_MAX));
-        let absent = (0..30).fold(BACKOFF.first, |wait, _| back_off(wait, None));
+        let refused =
+            |waits: usize| (0..waits).fold(BACKOFF.first, |delay, _| next_delay(delay, Some(ms(3))));
+        assert_eq!((refused(1), refused(4), refused(30)), (ms(20), ms(160), REFUSED_BACKOFF_MAX));
+        let absent = (0..30).fold(BACKOFF.first, |delay, _| next_delay(delay, None));
         assert_eq!(absent, BACKOFF.max);
-        assert_eq!(back_off(REFUSED_MAX, None), BACKOFF.max, "it may be restarting");
-        assert_eq!(back_off(REFUSED_MAX, Some(BRIEF)), BACKOFF.first);
+        assert_eq!(next_delay(REFUSED_BACKOFF_MAX, None), BACKOFF.max, "it may be restarting");
+        assert_eq!(next_delay(REFUSED_BACKOFF_MAX, Some(SESSION_DURATION_MIN)), BACKOFF.first);
     }
 }

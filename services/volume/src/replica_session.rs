@@ -21,24 +21,26 @@ use thermidor_replication::{EXTENT_BYTES, Frame};
 use tokio::sync::oneshot;
 use tokio_rustls::TlsStream;
 
-/// Longest queue of frames; the protocol's window limits their bytes.
+/// The longest queue of frames; the protocol's window limits their bytes.
 const QUEUE_MAX: usize = 16_384;
-/// Frames with payloads up to this size are written by the thread that sends them, and so much is held back, bytes.
-const AT_ONCE_BYTES: usize = 48 << 10;
-/// How much the writer encrypts at once, bytes: the reader never waits for more.
-const PIECE_BYTES: usize = 64 << 10;
+/// Frames with payloads up to this size are written by the thread that sends them. So much may be held back, too.
+const SMALL_PAYLOAD_BYTES: usize = 48 << 10;
+/// How much the writer encrypts at once. The reader never waits for more.
+const CHUNK_BYTES: usize = 64 << 10;
 const READ_BYTES: usize = 128 << 10;
+
 /// A connection is given up after this time without an acknowledgement from the peer's kernel.
-const DEAD_AFTER: Duration = Duration::from_secs(2);
+const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a replica may take to send an extent that the writer needs.
-const FETCH_MAX: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the writer checks meanwhile whether the session has ended.
-const FETCH_LOOK: Duration = Duration::from_millis(100);
+const FETCH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sets the socket options for a session.
+#[deprecated = "tune=>set_socket_options"]
 pub fn tune(stream: &tokio::net::TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, DEAD_AFTER.as_millis() as u32)?)
+    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, ACK_TIMEOUT.as_millis() as u32)?)
 }
 
 /// Receives the events of a session. Its reader thread calls these functions in this order.
@@ -68,15 +70,16 @@ impl Session {
     }
 
     /// Sends the writes that are held back for their flush.
+    #[deprecated = "hurry=>send_held"]
     pub fn hurry(&self) {
-        self.wire.send_held(self.wire.line.lock());
+        self.wire.send_held(self.wire.queue.lock());
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.wire.line.lock().closing = true;
-        self.wire.more.notify_one();
+        self.wire.queue.lock().closing = true;
+        self.wire.has_work.notify_one();
     }
 }
 
@@ -108,32 +111,34 @@ struct UnsentFrame {
 
 /// The queue of frames to send.
 #[derive(Debug, Default)]
-struct Line {
+struct SendQueue {
     /// Encoded writes that wait for their flush. They come before `frames`, and there are none while the writer has a
     /// frame.
     held: Vec<u8>,
     frames: VecDeque<UnsentFrame>,
-    /// The writer is busy, so new frames are queued.
+    /// Whether the writer is busy, so that new frames are queued.
     busy: bool,
     closing: bool,
     ended: bool,
     end_sender: Option<oneshot::Sender<io::Result<()>>>,
 }
 
+/// The connection, which the session's threads and handles share.
 #[derive(Debug)]
 struct Wire {
     socket: TcpStream,
-    /// If both are needed, `line` is locked first.
+    /// If both are needed, `queue` is locked first.
     tls: Mutex<rustls::Connection>,
-    line: Mutex<Line>,
-    more: Condvar,
+    queue: Mutex<SendQueue>,
+    has_work: Condvar,
     replica: Option<NodeId>,
     copies: QueuedCopies,
     /// The extent that the writer waits for, and its bytes once they have arrived.
     fetched: Mutex<Option<(u64, Option<Bytes>)>>,
-    came: Condvar,
+    fetch_arrived: Condvar,
 }
 
+/// Starts the reader and writer threads of a session.
 pub fn start(
     stream: TlsStream<tokio::net::TcpStream>,
     image: Arc<Image>,
@@ -149,101 +154,108 @@ pub fn start(
             (socket, rustls::Connection::Server(tls))
         }
     };
+
     // No limit is needed: everything put in is sent before more is added.
     tls.set_buffer_limit(None);
     let socket = socket.into_std()?;
     socket.set_nonblocking(false)?;
+
     let (end_sender, ended) = oneshot::channel();
-    let line = Mutex::new(Line { end_sender: Some(end_sender), ..Line::default() });
+    let queue = Mutex::new(SendQueue { end_sender: Some(end_sender), ..SendQueue::default() });
     let wire = Arc::new(Wire {
         socket,
         tls: Mutex::new(tls),
-        line,
-        more: Condvar::new(),
+        queue,
+        has_work: Condvar::new(),
         replica: handler.replica(),
         copies: image.queued_copies().clone(),
         fetched: Mutex::default(),
-        came: Condvar::new(),
+        fetch_arrived: Condvar::new(),
     });
-    let life = SessionHandle { wire: wire.clone(), ended };
+    let handle = SessionHandle { wire: wire.clone(), ended };
+
     let thread = |name: &str| std::thread::Builder::new().name(name.into());
     let writer = wire.clone();
     thread("volume-send").spawn(move || {
-        let done = writer.write_all(&image);
-        writer.end(done);
+        let result = writer.write_all(&image);
+        writer.end(result);
     })?;
     thread("volume-hear").spawn(move || {
         let mut handler = handler;
         if handler.opened(Session { wire: wire.clone() }) {
-            let done = wire.read_all(&mut handler);
-            wire.end(done);
+            let result = wire.read_all(&mut handler);
+            wire.end(result);
         }
         wire.end(Ok(()));
         handler.closed();
     })?;
-    Ok(life)
+    Ok(handle)
 }
 
 impl Wire {
-    fn end(&self, done: io::Result<()>) {
-        let mut line = self.line.lock();
-        line.ended = true;
-        line.held.clear();
-        line.frames.clear();
-        if let Some(end_sender) = line.end_sender.take() {
+    fn end(&self, result: io::Result<()>) {
+        let mut queue = self.queue.lock();
+        queue.ended = true;
+        queue.held.clear();
+        queue.frames.clear();
+        if let Some(end_sender) = queue.end_sender.take() {
             // Fails if nobody waits for the end.
-            end_sender.send(done).ok();
+            end_sender.send(result).ok();
         }
-        drop(line);
-        self.more.notify_one();
+
+        drop(queue);
+        self.has_work.notify_one();
         if let Err(e) = self.socket.shutdown(Shutdown::Both) {
             tracing::trace!(error = %e, "the connection had already ended");
         }
     }
 
     fn send(&self, outgoing: Outgoing) -> bool {
-        let mut line = self.line.lock();
-        if line.ended {
+        let mut queue = self.queue.lock();
+        if queue.ended {
             return false;
         }
-        let is_small = outgoing.payload.len() <= AT_ONCE_BYTES && !is_read_first(&outgoing.frame);
-        if line.busy || !line.frames.is_empty() || !is_small {
-            if line.frames.len() >= QUEUE_MAX {
+
+        let is_small = outgoing.payload.len() <= SMALL_PAYLOAD_BYTES && !is_read_first(&outgoing.frame);
+        if queue.busy || !queue.frames.is_empty() || !is_small {
+            if queue.frames.len() >= QUEUE_MAX {
                 return false;
             }
             let copy = match outgoing.frame {
                 Frame::Copy { offset, .. } => Some(self.copies.queue(offset / EXTENT_BYTES)),
                 _ => None,
             };
-            line.frames.push_back(UnsentFrame { outgoing, copy });
-            self.more.notify_one();
+            queue.frames.push_back(UnsentFrame { outgoing, copy });
+            self.has_work.notify_one();
             return true;
         }
-        if let Err(e) = encode(&outgoing.frame, &mut line.held) {
-            drop(line);
+
+        if let Err(e) = encode(&outgoing.frame, &mut queue.held) {
+            drop(queue);
             self.end(Err(e));
             return false;
         }
-        line.held.extend_from_slice(payload_of(&outgoing.frame, &outgoing.payload));
-        let may_wait = matches!(outgoing.frame, Frame::Op { .. }) && line.held.len() < AT_ONCE_BYTES;
-        may_wait || self.send_held(line)
+        queue.held.extend_from_slice(payload_of(&outgoing.frame, &outgoing.payload));
+        let may_wait = matches!(outgoing.frame, Frame::Op { .. }) && queue.held.len() < SMALL_PAYLOAD_BYTES;
+        may_wait || self.send_held(queue)
     }
 
-    /// Returns false if that ended the session.
-    fn send_held(&self, mut line: MutexGuard<'_, Line>) -> bool {
-        if line.held.is_empty() {
+    /// Sends the writes that are held back. Returns false if that ended the session.
+    fn send_held(&self, mut queue: MutexGuard<'_, SendQueue>) -> bool {
+        if queue.held.is_empty() {
             return true;
         }
-        let sent = self.put(&line.held);
-        line.held.clear();
+
+        let sent = self.put(&queue.held);
+        queue.held.clear();
         match sent {
             Ok(true) => {}
             Ok(false) => {
-                line.busy = true;
-                self.more.notify_one();
+                queue.busy = true;
+                self.has_work.notify_one();
             }
             Err(e) => {
-                drop(line);
+                drop(queue);
                 self.end(Err(e));
                 return false;
             }
@@ -285,41 +297,46 @@ impl Wire {
 
     /// The writer thread: sends frames until the session is closed, and then the rest of the queue.
     fn write_all(&self, image: &Image) -> io::Result<()> {
-        let mut buffer = Vec::with_capacity(PIECE_BYTES + AT_ONCE_BYTES);
+        let mut buffer = Vec::with_capacity(CHUNK_BYTES + SMALL_PAYLOAD_BYTES);
         loop {
             self.drain_all()?;
-            let mut line = self.line.lock();
-            line.busy = self.tls.lock().wants_write();
+
+            let mut queue = self.queue.lock();
+            queue.busy = self.tls.lock().wants_write();
             let next = loop {
-                if line.ended {
+                if queue.ended {
                     return Ok(());
                 }
-                match line.frames.pop_front() {
+                match queue.frames.pop_front() {
                     Some(next) => break Some(next),
-                    None if line.closing => break None,
+                    None if queue.closing => break None,
                     // Part of a frame that another thread wrote is still unsent.
-                    None if line.busy => break None,
-                    None => self.more.wait(&mut line),
+                    None if queue.busy => break None,
+                    None => self.has_work.wait(&mut queue),
                 }
             };
+
             let Some(mut next) = next else {
-                if line.busy {
+                if queue.busy {
                     continue;
                 }
-                self.put(&std::mem::take(&mut line.held))?;
-                drop(line);
+                self.put(&std::mem::take(&mut queue.held))?;
+                drop(queue);
                 self.tls.lock().send_close_notify();
                 return self.drain_all();
             };
-            line.busy = true;
-            buffer.append(&mut line.held);
-            drop(line);
+
+            queue.busy = true;
+            buffer.append(&mut queue.held);
+            drop(queue);
+
+            // Frames that are already queued are encrypted together.
             loop {
                 self.write(next, image, &mut buffer)?;
-                if buffer.len() >= PIECE_BYTES {
+                if buffer.len() >= CHUNK_BYTES {
                     break;
                 }
-                match self.line.lock().frames.pop_front() {
+                match self.queue.lock().frames.pop_front() {
                     Some(another) => next = another,
                     None => break,
                 }
@@ -329,7 +346,7 @@ impl Wire {
         }
     }
 
-    /// Adds a frame to the buffer; large payloads are sent in pieces.
+    /// Adds a frame to the buffer; large payloads are sent in chunks.
     fn write(&self, queued: UnsentFrame, image: &Image, buffer: &mut Vec<u8>) -> io::Result<()> {
         let UnsentFrame { outgoing: Outgoing { mut frame, mut payload }, copy } = queued;
         let to_read = match &mut frame {
@@ -353,16 +370,18 @@ impl Wire {
             payload = Bytes::from(bytes).slice(start..);
             *hole = payload.iter().all(|b| *b == 0);
         }
+
         encode(&frame, buffer)?;
         let payload = payload_of(&frame, &payload);
-        if payload.len() <= AT_ONCE_BYTES {
+        if payload.len() <= SMALL_PAYLOAD_BYTES {
             buffer.extend_from_slice(payload);
             return Ok(());
         }
+
         self.put(buffer)?;
         buffer.clear();
-        for piece in payload.chunks(PIECE_BYTES) {
-            self.put(piece)?;
+        for chunk in payload.chunks(CHUNK_BYTES) {
+            self.put(chunk)?;
             self.drain_all()?;
         }
         Ok(())
@@ -377,13 +396,13 @@ impl Wire {
         image: &Image,
         buffer: &mut Vec<u8>,
     ) -> io::Result<Vec<u8>> {
-        let gathered = image.extent_to_copy(extent)?;
-        if gathered.is_whole() {
-            return Ok(gathered.filled_from(&[]));
+        let readable = image.extent_to_copy(extent)?;
+        if readable.is_whole() {
+            return Ok(readable.filled_from(&[]));
         }
         let theirs = self.fetch(extent, buffer)?;
         image.record_incomplete_copy(extent, replica);
-        Ok(gathered.filled_from(&theirs))
+        Ok(readable.filled_from(&theirs))
     }
 
     /// Fetches an extent as the replica has it, after everything that was sent before.
@@ -393,47 +412,49 @@ impl Wire {
         self.put(buffer)?;
         buffer.clear();
         self.drain_all()?;
+
         let since = Instant::now();
         let mut fetched = self.fetched.lock();
         loop {
             if let Some((_, Some(bytes))) = fetched.take_if(|(_, bytes)| bytes.is_some()) {
                 return Ok(bytes);
             }
-            if since.elapsed() > FETCH_MAX || self.line.lock().ended {
+            if since.elapsed() > FETCH_TIMEOUT || self.queue.lock().ended {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            self.came.wait_for(&mut fetched, FETCH_LOOK);
+            self.fetch_arrived.wait_for(&mut fetched, FETCH_POLL_INTERVAL);
         }
     }
 
-    /// Takes the extent that the writer waits for.
-    fn is_fetched(&self, frame: &Frame, payload: &Bytes) -> bool {
+    /// Hands the writer the extent that it waits for. Returns false for any other frame.
+    fn deliver_fetched(&self, frame: &Frame, payload: &Bytes) -> bool {
         let Frame::Extent { extent, .. } = frame else { return false };
         match &mut *self.fetched.lock() {
             Some((awaited, bytes @ None)) if awaited == extent => *bytes = Some(payload.clone()),
             _ => return false,
         }
-        self.came.notify_one();
+        self.fetch_arrived.notify_one();
         true
     }
 
     fn read_all(&self, handler: &mut impl FrameHandler) -> io::Result<()> {
         let mut raw = vec![0; READ_BYTES];
         let mut received = BytesMut::with_capacity(READ_BYTES);
-        let mut fresh: &[u8] = &[];
+        let mut encrypted: &[u8] = &[];
         loop {
             // The handshake may already have received some data.
-            let closed = self.decrypt(&mut fresh, &mut received)?;
-            if fresh.is_empty() {
+            let closed = self.decrypt(&mut encrypted, &mut received)?;
+            if encrypted.is_empty() {
                 while let Some((frame, payload)) = decode(&mut received)? {
                     // An idle session would keep the room for its largest frames.
                     if matches!(frame, Frame::Ping) && received.is_empty() {
                         received = BytesMut::new();
                     }
-                    if !self.is_fetched(&frame, &payload) && !handler.frame(frame, payload) {
+                    if !self.deliver_fetched(&frame, &payload) && !handler.frame(frame, payload) {
                         return Ok(());
                     }
                 }
+
                 let length = if closed { 0 } else { self.read(&mut raw)? };
                 if length == 0 {
                     return if received.is_empty() {
@@ -442,7 +463,7 @@ impl Wire {
                         Err(io::ErrorKind::UnexpectedEof.into())
                     };
                 }
-                fresh = &raw[..length];
+                encrypted = &raw[..length];
             }
         }
     }
@@ -456,28 +477,30 @@ impl Wire {
         }
     }
 
-    /// Decrypts some of `fresh`. Returns whether the peer has closed the session.
-    fn decrypt(&self, fresh: &mut &[u8], received: &mut BytesMut) -> io::Result<bool> {
+    /// Decrypts some of `encrypted`. Returns whether the peer has closed the session.
+    fn decrypt(&self, encrypted: &mut &[u8], received: &mut BytesMut) -> io::Result<bool> {
         let mut tls = self.tls.lock();
-        if !fresh.is_empty() {
-            tls.read_tls(fresh)?;
+        if !encrypted.is_empty() {
+            tls.read_tls(encrypted)?;
         }
+
         let state = tls.process_new_packets().map_err(io::Error::other)?;
-        let mut left = state.plaintext_bytes_to_read();
-        while left > 0 {
+        let mut remaining = state.plaintext_bytes_to_read();
+        while remaining > 0 {
             let mut reader = tls.reader();
             let bytes = reader.fill_buf()?;
             received.extend_from_slice(bytes);
             let taken = bytes.len();
-            left = left.saturating_sub(taken);
+            remaining = remaining.saturating_sub(taken);
             reader.consume(taken);
         }
-        let answers = tls.wants_write();
+
+        let wants_write = tls.wants_write();
         drop(tls);
-        if answers {
-            let mut line = self.line.lock();
-            line.busy = true;
-            self.more.notify_one();
+        if wants_write {
+            let mut queue = self.queue.lock();
+            queue.busy = true;
+            self.has_work.notify_one();
         }
         Ok(state.peer_has_closed())
     }
@@ -502,8 +525,8 @@ impl Write for NonBlockingWriter<'_> {
     }
 
     /// Otherwise each record of 16 KiB would be a system call.
-    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        Ok(sendmsg(self.0, pieces, &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        Ok(sendmsg(self.0, slices, &mut SendAncillaryBuffer::default(), SEND_FLAGS)?)
     }
 
     fn flush(&mut self) -> io::Result<()> {

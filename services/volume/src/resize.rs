@@ -17,15 +17,16 @@ use thermidor_host::error_chain::chain;
 use thermidor_host::threads::blocking;
 use thermidor_replication::PrimaryEvent;
 
-/// Pause before a failed attempt is repeated.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The delay before a failed attempt is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long enlarging the image may take.
-const LENGTHEN_MAX: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(5);
+const LENGTHEN_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// A smaller difference between file system and device is ignored: ext4 leaves out a last group that is too small.
-const REST_BYTES: u64 = 1 << 20;
+const SLACK_BYTES: u64 = 1 << 20;
 const SECTOR_BYTES: u64 = 512;
-/// Position and length of ext4's superblock, bytes.
+/// The offset and length of ext4's superblock, in bytes.
 const SUPERBLOCK: (u64, usize) = (1024, 1024);
 
 /// Why an image cannot grow.
@@ -38,7 +39,7 @@ pub enum ImageResizeError {
     )]
     NoRoom {
         needed_bytes: u64,
-        /// Free space, bytes.
+        /// Free space, in bytes.
         free_bytes: u64,
     },
     /// Its activity log and dirty-extent map would not fit.
@@ -50,14 +51,14 @@ pub enum ImageResizeError {
 
 /// Why an attached device has not grown.
 #[derive(Debug, thiserror::Error)]
-enum Unfinished {
+enum GrowError {
     #[error(transparent)]
     Image(#[from] ImageResizeError),
     #[error("can't notify the kernel that the device has grown")]
-    Told(#[source] io::Error),
+    Notify(#[source] io::Error),
     #[error(transparent)]
     Device(#[from] DeviceError),
-    #[error("enlarging the image took longer than {} s", LENGTHEN_MAX.as_secs())]
+    #[error("enlarging the image took longer than {} s", LENGTHEN_TIMEOUT.as_secs())]
     Slow,
     #[error("the device no longer accepts requests")]
     Failed(#[from] Fault),
@@ -67,7 +68,7 @@ enum Unfinished {
     Withheld,
 }
 
-impl Unfinished {
+impl GrowError {
     fn of_the_file_system(error: DeviceError) -> Self {
         match error {
             DeviceError::Tool { words, .. } if words.contains("Permission denied") => Self::Withheld,
@@ -78,22 +79,23 @@ impl Unfinished {
 
 impl Grower {
     /// Grows image, device and file system to `wanted_bytes`. Blocks.
-    fn grow(&self, disk: &Disk, wanted_bytes: u64) -> Result<(), Unfinished> {
+    fn grow(&self, disk: &Disk, wanted_bytes: u64) -> Result<(), GrowError> {
         self.lengthen_image(disk, wanted_bytes)?;
         let size_bytes = disk.image().size_bytes();
         self.lengthen_loops(size_bytes)?;
+
         let mut superblock = [0; SUPERBLOCK.1];
         self.primary.read(&mut superblock, SUPERBLOCK.0)?;
-        if file_system_bytes(&superblock) + REST_BYTES <= size_bytes {
+        if file_system_bytes(&superblock) + SLACK_BYTES <= size_bytes {
             for device in self.loops()? {
-                tool("resize2fs", [device.as_os_str()]).map_err(Unfinished::of_the_file_system)?;
+                tool("resize2fs", [device.as_os_str()]).map_err(GrowError::of_the_file_system)?;
             }
         }
         Ok(())
     }
 
     /// Grows the image through the state machine, so that the secondaries follow.
-    fn lengthen_image(&self, disk: &Disk, wanted_bytes: u64) -> Result<(), Unfinished> {
+    fn lengthen_image(&self, disk: &Disk, wanted_bytes: u64) -> Result<(), GrowError> {
         let image = disk.image();
         if image.size_bytes() >= wanted_bytes {
             return Ok(());
@@ -102,41 +104,45 @@ impl Grower {
         if !self.primary.serves_after_pause() {
             return Err(Fault::Failed.into());
         }
+
         self.primary.enqueue(PrimaryEvent::Grow { size_bytes: wanted_bytes });
         let since = Instant::now();
         while image.size_bytes() < wanted_bytes {
             if !self.primary.serves_after_pause() {
                 return Err(Fault::Failed.into());
             }
-            if self.primary.since_last_pause(since.elapsed()) > LENGTHEN_MAX {
-                return Err(Unfinished::Slow);
+            if self.primary.since_last_pause(since.elapsed()) > LENGTHEN_TIMEOUT {
+                return Err(GrowError::Slow);
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
     fn loops(&self) -> Result<Vec<PathBuf>, DeviceError> {
-        let exported = self.places.exported();
+        let exported = self.paths.exported();
         loops_of(&exported).map_err(step("listing loop devices", &exported))
     }
 
-    fn lengthen_loops(&self, size_bytes: u64) -> Result<(), Unfinished> {
-        let exported = self.places.exported();
+    fn lengthen_loops(&self, size_bytes: u64) -> Result<(), GrowError> {
+        let exported = self.paths.exported();
         let whole_bytes = size_bytes - size_bytes % SECTOR_BYTES;
-        let short = |device: &PathBuf| {
+        let is_too_short = |device: &PathBuf| {
             capacity(device).map(|bytes| bytes < whole_bytes).map_err(step("reading the size", device))
         };
+
         for device in self.loops()? {
-            if !short(&device)? {
+            if !is_too_short(&device)? {
                 continue;
             }
-            fuse_export::resized(&self.notifier).map_err(Unfinished::Told)?;
+
+            fuse_export::resized(&self.notifier).map_err(GrowError::Notify)?;
             // The loop device takes the size that the kernel has read last.
-            let seen = std::fs::metadata(&exported).map_err(step("looking at the export", &exported))?.len();
+            let export_bytes =
+                std::fs::metadata(&exported).map_err(step("looking at the export", &exported))?.len();
             tool("losetup", [OsStr::new("-c"), device.as_os_str()])?;
-            if seen < size_bytes || short(&device)? {
-                let source = io::Error::other(format!("it has {seen} of {size_bytes} bytes"));
+            if export_bytes < size_bytes || is_too_short(&device)? {
+                let source = io::Error::other(format!("it has {export_bytes} of {size_bytes} bytes"));
                 return Err(step("lengthening", &device)(source).into());
             }
         }
@@ -144,7 +150,7 @@ impl Grower {
     }
 }
 
-/// Size of a loop device, bytes.
+/// The size of a loop device, in bytes.
 fn capacity(device: &Path) -> io::Result<u64> {
     let name = device.file_name().unwrap_or_default();
     let sectors = std::fs::read_to_string(Path::new("/sys/class/block").join(name).join("size"))?;
@@ -152,16 +158,16 @@ fn capacity(device: &Path) -> io::Result<u64> {
     Ok(sectors * SECTOR_BYTES)
 }
 
-/// Size of an ext4 file system, from its superblock, bytes.
+/// The size of an ext4 file system, from its superblock, in bytes.
 fn file_system_bytes(superblock: &[u8; SUPERBLOCK.1]) -> u64 {
     let word = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|i| superblock[at + i]));
-    let wide = word(0x60) & 0x80 != 0;
-    let high = if wide { u64::from(word(0x150)) } else { 0 };
+    let is_64_bit = word(0x60) & 0x80 != 0;
+    let high = if is_64_bit { u64::from(word(0x150)) } else { 0 };
     // A block has between 1 KiB and 64 KiB.
     (high << 32 | u64::from(word(0x4))) << (10 + word(0x18).min(6))
 }
 
-struct Growing {
+struct PendingGrowth {
     epoch: u64,
     wanted_bytes: u64,
     disk: Arc<Disk>,
@@ -177,7 +183,8 @@ impl Process {
         }
     }
 
-    fn growing(&self, done: Option<(u64, u64)>) -> Option<Growing> {
+    /// Returns what is needed to grow the attached device, unless `done` already has its epoch and wanted size.
+    fn pending_growth(&self, done: Option<(u64, u64)>) -> Option<PendingGrowth> {
         let state = self.state.lock();
         let wanted_bytes = state.configured.as_ref()?.record.size_bytes;
         let (_, disk) = state.disk.as_ref()?;
@@ -185,7 +192,7 @@ impl Process {
         if done == Some((*epoch, wanted_bytes)) {
             return None;
         }
-        Some(Growing { epoch: *epoch, wanted_bytes, disk: disk.clone(), grower: attached.grower()? })
+        Some(PendingGrowth { epoch: *epoch, wanted_bytes, disk: disk.clone(), grower: attached.grower()? })
     }
 
     /// Grows an attached device to the volume's size, once per attachment and size. Nothing is attached or detached
@@ -194,23 +201,27 @@ impl Process {
         let mut done = None;
         let mut changes = self.changes.subscribe();
         loop {
-            while self.growing(done).is_none() {
+            while self.pending_growth(done).is_none() {
                 next_change(&mut changes).await;
             }
+
             let step = self.steps.lock().await;
-            let Some(Growing { epoch, wanted_bytes, disk, grower }) = self.growing(done) else { continue };
+            let Some(PendingGrowth { epoch, wanted_bytes, disk, grower }) = self.pending_growth(done) else {
+                continue;
+            };
             let grown = blocking(move || grower.grow(&disk, wanted_bytes)).await;
             drop(step);
-            let words = grown.as_ref().err().map(|e| chain(e));
-            let known = std::mem::replace(&mut *self.not_grown.lock(), words.clone());
-            let Some(words) = words else {
+
+            let message = grown.as_ref().err().map(|e| chain(e));
+            let previous = std::mem::replace(&mut *self.not_grown.lock(), message.clone());
+            let Some(message) = message else {
                 done = Some((epoch, wanted_bytes));
                 continue;
             };
-            if known.as_ref() != Some(&words) {
-                tracing::warn!(error = words, "can't grow the volume: trying again");
+            if previous.as_ref() != Some(&message) {
+                tracing::warn!(error = message, "can't grow the volume: trying again");
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -232,7 +243,7 @@ mod tests {
 
     #[test]
     fn the_error_for_a_lack_of_space_has_both_sizes() {
-        let none = ImageResizeError::NoRoom { needed_bytes: 40 << 20, free_bytes: 3 << 20 };
-        assert!(none.to_string().contains("needs 40 MiB to grow and this disk has 3 MiB left"), "{none}");
+        let error = ImageResizeError::NoRoom { needed_bytes: 40 << 20, free_bytes: 3 << 20 };
+        assert!(error.to_string().contains("needs 40 MiB to grow and this disk has 3 MiB left"), "{error}");
     }
 }

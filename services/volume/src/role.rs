@@ -33,18 +33,19 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 /// How often to check whether the other members have connected.
-const CONNECTED_POLL: Duration = Duration::from_millis(5);
+const CONNECTED_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How often a full disk is checked for space.
-const ROOM_LOOK: Duration = Duration::from_secs(1);
+const SPACE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The current role.
 #[derive(Default)]
 pub(super) enum Role {
-    /// No role, and why.
+    /// The process has not received its configuration, or is between two roles.
     #[default]
     Unconfigured,
+    /// The replica has no role, for this reason.
     Idle(String),
-    /// Its disk is full, or its image is being reopened now that there is room.
+    /// The disk is full, or the image is being reopened now that there is room.
     Full,
     /// The device of this epoch is being removed.
     Ending(u64),
@@ -79,9 +80,10 @@ impl RoleState {
 /// Cuts a device off: every request fails from then on, with this reason.
 type CutOffHandle = Box<dyn Fn(&str) + Send + Sync>;
 
+/// The state of a volume process, which all of its tasks share.
 pub(super) struct Process {
     pub(super) options: VolumeOptions,
-    pub(super) places: VolumePaths,
+    pub(super) paths: VolumePaths,
     pub(super) changes: Changes,
     pub(super) state: Watched<RoleState>,
     /// Held while the role changes.
@@ -103,11 +105,11 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(options: VolumeOptions, places: VolumePaths) -> Self {
+    pub(super) fn new(options: VolumeOptions, paths: VolumePaths) -> Self {
         let changes = Changes::default();
         Self {
             options,
-            places,
+            paths,
             state: Watched::new(&changes),
             steps: tokio::sync::Mutex::new(()),
             cut_off_handle: Mutex::new(None),
@@ -123,9 +125,9 @@ impl Process {
         }
     }
 
-    pub(super) fn cut(&self, why: &str) {
+    pub(super) fn cut(&self, reason: &str) {
         if let Some(cut) = &*self.cut_off_handle.lock() {
-            cut(why);
+            cut(reason);
         }
     }
 
@@ -138,13 +140,15 @@ impl Process {
             if open.is_none() || open != new.record.replicas.get(&self.options.node).copied() {
                 return false;
             }
-            // The daemon's tasks send records beside one another.
+
+            // The daemon's tasks send records concurrently, so an older one may arrive later.
             let age = |record: &Volume| (record.epoch, record.set_version);
             if state.configured.as_ref().is_some_and(|known| age(&new.record) < age(&known.record)) {
                 return true;
             }
             state.configured = Some(new.clone());
         }
+
         self.listen(new.record.port);
         self.apply_record();
         true
@@ -159,16 +163,18 @@ impl Process {
         if self.reconfigure(&new) {
             return Ok(());
         }
+
         let create = new.create;
         let port = new.record.port;
-        let held = {
+        let has_image = {
             let mut state = self.state.lock();
             state.configured = Some(new);
             state.disk.is_some()
         };
-        if held {
+        if has_image {
             self.close_with_reason("the home replaced the replica on this radiator".into()).await;
         }
+
         self.listen(port);
         self.open(id, create).await?;
         self.apply_record();
@@ -178,12 +184,13 @@ impl Process {
     /// Opens the image, or creates it if allowed, and follows the primary.
     pub(super) async fn open(self: &Arc<Self>, id: ReplicaId, create: bool) -> Result<(), Refused> {
         let name = self.options.name.clone();
-        let path = self.places.image();
+        let path = self.paths.image();
         let size = self.state.lock().configured.as_ref().map_or(0, |c| c.record.size_bytes);
         let opened = blocking(move || open_image(&path, &name, id, size, create)).await;
+
         let is_marked = matches!(opened, Err(super::image::ImageError::Failed(_)));
         let started = opened.map_err(|e| chain(&e)).and_then(|image| {
-            Disk::start(Arc::new(image), self.places.progress())
+            Disk::start(Arc::new(image), self.paths.progress())
                 .map_err(|e| format!("can't start the disk threads: {e}"))
         });
         match started {
@@ -192,12 +199,12 @@ impl Process {
                 self.become_secondary();
                 Ok(())
             }
-            Err(words) => {
-                self.state.lock().role = Role::Idle(words.clone());
+            Err(message) => {
+                self.state.lock().role = Role::Idle(message.clone());
                 if is_marked {
-                    self.check_unasked();
+                    self.check_automatically();
                 }
-                Err(Refused::NoImage(words))
+                Err(Refused::NoImage(message))
             }
         }
     }
@@ -209,15 +216,19 @@ impl Process {
             state.role = Role::Full;
             return;
         }
+
         let header = disk.image().header();
         // A disk that refused a write may also have refused the header that records the failure. And a flush may
         // succeed after the kernel has dropped the data.
-        let given_up = match disk.error_text() {
-            words if !words.is_empty() => Some(words),
-            _ => header.image.failed.then_some(header.words),
+        let disk_error = disk.error_text();
+        let given_up = if disk_error.is_empty() {
+            header.image.failed.then_some(header.words)
+        } else {
+            Some(disk_error)
         };
-        state.role = if let Some(words) = given_up {
-            Role::Idle(format!("the image is marked as failed: {words}"))
+
+        state.role = if let Some(message) = given_up {
+            Role::Idle(format!("the image is marked as failed: {message}"))
         } else {
             match SecondaryHandle::start(disk.clone(), self.limits(), self.changes.clone()) {
                 Ok(secondary) => Role::Secondary(secondary),
@@ -235,12 +246,12 @@ impl Process {
     }
 
     /// Ends the role and closes the image.
-    pub(super) async fn close_with_reason(self: &Arc<Self>, words: String) {
-        self.end_role(Some(&words)).await;
-        self.close_image(Role::Idle(words)).await;
+    pub(super) async fn close_with_reason(self: &Arc<Self>, message: String) {
+        self.end_role(Some(&message)).await;
+        self.close_image(Role::Idle(message)).await;
     }
 
-    /// The former role must have ended.
+    /// Closes the image and takes the role `next`. The former role must have ended.
     async fn close_image(self: &Arc<Self>, next: Role) {
         // Mounted snapshots use the image that is being closed.
         let _no_snapshot = self.unmount_snapshots(|_| true).await;
@@ -249,12 +260,12 @@ impl Process {
             state.role = next;
             state.disk.take()
         };
-        // Its threads end only after a disk that hangs has answered them.
+        // The disk's threads end only after a disk that hangs has answered them.
         blocking(move || drop(disk)).await;
     }
 
     /// Ends the role; an attached device is removed by force.
-    pub(super) async fn end_role(self: &Arc<Self>, why: Option<&str>) {
+    pub(super) async fn end_role(self: &Arc<Self>, reason: Option<&str>) {
         let role = {
             let mut state = self.state.lock();
             let next = match &state.role {
@@ -263,23 +274,26 @@ impl Process {
             };
             std::mem::replace(&mut state.role, next)
         };
-        let why = why.unwrap_or("the volume process is ending").to_string();
+        let reason = reason.unwrap_or("the volume process is ending").to_string();
         *self.cut_off_handle.lock() = None;
         self.trimming.stop();
+
         match role {
             Role::Secondary(secondary) => blocking(move || secondary.stop()).await,
             Role::Primary { primary, attached, dialling, .. } => {
                 blocking(move || {
                     if let Some(mut attached) = attached
-                        && let Err(e) = attached.force_remove(&why)
+                        && let Err(e) = attached.force_remove(&reason)
                     {
                         tracing::error!(error = %chain(&e), "can't remove the device completely");
                     }
-                    primary.fence(why);
+                    primary.fence(reason);
                     primary.stop();
                 })
                 .await;
-                dialling.into_values().for_each(|(_, task)| task.abort());
+                for (_, task) in dialling.into_values() {
+                    task.abort();
+                }
             }
             Role::Idle(_) | Role::Full | Role::Ending(_) | Role::Unconfigured => {}
         }
@@ -296,10 +310,11 @@ impl Process {
             }
         };
         let Some(id) = id else { return Ok(()) };
+
         tracing::info!("the disk has free space again: reopening the image");
         self.end_role(Some(FULL)).await;
         self.close_image(Role::Full).await;
-        let path = self.places.image();
+        let path = self.paths.image();
         blocking(move || finish_writes(&path)).await;
         self.open(id, false).await
     }
@@ -311,7 +326,7 @@ impl Process {
             while !self.state.lock().disk.as_ref().is_some_and(|(_, disk)| disk.is_full()) {
                 next_change(&mut changes).await;
             }
-            tokio::time::sleep(ROOM_LOOK).await;
+            tokio::time::sleep(SPACE_POLL_INTERVAL).await;
             let _step = self.steps.lock().await;
             if let Err(e) = self.reopen_if_space().await {
                 tracing::error!(error = %e, "can't reopen the image");
@@ -319,8 +334,10 @@ impl Process {
         }
     }
 
+    /// Becomes the primary of this epoch, and returns the mountpoint. The caller must hold `steps`.
     pub(super) async fn attach(self: &Arc<Self>, epoch: u64, service_epoch: u64) -> Result<PathBuf, Refused> {
         self.reopen_if_space().await?;
+
         let (record, disk) = {
             let state = self.state.lock();
             let Some(configured) = &state.configured else {
@@ -330,41 +347,44 @@ impl Process {
                 Role::Primary { epoch: served, attached: Some(attached), .. }
                     if *served == epoch && !attached.is_gone() =>
                 {
-                    return Ok(self.places.mount());
+                    return Ok(self.paths.mount());
                 }
                 Role::Primary { epoch: served, .. } => {
                     return Err(Refused::Failed(format!(
                         "it is still attached in epoch {served}: detach it first"
                     )));
                 }
-                Role::Idle(words) => return Err(Refused::NoImage(words.clone())),
+                Role::Idle(message) => return Err(Refused::NoImage(message.clone())),
                 Role::Full => return Err(Refused::NoImage(FULL.into())),
                 Role::Secondary(_) | Role::Ending(_) | Role::Unconfigured => {}
             }
+
             let record = configured.record.clone();
             if record.epoch != epoch || record.active != Some(self.options.node) {
-                let words = format!(
+                let message = format!(
                     "this radiator is not active in epoch {epoch}: the record has epoch {}",
                     record.epoch
                 );
-                return Err(Refused::NotActive(words));
+                return Err(Refused::NotActive(message));
             }
             let Some((_, disk)) = &state.disk else {
                 return Err(Refused::NoImage("the image is missing".into()));
             };
             (record, disk.clone())
         };
-        let right = self.held_lease(&record.service, service_epoch)?;
+
+        let lease = self.held_lease(&record.service, service_epoch)?;
         let run_dir = &self.options.run_dir;
-        let lock = VolumeLock::take(run_dir, &right.service, service_epoch, self.options.name.as_str())
+        let lock = VolumeLock::take(run_dir, &lease.service, service_epoch, self.options.name.as_str())
             .map_err(|e| Refused::Failed(format!("can't write in {}: {e}", run_dir.display())))?;
+
         self.end_role(None).await;
         self.lengthen(&disk, record.size_bytes).await;
-        let setting = PrimarySettings {
+        let settings = PrimarySettings {
             node: self.options.node,
             volume: self.options.name.clone(),
             record,
-            right,
+            lease,
             lock,
             propose: self.options.propose.clone(),
             limits: self.limits(),
@@ -372,7 +392,8 @@ impl Process {
             runtime: tokio::runtime::Handle::current(),
             changes: self.changes.clone(),
         };
-        let attached = self.become_primary(disk, setting).await;
+
+        let attached = self.become_primary(disk, settings).await;
         if attached.is_err() {
             self.end_role(Some("can't attach the device")).await;
             self.become_secondary();
@@ -385,26 +406,28 @@ impl Process {
         service: &thermidor_model::ServiceName,
         epoch: u64,
     ) -> Result<HeldLease, Refused> {
-        let none = || Refused::NoLease { service: service.to_string(), epoch };
-        let page = LeasePage::open(&self.options.lease_page).map_err(|_| none())?;
-        let right = HeldLease { page, service: service.to_string(), epoch };
-        if right.holds() { Ok(right) } else { Err(none()) }
+        let no_lease = || Refused::NoLease { service: service.to_string(), epoch };
+        let page = LeasePage::open(&self.options.lease_page).map_err(|_| no_lease())?;
+        let lease = HeldLease { page, service: service.to_string(), epoch };
+        if lease.holds() { Ok(lease) } else { Err(no_lease()) }
     }
 
     pub(super) async fn become_primary(
         self: &Arc<Self>,
         disk: Arc<Disk>,
-        setting: PrimarySettings,
+        settings: PrimarySettings,
     ) -> Result<PathBuf, Refused> {
-        let (epoch, service_epoch) = (setting.record.epoch, setting.right.epoch);
-        let service = setting.record.service.to_string();
-        let primary = Primary::start(disk.clone(), setting)
+        let epoch = settings.record.epoch;
+        let service_epoch = settings.lease.epoch;
+        let service = settings.record.service.to_string();
+        let primary = Primary::start(disk.clone(), settings)
             .map_err(|e| Refused::Failed(format!("can't start the volume's main thread: {e}")))?
-            .map_err(|cannot| match cannot {
+            .map_err(|refusal| match refusal {
                 CannotServe::EpochUsed { epoch, .. } => Refused::SpentEpoch { epoch },
                 other => Refused::NotActive(other.to_string()),
             })?;
         let primary = Arc::new(primary);
+
         {
             let mut state = self.state.lock();
             state.fenced = None;
@@ -413,12 +436,14 @@ impl Process {
             state.role = Role::Primary { primary: primary.clone(), epoch, attached: None, dialling };
         }
         let fenced = primary.clone();
-        *self.cut_off_handle.lock() = Some(Box::new(move |why| fenced.fence(why.to_string())));
+        *self.cut_off_handle.lock() = Some(Box::new(move |reason| fenced.fence(reason.to_string())));
         self.apply_record();
         self.wait_for_in_sync_members(&primary).await?;
+
+        // The device is exported, repaired if necessary, and mounted.
         let attachment = Attachment {
             volume: self.options.name.clone(),
-            places: self.places.clone(),
+            paths: self.paths.clone(),
             lease_page: self.options.lease_page.clone(),
             service,
             service_epoch,
@@ -434,16 +459,18 @@ impl Process {
             AttachedDevice::make(primary.clone(), &attachment, || repair.run())
         });
         let (attached, damage) = made.await.map_err(|e| Refused::Failed(chain(&e)))?;
+
         *self.cut_off_handle.lock() = Some(Box::new(attached.cut_off_handle()));
         if let Err(e) = blocking(move || disk.image().update(|h| h.formatted = true)).await {
             tracing::error!(error = %e, "can't write the header of the image");
         }
+
         let mut state = self.state.lock();
         self.repair.lock().damage = damage;
-        if let Role::Primary { attached: place, .. } = &mut state.role {
-            *place = Some(attached);
+        if let Role::Primary { attached: slot, .. } = &mut state.role {
+            *slot = Some(attached);
         }
-        Ok(self.places.mount())
+        Ok(self.paths.mount())
     }
 
     /// Waits until the local image is known to have everything that the in-sync replicas have. If its disk was reset to
@@ -452,8 +479,8 @@ impl Process {
         let mut is_logged = false;
         loop {
             let view = primary.view();
-            if let Some(why) = view.fenced {
-                return Err(Refused::Failed(why));
+            if let Some(reason) = view.fenced {
+                return Err(Refused::Failed(reason));
             }
             if !view.in_doubt {
                 return Ok(());
@@ -461,7 +488,7 @@ impl Process {
             if !std::mem::replace(&mut is_logged, true) {
                 tracing::info!("waiting for the other in-sync replicas: they may have later writes");
             }
-            tokio::time::sleep(slowness::stretched_less(CONNECTED_POLL)).await;
+            tokio::time::sleep(slowness::stretched_less(CONNECTED_POLL_INTERVAL)).await;
         }
     }
 
@@ -471,23 +498,25 @@ impl Process {
             _ => return Ok(()),
         };
         self.trimming.stop();
+
         let mut outcome = Ok(());
         if let Some(mut attached) = taken {
-            let (back, done) = blocking(move || {
-                let done =
+            let (device, result) = blocking(move || {
+                let result =
                     if force { attached.force_remove("it was detached by force") } else { attached.detach() };
-                (attached, done)
+                (attached, result)
             })
             .await;
-            outcome = done.map_err(|e| Refused::Failed(chain(&e)));
-            if !back.is_gone() {
+            outcome = result.map_err(|e| Refused::Failed(chain(&e)));
+            if !device.is_gone() {
                 // The kernel refused because the volume is in use; it stays attached.
                 if let Role::Primary { attached, .. } = &mut self.state.lock().role {
-                    *attached = Some(back);
+                    *attached = Some(device);
                 }
                 return outcome;
             }
         }
+
         self.end_role(Some("it was detached")).await;
         self.become_secondary();
         outcome
@@ -497,20 +526,21 @@ impl Process {
     pub(super) async fn remove_cut_off_device(self: Arc<Self>) {
         let mut changes = self.changes.subscribe();
         loop {
-            let why = match &self.state.lock().role {
+            let reason = match &self.state.lock().role {
                 Role::Primary { primary, .. } => primary.view().fenced,
                 _ => None,
             };
-            let Some(why) = why else {
+            let Some(reason) = reason else {
                 next_change(&mut changes).await;
                 continue;
             };
-            self.cut(&why);
+
+            self.cut(&reason);
             let _step = self.steps.lock().await;
-            let still = matches!(&self.state.lock().role, Role::Primary { primary, .. } if primary.view().fenced.is_some());
-            if still {
-                self.end_role(Some(&why)).await;
-                self.state.lock().fenced = Some(why);
+            let is_still_fenced = matches!(&self.state.lock().role, Role::Primary { primary, .. } if primary.view().fenced.is_some());
+            if is_still_fenced {
+                self.end_role(Some(&reason)).await;
+                self.state.lock().fenced = Some(reason);
                 self.become_secondary();
             }
         }

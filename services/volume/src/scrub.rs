@@ -14,8 +14,8 @@ use thermidor_model::scrub::ScrubRecord;
 use thermidor_replication::{FetchedExtent, PrimaryEvent};
 
 /// How long a requested comparison may take to start.
-const BEGIN_MAX: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(20);
+const START_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl PrimaryOwner {
     /// Continues the search from this record.
@@ -47,26 +47,28 @@ impl Process {
             Role::Primary { primary, .. } => primary.clone(),
             _ => return Err(Refused::NotActive("the volume is not attached on this radiator".into())),
         };
-        let begun = |view: &super::primary::PrimaryView| {
+
+        let current_pass = |view: &super::primary::PrimaryView| {
             view.scrub.as_ref().map_or((0, false), |e| (e.pass, e.running && e.asked))
         };
-        let (before, goes_on) = begun(&primary.view());
-        if goes_on {
+        let (before, is_running) = current_pass(&primary.view());
+        if is_running {
             return Ok(before);
         }
+
         let queue = primary.clone();
         blocking(move || queue.enqueue(PrimaryEvent::Check)).await;
         let since = tokio::time::Instant::now();
-        while since.elapsed() < BEGIN_MAX {
+        while since.elapsed() < START_TIMEOUT {
             let view = primary.view();
-            let (pass, _) = begun(&view);
+            let (pass, _) = current_pass(&view);
             if pass > before {
                 return Ok(pass);
             }
-            if let Some(why) = view.fenced {
-                return Err(Refused::Failed(why));
+            if let Some(reason) = view.fenced {
+                return Err(Refused::Failed(reason));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(Refused::Failed("the comparison of the replicas did not start in time".into()))
     }

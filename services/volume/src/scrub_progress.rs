@@ -5,7 +5,7 @@ use std::path::Path;
 use thermidor_host::durable_file::write_volatile;
 use thermidor_model::scrub::ScrubRecord;
 
-/// Version of the stored progress, which is a pair of version and record.
+/// The version of the stored progress, which is a pair of version and record.
 const VERSION: u32 = 1;
 
 /// Stores the progress. If that fails, the next primary starts further back.
@@ -27,6 +27,7 @@ pub fn load(path: &Path) -> ScrubRecord {
         }
         Ok(serde_json::from_value(record)?)
     });
+
     match read {
         Ok(record) => record,
         Err(e) => {
@@ -50,6 +51,7 @@ mod tests {
         let record = ScrubRecord { pass: 4, running: true, next: 17, ..ScrubRecord::default() };
         save(&path, &record);
         assert_eq!(load(&path), record);
+
         for nonsense in ["", "{}", "[2,{}]"] {
             std::fs::write(&path, nonsense).unwrap();
             assert_eq!(load(&path), ScrubRecord::default(), "{nonsense}");

@@ -21,15 +21,15 @@ use thermidor_replication::{
 };
 
 /// How long the state machine may take to become idle when its role ends.
-const REST_MAX: Duration = Duration::from_secs(10);
-/// How often that is checked.
-const REST_LOOK: Duration = Duration::from_millis(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often an ending role checks whether its state machine is idle.
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Everything that is passed to the owner.
 pub enum SecondaryInput {
     /// A session of the primary was accepted; its first frame will be a `Hello`.
     Accepted {
-        /// Never used before.
+        /// A session number that was never used before.
         session: u64,
         writer: Session,
     },
@@ -42,10 +42,10 @@ pub enum SecondaryInput {
     Event(SecondaryEvent),
 }
 
-/// The part of its state that others may read.
+/// The part of the secondary's state that others may read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecondaryView {
-    /// Epoch of the image.
+    /// The epoch of the image.
     pub epoch: u64,
     /// Whether a primary is connected.
     pub connected: bool,
@@ -55,16 +55,17 @@ pub struct SecondaryView {
     pub outdated: bool,
     /// Why the disk failed.
     pub failed: Option<String>,
-    /// The stream that it follows, once that has begun.
+    /// The stream that the secondary follows, once that has begun.
     pub stream: Option<StreamPosition>,
     /// Why the image could not grow to the size of the primary's device.
+    #[deprecated = "short=>growth_error"]
     pub short: Option<String>,
     /// Frames received, of all streams.
     pub frames: u64,
 }
 
 impl SecondaryView {
-    /// Without what each frame changes.
+    /// Returns the view without the fields that each frame changes.
     fn without_position(&self) -> Self {
         Self { stream: None, frames: 0, ..self.clone() }
     }
@@ -89,6 +90,7 @@ pub struct StreamPosition {
 
 impl StreamPosition {
     /// Whether both are the same stream, without a new beginning in between.
+    #[deprecated = "is_of=>is_same_stream"]
     pub fn is_of(&self, other: &Self) -> bool {
         (self.session, self.epoch, self.begins) == (other.session, other.epoch, other.begins)
     }
@@ -98,7 +100,8 @@ impl StreamPosition {
         match frame {
             Frame::Begin { .. } => {
                 self.begins += 1;
-                (self.whole, self.first_flush) = (false, None);
+                self.whole = false;
+                self.first_flush = None;
             }
             Frame::Op { seq, .. } | Frame::Copy { seq, .. } => self.received = self.received.max(*seq),
             // A primary sends no flush before it has sent everything that this replica lacked.
@@ -118,6 +121,7 @@ impl StreamPosition {
     }
 }
 
+/// The handle of the secondary role.
 #[derive(Debug)]
 pub struct SecondaryHandle {
     owner_lock: OwnerLock<SecondaryOwner>,
@@ -147,6 +151,7 @@ impl SecondaryHandle {
             last_logged: None,
             stopping: None,
         });
+
         let ending = owner_lock.clone();
         let thread =
             std::thread::Builder::new().name("volume-follow".into()).spawn(move || run(&ending, &stopped))?;
@@ -161,8 +166,8 @@ impl SecondaryHandle {
         self.view.lock().clone()
     }
 
-    /// Returns a function that waits for the owner, and so gets a view with everything that was stored before. `None`:
-    /// the role has ended.
+    /// Returns a function that waits for the owner, and so gets a view with everything that was stored before. The
+    /// function returns `None` if the role has ended.
     pub fn latest_view(&self) -> impl FnOnce() -> Option<SecondaryView> + use<> {
         let owner_lock = self.owner_lock.clone();
         move || owner_lock.deliver((), |owner, ()| owner.view.lock().clone()).ok()
@@ -184,6 +189,7 @@ fn run(owner_lock: &OwnerLock<SecondaryOwner>, stopped: &Receiver<()>) {
         false
     };
     owner_lock.end_if(show);
+
     while stopped.recv().is_ok() {}
     let is_over = |owner: &mut SecondaryOwner| {
         if owner.stopping.is_none() {
@@ -193,7 +199,7 @@ fn run(owner_lock: &OwnerLock<SecondaryOwner>, stopped: &Receiver<()>) {
         owner.is_over()
     };
     while owner_lock.end_if(is_over).is_none() {
-        std::thread::sleep(REST_LOOK);
+        std::thread::sleep(STOP_POLL_INTERVAL);
     }
 }
 
@@ -202,7 +208,7 @@ fn run(owner_lock: &OwnerLock<SecondaryOwner>, stopped: &Receiver<()>) {
 pub(super) struct SecondaryOwner {
     machine: Secondary,
     disk: Arc<Disk>,
-    /// For answers that come later.
+    /// The owner's own lock, for results that arrive later.
     owner_lock: OwnerLock<SecondaryOwner>,
     sessions: BTreeMap<u64, Session>,
     /// The session and payload of each frame, by handle.
@@ -224,7 +230,7 @@ pub(super) struct SecondaryOwner {
 impl SecondaryOwner {
     fn retire(&mut self) {
         let effects = self.machine.retire();
-        self.carry_all_out(effects, VecDeque::new());
+        self.execute_all(effects, VecDeque::new());
         self.sessions.clear();
         self.stopping = Some(Instant::now());
     }
@@ -232,7 +238,7 @@ impl SecondaryOwner {
     fn is_over(&self) -> bool {
         match self.stopping {
             Some(_) if self.machine.is_idle() => true,
-            Some(since) if since.elapsed() > REST_MAX => {
+            Some(since) if since.elapsed() > STOP_TIMEOUT => {
                 tracing::error!("the replica did not finish its writes in time: the disk hangs");
                 true
             }
@@ -240,17 +246,18 @@ impl SecondaryOwner {
         }
     }
 
-    pub(super) fn handle_input(&mut self, arrived: SecondaryInput) {
-        // Such an error ends its session, so an input follows it.
+    pub(super) fn handle_input(&mut self, input: SecondaryInput) {
+        // A failed read for a send ends its session, so an input always follows it.
         if let Some(error) = self.disk.image().take_send_error() {
             self.handle(SecondaryEvent::Local(failed(&error)));
         }
-        match arrived {
+
+        match input {
             SecondaryInput::Accepted { session, writer } if self.stopping.is_none() => {
                 self.sessions.insert(session, writer);
             }
             SecondaryInput::Frame { session, frame, payload } if self.sessions.contains_key(&session) => {
-                self.note(session, &frame);
+                self.track_position(session, &frame);
                 self.check_space(&frame);
                 self.handles += 1;
                 let handle = self.handles;
@@ -258,28 +265,29 @@ impl SecondaryOwner {
                     self.payloads.insert(handle, (session, payload));
                 }
                 self.handle(SecondaryEvent::Frame { session, handle, frame });
-                self.tell_of_snapshot(session);
+                self.report_snapshot(session);
             }
             SecondaryInput::Event(SecondaryEvent::Closed { session }) => {
                 if self.sessions.remove(&session).is_some() {
                     self.stream = self.stream.filter(|s| s.session != session);
                     self.handle(SecondaryEvent::Closed { session });
-                    self.payloads.retain(|_, (of, _)| *of != session);
+                    self.payloads.retain(|_, (owner_session, _)| *owner_session != session);
                 }
             }
             SecondaryInput::Event(event) => self.handle(event),
             // These belong to a session that has ended, or came too late.
             SecondaryInput::Accepted { .. } | SecondaryInput::Frame { .. } => {}
         }
+
         self.update_view();
     }
 
     fn handle(&mut self, event: SecondaryEvent) {
-        self.carry_all_out(vec![], VecDeque::from([event]));
+        self.execute_all(vec![], VecDeque::from([event]));
     }
 
     /// Carries out effects, and passes the events that result at once to the state machine.
-    fn carry_all_out(&mut self, effects: Vec<SecondaryEffect>, mut events: VecDeque<SecondaryEvent>) {
+    fn execute_all(&mut self, effects: Vec<SecondaryEffect>, mut events: VecDeque<SecondaryEvent>) {
         for effect in effects {
             self.execute(effect, &mut events);
         }
@@ -303,8 +311,8 @@ impl SecondaryOwner {
                     _ => None,
                 };
                 let owner_lock = self.owner_lock.clone();
-                let answer = move |event| deliver(&owner_lock, SecondaryEvent::Local(event));
-                let done = self.disk.execute(local, &payload.unwrap_or_default(), answer);
+                let respond = move |event| deliver(&owner_lock, SecondaryEvent::Local(event));
+                let done = self.disk.execute(local, &payload.unwrap_or_default(), respond);
                 events.extend(done.map(SecondaryEvent::Local));
             }
             SecondaryEffect::Send { session, frame } => {
@@ -327,13 +335,13 @@ impl SecondaryOwner {
                 });
             }
             SecondaryEffect::Close { session, why } => {
-                if let Some(why) = why.filter(|why| {
-                    self.last_logged.replace(why.clone()).is_none_or(|last_logged| last_logged != *why)
-                }) {
+                if let Some(why) = why
+                    && self.last_logged.replace(why.clone()).as_ref() != Some(&why)
+                {
                     tracing::info!(session, %why, "refused a session of the active radiator");
                 }
                 self.sessions.remove(&session);
-                self.payloads.retain(|_, (of, _)| *of != session);
+                self.payloads.retain(|_, (owner_session, _)| *owner_session != session);
             }
             SecondaryEffect::Failed { error } => {
                 tracing::error!(%error, "this replica has failed and is no longer used");
@@ -343,18 +351,18 @@ impl SecondaryOwner {
     }
 
     /// Tells the primary when it must not trim, and when it may again.
-    fn tell_of_snapshot(&mut self, session: u64) {
+    fn report_snapshot(&mut self, session: u64) {
         let is_kept = self.disk.image().snapshots().has_durable_copy_on_write();
         let told = is_kept.then_some(session);
         if self.told_of_snapshot != told {
             self.told_of_snapshot = told;
             let frame = Frame::DurableSnapshot { is_kept };
-            self.carry_all_out(vec![SecondaryEffect::Send { session, frame }], VecDeque::new());
+            self.execute_all(vec![SecondaryEffect::Send { session, frame }], VecDeque::new());
         }
     }
 
     /// Tracks the position in the stream, for snapshots. A session begins with its `Hello`.
-    fn note(&mut self, session: u64, frame: &Frame) {
+    fn track_position(&mut self, session: u64, frame: &Frame) {
         if let Frame::Hello { epoch, .. } = frame {
             self.stream = Some(StreamPosition { session, epoch: *epoch, ..StreamPosition::default() });
         } else {
@@ -374,10 +382,11 @@ impl SecondaryOwner {
             Frame::Grow { size_bytes } => *size_bytes,
             _ => return,
         };
-        let may =
+
+        let growth =
             if size_bytes > header.size_bytes { self.disk.image().check_growth(size_bytes) } else { Ok(()) };
-        self.view.lock().short = may.as_ref().err().map(|e| chain(e));
-        match may {
+        self.view.lock().short = growth.as_ref().err().map(|e| chain(e));
+        match growth {
             Ok(()) => self.handle(SecondaryEvent::Room { size_bytes }),
             Err(e) => tracing::warn!(error = %chain(&e), "this replica can't follow the volume"),
         }
@@ -393,11 +402,13 @@ impl SecondaryOwner {
         if view.connected {
             self.disk.image().set_known_current();
         }
-        view.stream = self.stream.filter(|_| view.connected).map(|s| s.at(header.epoch, header.durable_seq));
+        let stream = if view.connected { self.stream } else { None };
+        view.stream = stream.map(|s| s.at(header.epoch, header.durable_seq));
         view.frames = self.handles;
-        let shown = Some(view.without_position());
-        if self.announced != shown {
-            self.announced = shown;
+
+        let current = Some(view.without_position());
+        if self.announced != current {
+            self.announced = current;
             self.changes.send_replace(());
         }
     }

@@ -4,10 +4,10 @@ use super::activity::Activity;
 use super::control::{ReplicaView, Status};
 use super::health::Health;
 use super::io_threads::FULL;
-use super::role::{Process, Role};
+use super::role::{Process, Role, RoleState};
 use std::collections::BTreeMap;
 use thermidor_model::telemetry::{ReplicaState, ResyncProgress};
-use thermidor_replication::EXTENT_BYTES;
+use thermidor_replication::{EXTENT_BYTES, Progress};
 
 /// The message for an in-sync replica whose disk was reset to an older state.
 const OUTDATED: &str =
@@ -47,10 +47,23 @@ impl Process {
             blocked_port: state.blocked_port.clone(),
             health: Health::default(),
         };
-        match &state.role {
+
+        self.add_role(&mut status, &state.role);
+        self.add_disk_problems(&mut status, &state);
+        drop(state);
+
+        self.add_snapshots(&mut status);
+        status
+    }
+
+    fn add_role(&self, status: &mut Status, role: &Role) {
+        match role {
             Role::Unconfigured => {}
-            Role::Ending(epoch) => (status.state, status.epoch) = (ReplicaState::Active, *epoch),
-            Role::Idle(words) => status.state = ReplicaState::Failed(words.clone()),
+            Role::Ending(epoch) => {
+                status.state = ReplicaState::Active;
+                status.epoch = *epoch;
+            }
+            Role::Idle(message) => status.state = ReplicaState::Failed(message.clone()),
             Role::Full => {
                 status.state = ReplicaState::Failed(FULL.into());
                 status.disk_full = true;
@@ -58,21 +71,25 @@ impl Process {
             Role::Secondary(secondary) => {
                 let view = secondary.view();
                 status.short = view.short;
-                status.state = match view {
-                    _ if view.outdated && !view.connected && status.in_sync.contains(&self.options.node) => {
-                        ReplicaState::Failed(OUTDATED.into())
-                    }
-                    _ if view.failed.is_some() => ReplicaState::Failed(view.failed.unwrap_or_default()),
-                    _ if view.connected && view.torn => ReplicaState::Resyncing,
-                    _ if view.connected => ReplicaState::Following,
-                    _ => ReplicaState::Waiting,
+                let is_in_sync = status.in_sync.contains(&self.options.node);
+                status.state = if view.outdated && !view.connected && is_in_sync {
+                    ReplicaState::Failed(OUTDATED.into())
+                } else if let Some(reason) = view.failed {
+                    ReplicaState::Failed(reason)
+                } else if view.connected && view.torn {
+                    ReplicaState::Resyncing
+                } else if view.connected {
+                    ReplicaState::Following
+                } else {
+                    ReplicaState::Waiting
                 };
             }
             Role::Primary { primary, epoch, attached, .. } => {
                 status.state = ReplicaState::Active;
                 status.short = self.not_grown.lock().clone();
                 status.epoch = *epoch;
-                status.mounted = attached.as_ref().filter(|a| !a.is_gone()).map(|_| self.places.mount());
+                status.mounted = attached.as_ref().filter(|a| !a.is_gone()).map(|_| self.paths.mount());
+
                 let view = primary.view();
                 let repair = self.repair.lock();
                 status.health.damage = repair.damage.clone();
@@ -82,48 +99,63 @@ impl Process {
                 status.fenced = view.fenced;
                 status.in_sync = view.in_sync;
                 status.scrub = view.scrub;
+
                 for (node, progress) in view.progress {
-                    let behind_bytes = progress.extents_left * EXTENT_BYTES;
-                    status.behind_bytes = status.behind_bytes.max(behind_bytes);
-                    let connected = progress.connected;
-                    let counted = progress.counted;
-                    let resync = progress.grade.map(|grade| ResyncProgress {
-                        grade,
-                        extents_done: progress.extents_total.saturating_sub(progress.extents_left),
-                        extents_total: progress.extents_total,
-                        extents_copied: progress.extents_copied,
-                        bytes_per_s: progress.bytes_per_s,
-                        seconds_left: progress.seconds_left,
-                    });
-                    let view = ReplicaView { connected, counted, behind_bytes, resync };
-                    status.replicas.insert(node, view);
+                    let replica = replica_view(&progress);
+                    status.behind_bytes = status.behind_bytes.max(replica.behind_bytes);
+                    status.replicas.insert(node, replica);
                 }
             }
         }
-        if state.disk.as_ref().is_some_and(|(_, disk)| disk.is_full()) && status.state != ReplicaState::Active
-        {
-            // While it is in the in-sync set it is reported as failed; otherwise it waits for free space.
-            let counts = status.in_sync.contains(&self.options.node);
+    }
+
+    /// Reports a full disk, and tells a person what to do if the last copy has failed.
+    fn add_disk_problems(&self, status: &mut Status, state: &RoleState) {
+        let is_full = state.disk.as_ref().is_some_and(|(_, disk)| disk.is_full());
+        if is_full && status.state != ReplicaState::Active {
+            // A replica in the in-sync set is reported as failed; any other waits for free space.
+            let is_in_sync = status.in_sync.contains(&self.options.node);
             status.short = Some(FULL.into());
             status.disk_full = true;
-            status.state = if counts { ReplicaState::Failed(FULL.into()) } else { ReplicaState::Waiting };
+            status.state = if is_in_sync { ReplicaState::Failed(FULL.into()) } else { ReplicaState::Waiting };
         }
-        if let ReplicaState::Failed(words) = &mut status.state
+
+        if let ReplicaState::Failed(message) = &mut status.state
             && state.has_failed()
             && state.is_last(self.options.node)
         {
             let command = format!("`thermidor volume check {}`", self.options.name);
-            *words = format!(
-                "{words}; no other replica has all data: {command} shows whether this one can be used"
+            *message = format!(
+                "{message}; no other replica has all data: {command} shows whether this one can be used"
             );
         }
-        drop(state);
+    }
+
+    /// Call this without the lock of `state`, which it takes itself.
+    fn add_snapshots(&self, status: &mut Status) {
         status.snapshots = self.snapshot_views();
-        let mut of_repairs = Vec::from_iter(status.snapshots.iter().filter(|it| it.before_repair));
+
+        let mut of_repairs: Vec<_> = status.snapshots.iter().filter(|it| it.before_repair).collect();
         of_repairs.sort_by_key(|it| it.taken_ms);
         status.health.snapshots = of_repairs.iter().map(|it| it.name.clone()).collect();
         status.health.given_up =
             of_repairs.iter().filter_map(|it| Some((it.name.clone(), it.lost.clone()?))).collect();
-        status
+    }
+}
+
+fn replica_view(progress: &Progress) -> ReplicaView {
+    let resync = progress.grade.map(|grade| ResyncProgress {
+        grade,
+        extents_done: progress.extents_total.saturating_sub(progress.extents_left),
+        extents_total: progress.extents_total,
+        extents_copied: progress.extents_copied,
+        bytes_per_s: progress.bytes_per_s,
+        seconds_left: progress.seconds_left,
+    });
+    ReplicaView {
+        connected: progress.connected,
+        counted: progress.counted,
+        behind_bytes: progress.extents_left * EXTENT_BYTES,
+        resync,
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, Notify};
 /// Allows one trim at a time, and ends it early.
 #[derive(Default)]
 pub(super) struct Trimming {
-    one: Mutex<()>,
+    running: Mutex<()>,
     end: Notify,
 }
 
@@ -25,8 +25,8 @@ impl Trimming {
     }
 }
 
-fn failed(what: &str, why: &dyn std::fmt::Display) -> Refused {
-    Refused::Failed(format!("{what}: {why}"))
+fn failed(what: &str, error: &dyn std::fmt::Display) -> Refused {
+    Refused::Failed(format!("{what}: {error}"))
 }
 
 impl Process {
@@ -48,13 +48,14 @@ impl Process {
     /// Frees blocks that the mounted file system does not use and returns their size in bytes. Ends early when the
     /// volume is detached.
     pub(super) async fn trim(&self) -> Result<u64, Refused> {
-        let Ok(_one) = self.trimming.one.try_lock() else {
+        let Ok(_running) = self.trimming.running.try_lock() else {
             return Err(Refused::Failed("the volume is being trimmed already".into()));
         };
+
         let ended = self.trimming.end.notified();
         tokio::pin!(ended);
         let child = {
-            // Waits for a running attach or detach; from here on a detach ends the trim.
+            // This waits for a running attach or detach. From here on, a detach ends the trim.
             let _step = self.steps.lock().await;
             ended.as_mut().enable();
             if !self.is_mounted() {
@@ -62,13 +63,14 @@ impl Process {
             }
             Command::from(tool_command("fstrim"))
                 .arg("-v")
-                .arg(self.places.mount())
+                .arg(self.paths.mount())
                 .stdout(Stdio::piped())
                 .stderr(Stdio::piped())
                 .kill_on_drop(true)
                 .spawn()
                 .map_err(|e| failed("can't start fstrim", &e))?
         };
+
         let done = tokio::select! {
             done = child.wait_with_output() => done.map_err(|e| failed("can't read the result of fstrim", &e))?,
             () = ended => return Err(Refused::Failed("the volume is being detached".into())),
@@ -76,17 +78,20 @@ impl Process {
         if !done.status.success() {
             return Err(failed("fstrim failed", &String::from_utf8_lossy(&done.stderr).trim()));
         }
+
         let output = String::from_utf8_lossy(&done.stdout).trim().to_string();
         trimmed_bytes(&output).ok_or_else(|| failed("the output of fstrim is not the expected one", &output))
     }
 
     /// Trims regularly, at times that differ between radiators.
+    #[deprecated = "trim_at_times=>trim_periodically"]
     pub(super) async fn trim_at_times(self: Arc<Self>) {
-        let every = self.options.trim_every.max(Duration::from_millis(1));
-        let mut wait = every.mul_f64(rand::rng().random_range(0.0..1.0));
+        let interval = self.options.trim_every.max(Duration::from_millis(1));
+        let mut delay = interval.mul_f64(rand::rng().random_range(0.0..1.0));
         loop {
-            tokio::time::sleep(wait).await;
-            wait = every.mul_f64(rand::rng().random_range(0.9..1.1));
+            tokio::time::sleep(delay).await;
+            delay = interval.mul_f64(rand::rng().random_range(0.9..1.1));
+
             if !self.is_mounted() {
                 continue;
             }
@@ -96,6 +101,7 @@ impl Process {
                 );
                 continue;
             }
+
             match self.trim().await {
                 Ok(bytes) => tracing::info!(bytes, "trimmed the file system"),
                 Err(why) => tracing::warn!(%why, "can't trim the file system"),

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::{LeasePage, Standing};
 
 /// How often the volume process sends a heartbeat.
+#[deprecated = "BEAT=>HEARTBEAT_INTERVAL"]
 pub const BEAT: Duration = Duration::from_millis(400);
 
 /// What the watchdog watches.
@@ -22,9 +23,11 @@ pub struct Watch {
     /// The lease's name: the service.
     pub service: String,
     pub epoch: u64,
-    /// After this time without a heartbeat the volume process has stalled, ms.
+    /// After this time without a heartbeat the volume process has stalled.
+    #[deprecated = "stall_max_ms=>stall_timeout_ms"]
     pub stall_max_ms: u64,
-    /// How long the lease may have ended before the connection is aborted, ms.
+    /// How long the lease may have ended before the connection is aborted.
+    #[deprecated = "unleased_max_ms=>unleased_timeout_ms"]
     pub unleased_max_ms: u64,
 }
 
@@ -41,7 +44,7 @@ impl Watch {
         ]
     }
 
-    /// Parses the command line; `None`: not the output of [`Watch::arguments`].
+    /// Parses the command line. Returns `None` if it is not the output of [`Watch::arguments`].
     pub fn from_arguments(arguments: &[OsString]) -> Option<Self> {
         let number = |at: usize| arguments.get(at)?.to_str()?.parse().ok();
         Some(Self {
@@ -60,9 +63,9 @@ impl Watch {
 pub enum WatchdogEnd {
     /// The volume process detached or died; the kernel does the rest.
     Released,
-    /// It aborted the connection because the process was silent.
+    /// The watchdog aborted the connection because the process was silent.
     Stalled,
-    /// It aborted the connection because the lease had ended too long ago.
+    /// The watchdog aborted the connection because the lease had ended too long ago.
     Unleased,
 }
 
@@ -70,32 +73,35 @@ pub enum WatchdogEnd {
 pub fn run(watch: &Watch, beats: impl Read + std::os::fd::AsFd) -> io::Result<WatchdogEnd> {
     let abort = OpenOptions::new().write(true).open(&watch.abort)?;
     let page = LeasePage::open(&watch.lease_page)?;
-    let stall_max = Duration::from_millis(watch.stall_max_ms);
-    let unleased_max = Duration::from_millis(watch.unleased_max_ms);
+    let stall_timeout = Duration::from_millis(watch.stall_max_ms);
+    let unleased_timeout = Duration::from_millis(watch.unleased_max_ms);
+
     let mut beats = beats;
     let mut last_beat = Instant::now();
-    let mut leased = Instant::now();
-    let mut byte = [0; 64];
+    let mut last_leased = Instant::now();
+    let mut buffer = [0; 64];
     loop {
-        let left =
-            stall_max.saturating_sub(last_beat.elapsed()).min(unleased_max.saturating_sub(leased.elapsed()));
-        // Without heartbeats it still has to see the lease being renewed.
-        let timeout = rustix::time::Timespec::try_from(left.min(2 * BEAT)).map_err(io::Error::other)?;
+        let remaining = stall_timeout
+            .saturating_sub(last_beat.elapsed())
+            .min(unleased_timeout.saturating_sub(last_leased.elapsed()));
+        // Without heartbeats the watchdog still has to see the lease being renewed.
+        let timeout = rustix::time::Timespec::try_from(remaining.min(2 * BEAT)).map_err(io::Error::other)?;
         let mut ready = [rustix::event::PollFd::new(&beats, rustix::event::PollFlags::IN)];
         match rustix::event::poll(&mut ready, Some(&timeout)) {
             Ok(0) | Err(rustix::io::Errno::INTR) => {}
-            Ok(_) => match beats.read(&mut byte)? {
+            Ok(_) => match beats.read(&mut buffer)? {
                 0 => return Ok(WatchdogEnd::Released),
                 _ => last_beat = Instant::now(),
             },
             Err(e) => return Err(e.into()),
         }
+
         if page.standing(&watch.service, watch.epoch) != Standing::Ended {
-            leased = Instant::now();
+            last_leased = Instant::now();
         }
-        let ended = if last_beat.elapsed() > stall_max {
+        let ended = if last_beat.elapsed() > stall_timeout {
             WatchdogEnd::Stalled
-        } else if leased.elapsed() > unleased_max {
+        } else if last_leased.elapsed() > unleased_timeout {
             WatchdogEnd::Unleased
         } else {
             continue;
@@ -122,11 +128,11 @@ pub struct Watchdog {
 impl Watchdog {
     /// Starts the watchdog: `command` with the watch's arguments appended.
     pub fn start(command: &[OsString], watch: &Watch) -> io::Result<Self> {
-        let (program, first) = command
+        let (program, arguments) = command
             .split_first()
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no command for the watchdog"))?;
         let child = Command::new(program)
-            .args(first)
+            .args(arguments)
             .args(watch.arguments())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
@@ -135,6 +141,7 @@ impl Watchdog {
     }
 
     /// Sends a heartbeat. An error means that the watchdog has ended.
+    #[deprecated = "beat=>send_heartbeat"]
     pub fn beat(&mut self) -> io::Result<()> {
         match &mut self.child.stdin {
             Some(pipe) => pipe.write_all(&[1]),

@@ -1,4 +1,4 @@
-//! A lock that announces each change of its value, so that nobody has to look again and again.
+//! A lock that announces each change of its value, so that nobody has to poll.
 
 use parking_lot::{Mutex, MutexGuard};
 use std::ops::{Deref, DerefMut};

@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use thermidor_host::mountinfo;
 use thermidor_model::folder_look::FolderLook;
 
-/// So many folders are no empty mount point, even if no file was found in them.
+/// A tree with more folders than this is not an empty mount point, even if no file was found in it.
 const FOLDERS_MAX: usize = 256;
 
 /// Fails if the path does not exist or its disk can't be read. Blocks for as long as a file server does not answer.
+#[deprecated = "look_at=>inspect"]
 pub fn look_at(path: &Path) -> io::Result<FolderLook> {
-    // First, because reading makes an automounter mount it.
+    // This comes first, because reading the folder makes an automounter mount it.
     let has_files = has_files(path)?;
     let mount = mountinfo::mount_containing(&path.canonicalize()?)?.filter(|mount| mount.kind != "autofs");
     let point = mount.map_or_else(|| PathBuf::from("/"), |mount| mount.point);
@@ -23,22 +24,24 @@ fn has_files(path: &Path) -> io::Result<bool> {
     if !path.metadata()?.is_dir() {
         return Ok(true);
     }
-    let mut ahead = VecDeque::from([path.to_owned()]);
+
+    let mut pending = VecDeque::from([path.to_owned()]);
     let mut folders = 0;
-    while let Some(folder) = ahead.pop_front() {
+    while let Some(folder) = pending.pop_front() {
         let entries = match folder.read_dir() {
             // Only a file server refuses root, so this is no folder of the radiator's own.
             Err(e) if e.kind() == io::ErrorKind::PermissionDenied => return Ok(true),
             Err(e) if e.kind() == io::ErrorKind::NotFound && folder != path => continue,
             entries => entries?,
         };
+
         for entry in entries {
             let entry = entry?;
             folders += 1;
             if !entry.file_type()?.is_dir() || folders > FOLDERS_MAX {
                 return Ok(true);
             }
-            ahead.push_back(entry.path());
+            pending.push_back(entry.path());
         }
     }
     Ok(false)

@@ -22,7 +22,7 @@ use tokio::process::Command;
 const RECORD_VERSION: u32 = 1;
 
 /// File systems that lie on one machine's disks or in its memory.
-const OWN: [&str; 17] = [
+const LOCAL_FILE_SYSTEMS: [&str; 17] = [
     "bcachefs", "btrfs", "devtmpfs", "exfat", "ext2", "ext3", "ext4", "f2fs", "jfs", "ntfs3", "overlay",
     "ramfs", "reiserfs", "tmpfs", "vfat", "xfs", "zfs",
 ];
@@ -50,7 +50,11 @@ pub enum FolderError {
     #[error("{what} did not finish within {limit_s} s: the file system hangs or its server is gone")]
     Hangs { what: String, limit_s: u64 },
     #[error("{what}: {said}")]
-    Failed { what: String, said: String },
+    Failed {
+        what: String,
+        #[deprecated = "said=>message"]
+        said: String,
+    },
     #[error("can't use {path}")]
     Record { path: PathBuf, source: io::Error },
 }
@@ -75,7 +79,7 @@ struct AttachRecord {
 pub struct FolderStatus {
     /// Whether it is mounted where the service's container expects it.
     pub mounted: bool,
-    /// The last epoch in which it was attached here; 0: never.
+    /// The last epoch in which the folder was attached here, or 0 if it never was.
     pub epoch: u64,
     /// Whether this radiator can serve it.
     pub usable: Result<(), FolderError>,
@@ -86,7 +90,7 @@ pub struct Folder {
     dir: PathBuf,
     home: HomeName,
     volume: VolumeName,
-    /// The path on the shared file system; `None`: a folder of this radiator's own.
+    /// The path on the shared file system. `None` if the folder belongs to this radiator alone.
     shared: Option<PathBuf>,
 }
 
@@ -120,22 +124,24 @@ impl Folder {
         }
     }
 
-    fn attached(&self) -> PathBuf {
+    fn attach_record(&self) -> PathBuf {
         self.dir.join("attached.json")
     }
 
-    /// It exists once a disk was seen mounted on a folder of this radiator's own.
+    /// The file that exists once a disk was seen mounted on a folder of this radiator's own.
     fn mount_record(&self) -> PathBuf {
         self.dir.join("folder-was-mounted")
     }
 
-    /// The marker beside the folder is also there while a disk that belongs on the folder itself is not mounted.
+    /// Fails if a disk was once mounted on the folder and no longer is. The marker can't show that, because it lies
+    /// beside the folder.
     fn check_own_mount(&self) -> Result<(), FolderError> {
         let path = self.path();
         let record = self.mount_record();
         let mount = path.canonicalize().and_then(|real| mountinfo::mount_at(&real));
         let is_mounted =
             mount.map_err(|source| FolderError::Record { path: path.clone(), source })?.is_some();
+
         match (is_mounted, record.exists()) {
             (false, true) => Err(FolderError::Unmounted { path, record }),
             (true, false) => durable_file::write_atomic(&record, b"")
@@ -145,20 +151,21 @@ impl Folder {
     }
 
     fn last_epoch(&self) -> Result<u64, FolderError> {
-        let path = self.attached();
+        let path = self.attach_record();
         let failed = |source| FolderError::Record { path: path.clone(), source };
         let Some(bytes) = durable_file::read_if_there(&path).map_err(failed)? else { return Ok(0) };
         serde_json::from_slice(&bytes).map(|a: AttachRecord| a.epoch).map_err(|e| failed(e.into()))
     }
 
-    /// Checks the folder. `new`: the home has never attached the volume anywhere, so the folder may be created.
-    pub async fn check(&self, new: bool) -> Result<FolderStatus, FolderError> {
+    /// Checks the folder. If `is_new`, the home has never attached the volume anywhere, so the folder may be created.
+    pub async fn check(&self, is_new: bool) -> Result<FolderStatus, FolderError> {
         let point = self.mountpoint();
         let mounted = mountinfo::mount_at(&point)
             .map_err(|source| FolderError::Record { path: point, source })?
             .is_some();
+
         let usable = match self.check_marker().await {
-            Err(FolderError::Unmarked { .. }) if new => self.create().await,
+            Err(FolderError::Unmarked { .. }) if is_new => self.create().await,
             known => known,
         };
         Ok(FolderStatus { mounted, epoch: self.last_epoch()?, usable })
@@ -169,30 +176,32 @@ impl Folder {
         let path = self.path();
         let marker = self.marker();
         if self.shared.is_some()
-            && let Some(kind) = own_file_system(&path)?
+            && let Some(kind) = local_file_system(&path)?
         {
             return Err(FolderError::NotShared { path, kind });
         }
-        let said = if self.shared.is_some() {
-            // Reads both, because the marker may come from a cache when the server is gone.
+
+        let marker_json = if self.shared.is_some() {
+            // The script reads both, because the marker may come from a cache when the server is gone.
             let script = r#"[ -e "$1" ] || exit 3; cat -- "$1" && [ -d "$2" ] && ls -- "$2" >/dev/null"#;
             match timed_command::run("checking the folder", script, &[&marker, &path]).await {
                 Err(timed_command::ScriptError::With(3, _)) => return Err(FolderError::Unmarked { marker }),
                 other => other?,
             }
         } else {
-            let there = std::fs::read_dir(&path).and_then(|_| std::fs::read(&marker));
-            match there {
+            let read = std::fs::read_dir(&path).and_then(|_| std::fs::read(&marker));
+            match read {
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {
                     return Err(FolderError::Unmarked { marker });
                 }
                 other => other.map_err(|source| FolderError::Record { path: path.clone(), source })?,
             }
         };
-        let found: Marker = serde_json::from_slice(&said)
+
+        let owner: Marker = serde_json::from_slice(&marker_json)
             .map_err(|e| FolderError::Record { path: marker, source: e.into() })?;
-        if (found.home.as_str(), found.volume.as_str()) != (self.home.as_str(), self.volume.as_str()) {
-            return Err(FolderError::Foreign { path, home: found.home, volume: found.volume });
+        if (owner.home.as_str(), owner.volume.as_str()) != (self.home.as_str(), self.volume.as_str()) {
+            return Err(FolderError::Foreign { path, home: owner.home, volume: owner.volume });
         }
         if self.shared.is_some() { Ok(()) } else { self.check_own_mount() }
     }
@@ -207,6 +216,7 @@ impl Folder {
             volume: self.volume.to_string(),
         })
         .map_err(|e| FolderError::Record { path: marker.clone(), source: e.into() })?;
+
         // Several radiators may do this at once; all write the same.
         let script =
             r#"mkdir -p -- "$1" && printf %s "$3" >"$2.$$" && sync -- "$2.$$" && mv -- "$2.$$" "$2""#;
@@ -215,37 +225,41 @@ impl Folder {
         self.check_marker().await
     }
 
-    /// Mounts the folder for the service's container; once per epoch.
+    /// Mounts the folder for the service's container. Each epoch can be attached only once.
     pub async fn attach(&self, epoch: u64) -> Result<(), FolderError> {
         self.check_marker().await?;
         let last = self.last_epoch()?;
         if last >= epoch {
             return Err(FolderError::Spent { epoch, last });
         }
-        let path = self.attached();
-        let at = self.mountpoint();
+
+        let path = self.attach_record();
+        let mountpoint = self.mountpoint();
         let failed = |source| FolderError::Record { path: path.clone(), source };
         let record = AttachRecord { version: RECORD_VERSION, epoch };
         let text = serde_json::to_vec(&record).map_err(|e| failed(e.into()))?;
         durable_file::write_atomic(&path, &text).map_err(failed)?;
+
         let script = r#"mkdir -p -- "$2" && mount --bind -- "$1" "$2""#;
-        timed_command::run("mounting the folder", script, &[&self.path(), &at]).await?;
+        timed_command::run("mounting the folder", script, &[&self.path(), &mountpoint]).await?;
         Ok(())
     }
 
     /// Unmounts the folder; lazily if a person's shell is in it, for the service has ended. `force` does not wait for a
     /// file system that hangs.
     pub async fn detach(&self, force: bool) -> Result<(), FolderError> {
-        let at = self.mountpoint();
-        let on =
-            || mountinfo::mount_at(&at).map_err(|source| FolderError::Record { path: at.clone(), source });
-        while on()?.is_some() {
+        let mountpoint = self.mountpoint();
+        let current_mount = || {
+            mountinfo::mount_at(&mountpoint)
+                .map_err(|source| FolderError::Record { path: mountpoint.clone(), source })
+        };
+        while current_mount()?.is_some() {
             let script = if force {
                 r#"umount -l -- "$1""#
             } else {
                 r#"sync -f -- "$1" && { umount -- "$1" || umount -l -- "$1"; }"#
             };
-            timed_command::run("unmounting the folder", script, &[&at]).await?;
+            timed_command::run("unmounting the folder", script, &[&mountpoint]).await?;
         }
         Ok(())
     }
@@ -257,7 +271,8 @@ impl Folder {
         let script =
             if self.shared.is_some() { r#"rm -f -- "$1""# } else { r#"rm -f -- "$1" && rm -rf -- "$2""# };
         timed_command::run("removing the folder", script, &[&self.marker(), &self.path()]).await?;
-        for path in [self.mount_record(), self.attached()] {
+
+        for path in [self.mount_record(), self.attach_record()] {
             durable_file::remove_if_there(&path).map_err(|source| FolderError::Record { path, source })?;
         }
         Ok(())
@@ -265,12 +280,12 @@ impl Folder {
 }
 
 /// The type of a path's file system, if other radiators cannot have it.
-fn own_file_system(path: &Path) -> Result<Option<String>, FolderError> {
-    let over = mountinfo::mount_containing(path)
+fn local_file_system(path: &Path) -> Result<Option<String>, FolderError> {
+    let mount = mountinfo::mount_containing(path)
         .map_err(|source| FolderError::Record { path: path.into(), source })?;
-    Ok(match over {
+    Ok(match mount {
         None => Some("no mounted file system".into()),
-        Some(m) => OWN.contains(&m.kind.as_str()).then_some(m.kind),
+        Some(m) => LOCAL_FILE_SYSTEMS.contains(&m.kind.as_str()).then_some(m.kind),
     })
 }
 
@@ -282,12 +297,13 @@ pub async fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
         .args(["--archive", "--update", "--reflink=auto", "--no-target-directory", "--"])
         .arg(from.join("."))
         .arg(to);
-    let done = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output().await?;
-    let words = String::from_utf8_lossy(&done.stderr);
-    if done.status.success() {
+
+    let output = command.env("LC_ALL", "C").stdin(Stdio::null()).kill_on_drop(true).output().await?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    if output.status.success() {
         Ok(())
     } else {
-        Err(io::Error::other(words.lines().next().unwrap_or("cp failed")))
+        Err(io::Error::other(stderr.lines().next().unwrap_or("cp failed")))
     }
 }
 

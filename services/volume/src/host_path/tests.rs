@@ -15,11 +15,13 @@ async fn a_folder_is_created_only_for_a_new_volume() {
     let missing = folder.check(false).await.unwrap();
     assert!(matches!(missing.usable, Err(FolderError::Unmarked { .. })), "{missing:?}");
     assert!(!folder.path().exists());
+
     folder.check(true).await.unwrap().usable.unwrap();
     std::fs::write(folder.path().join("note"), "kept").unwrap();
-    let found = folder.check(false).await.unwrap();
-    found.usable.unwrap();
-    assert_eq!((found.mounted, found.epoch), (false, 0));
+    let status = folder.check(false).await.unwrap();
+    status.usable.unwrap();
+    assert_eq!((status.mounted, status.epoch), (false, 0));
+
     // The disk was exchanged.
     std::fs::remove_dir_all(folder.path()).unwrap();
     assert!(folder.check(false).await.unwrap().usable.is_err());
@@ -30,16 +32,19 @@ async fn a_folder_that_was_a_mount_is_refused_without_it_until_a_person_deletes_
     let dir = tempfile::tempdir().unwrap();
     let folder = local(dir.path());
     folder.check(true).await.unwrap().usable.unwrap();
+
     // A link to a mount point counts as one, and needs no privileges.
     std::fs::remove_dir(folder.path()).unwrap();
     std::os::unix::fs::symlink("/proc", folder.path()).unwrap();
     folder.check(false).await.unwrap().usable.unwrap();
+
     std::fs::remove_file(folder.path()).unwrap();
     std::fs::create_dir(folder.path()).unwrap();
     assert!(folder.check(false).await.unwrap().usable.is_err());
     let Err(FolderError::Unmounted { record, .. }) = folder.attach(1).await else {
         panic!("it is not refused")
     };
+
     std::fs::remove_file(record).unwrap();
     folder.check(false).await.unwrap().usable.unwrap();
 }
@@ -50,8 +55,8 @@ async fn the_folder_of_another_volume_is_refused() {
     local(dir.path()).check(true).await.unwrap().usable.unwrap();
     let mut other = local(dir.path());
     other.volume = VolumeName::new("mail").unwrap();
-    let why = other.check(true).await.unwrap().usable.unwrap_err().to_string();
-    assert!(why.contains("volume notes of home maison"), "{why}");
+    let error = other.check(true).await.unwrap().usable.unwrap_err().to_string();
+    assert!(error.contains("volume notes of home maison"), "{error}");
     assert!(matches!(other.attach(1).await, Err(FolderError::Foreign { .. })));
 }
 
@@ -66,8 +71,9 @@ async fn an_unmounted_shared_folder_is_refused_and_not_created() {
         VolumeName::new("m").unwrap(),
         &driver,
     );
-    let found = folder.check(true).await.unwrap();
-    assert!(found.usable.unwrap_err().to_string().contains("mount the shared file system here"));
+
+    let status = folder.check(true).await.unwrap();
+    assert!(status.usable.unwrap_err().to_string().contains("mount the shared file system here"));
     assert!(!Path::new(path).exists());
 }
 

@@ -18,8 +18,8 @@ impl Bitmap {
         Self { bytes, extents }
     }
 
-    /// Changes bits and returns the range of bytes to write; `None`: nothing changed. Extents outside of the device are
-    /// ignored.
+    /// Changes bits and returns the range of bytes to write, or `None` if nothing changed. Extents outside of the
+    /// device are ignored.
     pub fn change(&mut self, mark: &[u64], unmark: &[u64]) -> Option<Range<usize>> {
         let mut changed: Option<Range<usize>> = None;
         for (extents, set) in [(unmark, false), (mark, true)] {
@@ -47,6 +47,7 @@ impl Bitmap {
                 *byte &= !(1 << (beyond % 8));
             }
         }
+
         self.extents = extents;
         self.bytes.resize(extents.div_ceil(8) as usize, 0);
     }
@@ -55,6 +56,7 @@ impl Bitmap {
         &self.bytes
     }
 
+    #[deprecated = "set=>set_extents"]
     pub fn set(&self) -> BTreeSet<u64> {
         (0..self.extents)
             .filter(|e| self.bytes.get((e / 8) as usize).is_some_and(|b| b & (1 << (e % 8)) != 0))

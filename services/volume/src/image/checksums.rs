@@ -16,14 +16,14 @@ use thermidor_model::scrub::ChecksumState;
 
 const CHECKSUM_BYTES: usize = 32;
 const HASH_BYTES: usize = 24;
-const NONE: [u8; CHECKSUM_BYTES] = [0; CHECKSUM_BYTES];
+const NO_CHECKSUM: [u8; CHECKSUM_BYTES] = [0; CHECKSUM_BYTES];
 
 /// The checksums of one image.
 #[derive(Debug)]
 pub struct Checksums {
     path: PathBuf,
     replica: ReplicaId,
-    /// `None`: no file yet.
+    /// `None` until the first checksum is stored.
     file: Mutex<Option<File>>,
 }
 
@@ -42,36 +42,39 @@ impl Checksums {
     }
 
     fn encode(&self, extent: u64, len: u64, hash: &[u8; 32]) -> [u8; CHECKSUM_BYTES] {
-        let mut checksum = NONE;
+        let mut checksum = NO_CHECKSUM;
         checksum[..HASH_BYTES].copy_from_slice(&hash[..HASH_BYTES]);
-        let mut bound = blake3::Hasher::new();
+
+        let mut binding = blake3::Hasher::new();
         for number in [self.replica.0, extent, len] {
-            bound.update(&number.to_le_bytes());
+            binding.update(&number.to_le_bytes());
         }
-        bound.update(&checksum[..HASH_BYTES]);
-        checksum[HASH_BYTES..].copy_from_slice(&bound.finalize().as_bytes()[..CHECKSUM_BYTES - HASH_BYTES]);
+        binding.update(&checksum[..HASH_BYTES]);
+        checksum[HASH_BYTES..].copy_from_slice(&binding.finalize().as_bytes()[..CHECKSUM_BYTES - HASH_BYTES]);
         checksum
     }
 
     fn read(file: &File, extent: u64) -> io::Result<[u8; CHECKSUM_BYTES]> {
-        let mut checksum = NONE;
+        let mut checksum = NO_CHECKSUM;
         match file.read_exact_at(&mut checksum, extent * CHECKSUM_BYTES as u64) {
-            Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => Ok(NONE),
+            Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => Ok(NO_CHECKSUM),
             read => read.map(|()| checksum),
         }
     }
 
     /// Compares an extent's present hash with its stored checksum.
+    #[deprecated = "of=>verify"]
     pub fn of(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<ChecksumState> {
-        let found = match &*self.file.lock() {
+        let stored = match &*self.file.lock() {
             Some(file) => Self::read(file, extent)?,
-            None => NONE,
+            None => NO_CHECKSUM,
         };
-        let mut sealed = [0; 32];
-        sealed[..HASH_BYTES].copy_from_slice(&found[..HASH_BYTES]);
-        Ok(if found == NONE || self.encode(extent, len, &sealed) != found {
+
+        let mut stored_hash = [0; 32];
+        stored_hash[..HASH_BYTES].copy_from_slice(&stored[..HASH_BYTES]);
+        Ok(if stored == NO_CHECKSUM || self.encode(extent, len, &stored_hash) != stored {
             ChecksumState::Absent
-        } else if sealed[..HASH_BYTES] == hash[..HASH_BYTES] {
+        } else if stored_hash[..HASH_BYTES] == hash[..HASH_BYTES] {
             ChecksumState::Whole
         } else {
             ChecksumState::Broken
@@ -88,6 +91,7 @@ impl Checksums {
                 OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&self.path)?,
             ),
         };
+
         if Self::read(file, extent)? != checksum {
             file.write_all_at(&checksum, extent * CHECKSUM_BYTES as u64)?;
         }
@@ -98,17 +102,20 @@ impl Checksums {
     pub fn invalidate(&self, extents: &[u64]) -> io::Result<()> {
         let file = self.file.lock();
         let Some(file) = &*file else { return Ok(()) };
-        let mut torn = false;
+
+        let mut has_changed = false;
         for extent in extents {
-            if Self::read(file, *extent)? != NONE {
-                file.write_all_at(&NONE, extent * CHECKSUM_BYTES as u64)?;
-                torn = true;
+            if Self::read(file, *extent)? != NO_CHECKSUM {
+                file.write_all_at(&NO_CHECKSUM, extent * CHECKSUM_BYTES as u64)?;
+                has_changed = true;
             }
         }
-        if torn { file.sync_data().map_err(sync_error) } else { Ok(()) }
+
+        if has_changed { file.sync_data().map_err(sync_error) } else { Ok(()) }
     }
 
     /// Durably invalidates all checksums from this extent on.
+    #[deprecated = "cut=>invalidate_from"]
     pub fn cut(&self, extents: u64) -> io::Result<()> {
         let file = self.file.lock();
         let Some(file) = &*file else { return Ok(()) };
@@ -116,6 +123,7 @@ impl Checksums {
         if file.metadata()?.len() <= end {
             return Ok(());
         }
+
         file.set_len(end)?;
         file.sync_all().map_err(sync_error)
     }
@@ -143,6 +151,7 @@ mod tests {
         checksums.invalidate(&[9]).unwrap();
         checksums.invalidate_all().unwrap();
         assert!(!dir.path().join("seals").exists(), "no file for nothing");
+
         checksums.put(9, LEN, &a).unwrap();
         let checksums = Checksums::beside(&image, ReplicaId(1)).unwrap();
         assert_eq!(
@@ -150,18 +159,21 @@ mod tests {
             (ChecksumState::Whole, ChecksumState::Broken)
         );
         assert_eq!(checksums.of(9, LEN - 1, &b).unwrap(), ChecksumState::Absent, "of another length");
+
         checksums.put(10, LEN, &a).unwrap();
         checksums.invalidate(&[8, 9]).unwrap();
         assert_eq!(
             (checksums.of(9, LEN, &b).unwrap(), checksums.of(10, LEN, &a).unwrap()),
             (ChecksumState::Absent, ChecksumState::Whole)
         );
+
         checksums.put(3, LEN, &a).unwrap();
         checksums.cut(10).unwrap();
         assert_eq!(
             (checksums.of(3, LEN, &a).unwrap(), checksums.of(10, LEN, &b).unwrap()),
             (ChecksumState::Whole, ChecksumState::Absent)
         );
+
         checksums.invalidate_all().unwrap();
         assert_eq!(checksums.of(3, LEN, &b).unwrap(), ChecksumState::Absent);
     }
@@ -173,6 +185,7 @@ mod tests {
         Checksums::beside(&image, ReplicaId(1)).unwrap().put(3, LEN, &[1; 32]).unwrap();
         let other = Checksums::beside(&image, ReplicaId(2)).unwrap();
         assert_eq!(other.of(3, LEN, &[2; 32]).unwrap(), ChecksumState::Absent);
+
         let file = OpenOptions::new().write(true).open(dir.path().join("seals")).unwrap();
         file.write_all_at(&[7], 3 * CHECKSUM_BYTES as u64 + 5).unwrap();
         let ours = Checksums::beside(&image, ReplicaId(1)).unwrap();

@@ -58,7 +58,7 @@ impl CopiedExtents {
         Ok(())
     }
 
-    /// Makes new copies durable. It costs nothing if there are none.
+    /// Makes the record of new copies durable. This costs nothing if there are none.
     pub fn sync(&self) -> io::Result<()> {
         if self.has_unsynced.swap(false, Ordering::AcqRel) {
             self.file(false)?.sync_data().map_err(sync_error)

@@ -21,17 +21,17 @@ pub enum RemovalError {
     Files { path: PathBuf, source: io::Error },
 }
 
-fn at(path: &Path) -> impl FnOnce(io::Error) -> RemovalError {
+fn file_error(path: &Path) -> impl FnOnce(io::Error) -> RemovalError {
     let path = path.to_owned();
     move |source| RemovalError::Files { path, source }
 }
 
-/// The identity of an image; `None`: unreadable.
+/// Returns the identity of an image, or `None` if its header is unreadable.
 pub(super) fn identity(path: &Path) -> io::Result<Option<ReplicaId>> {
     Ok(read_header(path)?.map(|header| header.image.replica))
 }
 
-/// `None`: unreadable.
+/// Returns the header of an image, or `None` if it is unreadable.
 pub(super) fn read_header(path: &Path) -> io::Result<Option<Header>> {
     let mut file = fs::File::open(path)?;
     let mut slots = [[0; SLOT_BYTES]; 2];
@@ -46,18 +46,19 @@ pub(super) fn read_header(path: &Path) -> io::Result<Option<Header>> {
 
 /// The images in a volume's folder, also those that were set aside.
 pub fn images(dir: &Path) -> Result<Vec<PathBuf>, RemovalError> {
-    let mut found = Vec::new();
+    let mut images = Vec::new();
     if !dir.exists() {
-        return Ok(found);
+        return Ok(images);
     }
-    for entry in fs::read_dir(dir).map_err(at(dir))? {
-        let entry = entry.map_err(at(dir))?;
+
+    for entry in fs::read_dir(dir).map_err(file_error(dir))? {
+        let entry = entry.map_err(file_error(dir))?;
         if entry.path().is_file() && entry.file_name().to_string_lossy().starts_with("image") {
-            found.push(entry.path());
+            images.push(entry.path());
         }
     }
-    found.sort();
-    Ok(found)
+    images.sort();
+    Ok(images)
 }
 
 /// The name under which the image at `path` is kept when another one takes its place.
@@ -75,9 +76,9 @@ pub(super) fn snapshots_of_aside(image: &Path) -> PathBuf {
 fn remove_image(path: &Path) -> Result<(), RemovalError> {
     if is_set_aside(&path.to_string_lossy()) {
         let snapshots = snapshots_of_aside(path);
-        remove_dir_if_there(&snapshots).map_err(at(&snapshots))?;
+        remove_dir_if_there(&snapshots).map_err(file_error(&snapshots))?;
     }
-    fs::remove_file(path).map_err(at(path))
+    fs::remove_file(path).map_err(file_error(path))
 }
 
 /// Whether an entry of a volume's folder is an image that was set aside, or has its snapshots.
@@ -85,23 +86,23 @@ pub fn is_set_aside(file_name: &str) -> bool {
     file_name.ends_with(".aside")
 }
 
-/// For a volume that is deleted: deletes the images whose header can't be read.
+/// Deletes the images whose header can't be read. Call this when their volume is deleted.
 pub fn remove_damaged(dir: &Path) -> Result<(), RemovalError> {
     for path in images(dir)? {
-        if identity(&path).map_err(at(&path))?.is_none() {
+        if identity(&path).map_err(file_error(&path))?.is_none() {
             remove_image(&path)?;
         }
     }
     Ok(())
 }
 
-/// For a volume that is deleted: frees the name `image`, which the next volume of that name would take.
+/// Frees the name `image`, which the next volume of that name would take. Call this when the volume is deleted.
 pub fn set_aside(dir: &Path) -> Result<(), RemovalError> {
     let path = dir.join("image");
     if path.is_file()
-        && let Some(id) = identity(&path).map_err(at(&path))?
+        && let Some(id) = identity(&path).map_err(file_error(&path))?
     {
-        fs::rename(&path, aside_path(&path, id)).map_err(at(&path))?;
+        fs::rename(&path, aside_path(&path, id)).map_err(file_error(&path))?;
     }
     Ok(())
 }
@@ -113,32 +114,35 @@ pub fn remove(dir: &Path, id: ReplicaId, whole: bool) -> Result<(), RemovalError
     if !dir.exists() {
         return Ok(());
     }
-    let mut others = false;
+
+    let mut has_other_images = false;
     for path in images(dir)? {
-        match identity(&path).map_err(at(&path))? {
+        match identity(&path).map_err(file_error(&path))? {
             Some(found) if found == id && !whole && path.ends_with("image") => {
                 return Err(RemovalError::InUse);
             }
             Some(found) if found == id => remove_image(&path)?,
-            _ => others = true,
+            _ => has_other_images = true,
         }
     }
-    snapshot::remove_for_replica(dir, id).map_err(at(&snapshot::folder(dir)))?;
-    if others {
+
+    snapshot::remove_for_replica(dir, id).map_err(file_error(&snapshot::folder(dir)))?;
+    if has_other_images {
         tracing::warn!(path = %dir.display(), "kept the volume's folder: it contains an image with another identity");
     }
-    if !whole || others {
+
+    if !whole || has_other_images {
         return Ok(());
     }
-    // Held until the folder is gone, so that a process that starts now ends.
+    // The lock is held until the folder is gone, so that a process that starts now ends.
     let _lock = release(dir)?;
-    fs::remove_dir_all(dir).map_err(at(dir))
+    fs::remove_dir_all(dir).map_err(file_error(dir))
 }
 
 /// Removes a volume's mounts and protection, so that its folder can be moved or deleted. Fails while a process serves
 /// it. Returns its lock.
 pub fn release(dir: &Path) -> Result<fs::File, RemovalError> {
-    let lock = lock_file(dir).map_err(at(dir))?;
+    let lock = lock_file(dir).map_err(file_error(dir))?;
     try_lock(&lock).map_err(|_| RemovalError::InUse)?;
     VolumePaths { dir: dir.to_owned() }.unprotect()?;
     Ok(lock)
@@ -199,6 +203,7 @@ mod tests {
         fs::write(dir.join("image.6.damaged.aside"), "half a header").unwrap();
         remove(&dir, ReplicaId(7), true).unwrap();
         assert_eq!(images(&dir).unwrap().len(), 2);
+
         remove_damaged(&dir).unwrap();
         assert_eq!(images(&dir).unwrap(), [dir.join("image")]);
         set_aside(&dir).unwrap();
@@ -210,6 +215,7 @@ mod tests {
         let (_root, dir) = folder();
         image(&dir.join("image"), 7);
         assert!(matches!(remove(&dir, ReplicaId(7), false), Err(RemovalError::InUse)));
+
         fs::rename(dir.join("image"), dir.join("image.7.aside")).unwrap();
         image(&dir.join("image"), 8);
         remove(&dir, ReplicaId(7), false).unwrap();

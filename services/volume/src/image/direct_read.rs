@@ -7,8 +7,8 @@ use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Alignment of addresses and lengths for direct reads, bytes; no disk has larger blocks.
-const ALIGNED: usize = 4096;
+/// The alignment of addresses and lengths for direct reads. No disk has larger blocks.
+const ALIGNMENT_BYTES: usize = 4096;
 
 /// Drops a file from the page cache, except for unwritten data: the kernel may have discarded a write that the disk
 /// refused, and still return it.
@@ -20,15 +20,15 @@ pub fn drop_page_cache(path: &Path) -> io::Result<()> {
 }
 
 /// Waits for a file's writes that are under way, so that [`drop_page_cache`] drops those that the disk refuses too. An
-/// error is an old one, or the next write has it too.
+/// error is only logged: either it is an old one, or the next write fails with it too.
 pub fn finish_writes(path: &Path) {
     if let Err(e) = File::open(path).and_then(|file| file.sync_data()) {
         tracing::info!(error = %e, "the disk has refused writes to the image");
     }
 }
 
-/// A sync has found no space. Repeating it proves nothing, because the kernel may treat the data that it could not write
-/// as written. The file has to be opened again without its page cache.
+/// A sync has found no space. Repeating it proves nothing, because the kernel may treat the data that it could not
+/// write as written. The file has to be opened again without its page cache.
 #[derive(Debug, thiserror::Error)]
 #[error("written data is lost: {0}")]
 struct FullAtSync(io::Error);
@@ -47,7 +47,7 @@ pub fn is_full_disk(error: &io::Error) -> bool {
 /// Reads a file past the page cache.
 #[derive(Debug)]
 pub struct DirectFile {
-    /// `None`: this file system has no direct reads.
+    /// `None` if this file system has no direct reads.
     direct: Option<File>,
 }
 
@@ -57,18 +57,19 @@ impl DirectFile {
         Self { direct: OpenOptions::new().read(true).custom_flags(direct).open(path).ok() }
     }
 
-    /// Calls `look` with the bytes of a range. Its offset must be aligned.
+    /// Calls `inspect` with the bytes of a range. Its offset must be aligned.
     pub fn read<T>(
         &self,
         cached: &File,
         offset: u64,
         length: usize,
-        look: impl FnOnce(&[u8]) -> T,
+        inspect: impl FnOnce(&[u8]) -> T,
     ) -> io::Result<T> {
-        let whole = length.next_multiple_of(ALIGNED);
-        let mut buffer = vec![0; whole + ALIGNED];
-        let at = buffer.as_ptr().align_offset(ALIGNED);
-        let into = &mut buffer[at..at + whole];
+        let aligned_length = length.next_multiple_of(ALIGNMENT_BYTES);
+        let mut buffer = vec![0; aligned_length + ALIGNMENT_BYTES];
+        let at = buffer.as_ptr().align_offset(ALIGNMENT_BYTES);
+        let into = &mut buffer[at..at + aligned_length];
+
         let direct = self.direct.as_ref().map(|direct| direct.read_at(into, offset));
         match direct {
             // The file may end before the block does.
@@ -81,7 +82,7 @@ impl DirectFile {
                 cached.read_exact_at(&mut into[..length], offset)?;
             }
         }
-        Ok(look(&into[..length]))
+        Ok(inspect(&into[..length]))
     }
 }
 
@@ -96,6 +97,7 @@ mod tests {
         let bytes: Vec<u8> = (0..10_000u32).map(|n| (n % 251) as u8).collect();
         std::fs::write(&path, &bytes).unwrap();
         let file = File::open(&path).unwrap();
+
         for platter in [DirectFile::open(&path), DirectFile { direct: None }] {
             for length in [4096, 5904] {
                 let read = platter.read(&file, 4096, length, <[u8]>::to_vec).unwrap();

@@ -6,16 +6,17 @@ use std::io;
 
 /// A hole is filled up to the next multiple of this.
 const FILL_BYTES: u64 = 512 << 10;
-// So only an extent that the write has changed is touched, which is marked if need be, and is not being scrubbed.
+// This keeps filling within an extent that the write has changed, which is marked if need be and is not being scrubbed.
 const _: () = assert!(EXTENT_BYTES.is_multiple_of(FILL_BYTES));
+
 /// Larger writes would save too few commits to pay for writing their blocks twice.
 const SMALL_BYTES: u64 = 64 << 10;
 const BLOCK_BYTES: u64 = 4096;
 const EXT4_MAGIC: rustix::fs::FsWord = 0xef53;
 
 impl Image {
-    /// Call this after a write, before the next change can begin. The device's content stays the same, so a failure costs
-    /// only speed. If the disk refuses the blocks, the next [`Self::sync`] reports that.
+    /// Call this after a write, before the next change can begin. The device's content stays the same, so a failure
+    /// costs only speed. If the disk refuses the blocks, the next [`Self::sync`] reports that.
     pub(super) fn fill_ahead(&self, offset: u64, length: u64) {
         if let Err(e) = self.try_fill_ahead(offset, length) {
             tracing::debug!(error = %e, "can't fill the hole ahead of a write");
@@ -28,11 +29,13 @@ impl Image {
         if offset == 0 || length > SMALL_BYTES || from >= limit {
             return Ok(());
         }
+
         let to = self.data_in(from, limit - from)?.unwrap_or(limit);
         // Scattered writes follow no data, and leave the image sparse.
         if to == from || self.data_in(offset - 1, 1)?.is_none() || !self.is_on_ext4()? || !self.has_room() {
             return Ok(());
         }
+
         let mut block = [0; BLOCK_BYTES as usize];
         for at in (from..to).step_by(BLOCK_BYTES as usize) {
             let bytes = &mut block[..(to - at).min(BLOCK_BYTES) as usize];

@@ -6,24 +6,28 @@ use thermidor_replication::{Checkpoint, ImageHeader, ImageHistory};
 
 /// The first bytes of a slot.
 const MAGIC: [u8; 8] = *b"THERMVOL";
-/// Version of the header on disk.
+/// The version of the header on disk.
 pub const HEADER_VERSION: u32 = 3;
-/// Size of a slot, bytes. No disk tears less than a sector, and each slot has its own page.
+/// The size of a slot, in bytes. No disk tears less than a sector, and each slot has its own page.
 pub const SLOT_BYTES: usize = 4096;
-/// Offset of the device's first byte in the file.
+/// The offset of the device's first byte in the file.
 pub const DATA_OFFSET: u64 = 1 << 20;
-/// Longest stored error message, bytes.
-const WORDS_MAX: usize = 500;
+
+/// The longest error message that is stored.
+const ERROR_MAX_BYTES: usize = 500;
 /// How the stored error began when earlier versions marked an image as failed because its disk was full.
 const LEGACY_FULL_DISK_ERROR: &str = "the disk is full";
-const PREFIX: usize = 8 + 4;
-const SUM: usize = 32;
+/// The magic number and the body's length, at the start of a slot.
+const PREFIX_BYTES: usize = 8 + 4;
+/// The BLAKE3 hash at the end of a slot.
+const HASH_BYTES: usize = 32;
 
 /// The header. What the protocol knows of the image's past (`ImageHeader::past`) follows it in the slot; version 2 had
-/// none. A resync's checkpoint comes last, if there is one: earlier programs ignore it, and drop it with their first write.
+/// none. A resync's checkpoint comes last, if there is one: earlier programs ignore it, and drop it with their first
+/// write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// Version of this structure.
+    /// The version of this structure.
     pub version: u32,
     /// Incremented with each write; the valid slot with the higher count is used.
     pub count: u64,
@@ -32,6 +36,7 @@ pub struct Header {
     /// Whether a file system was created in the image.
     pub formatted: bool,
     /// The error message, if `image.failed` is set.
+    #[deprecated = "words=>error"]
     pub words: String,
 }
 
@@ -49,22 +54,25 @@ pub enum BadHeader {
 impl Header {
     /// Encodes the header as a slot. A long error message is cut.
     pub fn encode(&self) -> std::io::Result<[u8; SLOT_BYTES]> {
-        let mut cut = self.clone();
-        let mut end = cut.words.len().min(WORDS_MAX);
-        while !cut.words.is_char_boundary(end) {
+        let mut truncated = self.clone();
+        let mut end = truncated.words.len().min(ERROR_MAX_BYTES);
+        while !truncated.words.is_char_boundary(end) {
             end -= 1;
         }
-        cut.words.truncate(end);
-        let mut body = postcard::to_vec(&(&cut, &cut.image.past)).map_err(std::io::Error::other)?;
-        if let Some(checkpoint) = &cut.image.checkpoint {
+        truncated.words.truncate(end);
+
+        let mut body =
+            postcard::to_vec(&(&truncated, &truncated.image.past)).map_err(std::io::Error::other)?;
+        if let Some(checkpoint) = &truncated.image.checkpoint {
             body.extend(postcard::to_vec(checkpoint).map_err(std::io::Error::other)?);
         }
+
         let mut slot = [0; SLOT_BYTES];
         slot[..8].copy_from_slice(&MAGIC);
-        slot[8..PREFIX].copy_from_slice(&(body.len() as u32).to_le_bytes());
-        slot[PREFIX..PREFIX + body.len()].copy_from_slice(&body);
-        let sum = blake3::hash(&slot[..SLOT_BYTES - SUM]);
-        slot[SLOT_BYTES - SUM..].copy_from_slice(sum.as_bytes());
+        slot[8..PREFIX_BYTES].copy_from_slice(&(body.len() as u32).to_le_bytes());
+        slot[PREFIX_BYTES..PREFIX_BYTES + body.len()].copy_from_slice(&body);
+        let hash = blake3::hash(&slot[..SLOT_BYTES - HASH_BYTES]);
+        slot[SLOT_BYTES - HASH_BYTES..].copy_from_slice(hash.as_bytes());
         Ok(slot)
     }
 
@@ -77,7 +85,7 @@ impl Header {
         self
     }
 
-    /// Converts it to the current version.
+    /// Converts the header to the current version, with this history.
     fn with_past(self, past: ImageHistory) -> Self {
         Self { version: HEADER_VERSION, image: ImageHeader { past, ..self.image }, ..self }
     }
@@ -96,16 +104,18 @@ impl Header {
         if slot[..8] != MAGIC {
             return Err(BadHeader::NoHeader);
         }
-        if blake3::hash(&slot[..SLOT_BYTES - SUM]).as_bytes() != &slot[SLOT_BYTES - SUM..] {
+        if blake3::hash(&slot[..SLOT_BYTES - HASH_BYTES]).as_bytes() != &slot[SLOT_BYTES - HASH_BYTES..] {
             return Err(BadHeader::Damaged);
         }
+
         let length = u32::from_le_bytes([slot[8], slot[9], slot[10], slot[11]]) as usize;
-        let body = slot[PREFIX..SLOT_BYTES - SUM].get(..length).ok_or(BadHeader::Damaged)?;
+        let body = slot[PREFIX_BYTES..SLOT_BYTES - HASH_BYTES].get(..length).ok_or(BadHeader::Damaged)?;
         // The version comes first, to distinguish a newer header from a damaged one.
         let (version, _) = postcard::take_from_bytes::<u32>(body).map_err(|_| BadHeader::Damaged)?;
         if version > HEADER_VERSION {
             return Err(BadHeader::TooNew(version));
         }
+
         let header = match version {
             2 => {
                 let header = postcard::from_bytes(body).map_err(|_| BadHeader::Damaged)?;
@@ -124,6 +134,7 @@ impl Header {
                 return Err(BadHeader::TooNew(*version));
             }
         }
+
         match read {
             [Ok(a), Ok(b)] => Ok(if a.count > b.count { a } else { b }),
             [Ok(one), Err(_)] | [Err(_), Ok(one)] => Ok(one),
@@ -169,10 +180,10 @@ mod tests {
     /// A slot as an earlier version wrote it.
     fn slot_of(body: &[u8]) -> [u8; SLOT_BYTES] {
         let mut slot = header(4).encode().unwrap();
-        slot[8..PREFIX].copy_from_slice(&(body.len() as u32).to_le_bytes());
-        slot[PREFIX..PREFIX + body.len()].copy_from_slice(body);
-        let sum = blake3::hash(&slot[..SLOT_BYTES - SUM]);
-        slot[SLOT_BYTES - SUM..].copy_from_slice(sum.as_bytes());
+        slot[8..PREFIX_BYTES].copy_from_slice(&(body.len() as u32).to_le_bytes());
+        slot[PREFIX_BYTES..PREFIX_BYTES + body.len()].copy_from_slice(body);
+        let hash = blake3::hash(&slot[..SLOT_BYTES - HASH_BYTES]);
+        slot[SLOT_BYTES - HASH_BYTES..].copy_from_slice(hash.as_bytes());
         slot
     }
 
@@ -182,8 +193,10 @@ mod tests {
         full.image.failed = true;
         full.words = "the disk is full: once there is room, the replica is made again".into();
         assert_eq!(Header::decode(&full.encode().unwrap()), Ok(header(4)));
+
         let mut broken = header(4);
-        (broken.image.failed, broken.words) = (true, "the disk failed: Input/output error".into());
+        broken.image.failed = true;
+        broken.words = "the disk failed: Input/output error".into();
         assert_eq!(Header::decode(&broken.encode().unwrap()), Ok(broken));
     }
 
@@ -206,7 +219,7 @@ mod tests {
         torn.image.checkpoint = Some(Checkpoint { epoch: 3, steps });
         let slot = torn.encode().unwrap();
         assert_eq!(Header::decode(&slot), Ok(torn));
-        let as_before: (Header, ImageHistory) = postcard::from_bytes(&slot[PREFIX..]).unwrap();
+        let as_before: (Header, ImageHistory) = postcard::from_bytes(&slot[PREFIX_BYTES..]).unwrap();
         assert_eq!(as_before, (header(4), ImageHistory::default()));
     }
 
@@ -223,6 +236,6 @@ mod tests {
         let long = Header { words: "é".repeat(4000), ..header(1) };
         let slot = long.encode().unwrap();
         let back = Header::choose([&slot, &[0; SLOT_BYTES]]).unwrap();
-        assert!(back.words.len() <= WORDS_MAX && back.words.starts_with('é'));
+        assert!(back.words.len() <= ERROR_MAX_BYTES && back.words.starts_with('é'));
     }
 }

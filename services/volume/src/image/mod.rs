@@ -28,7 +28,9 @@ use direct_read::DirectFile;
 use header::{BadHeader, DATA_OFFSET, HEADER_VERSION, Header, SLOT_BYTES};
 use parking_lot::Mutex;
 use queued_copies::QueuedCopies;
-use rustix::fs::{AtFlags, FallocateFlags, Statx, StatxFlags, fallocate, statx};
+use rustix::fs::{
+    AtFlags, CWD, FallocateFlags, RenameFlags, Statx, StatxFlags, fallocate, renameat_with, statx,
+};
 use rustix::io::{ReadWriteFlags, pwritev2};
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
@@ -44,10 +46,11 @@ use thermidor_replication::{self as replication, EXTENT_BYTES, ImageHeader, Op, 
 use unreadable::UnreadableParts;
 
 const MARKS_OFFSET: u64 = 64 << 10;
-/// Offset of the dirty-extent map, which is as large as the activity log before it.
+/// The offset of the dirty-extent map, which is as large as the activity log before it.
 const MAP_OFFSET: u64 = MARKS_OFFSET + (DATA_OFFSET - MARKS_OFFSET) / 2;
 const _: () = assert!(SIZE_MAX_BYTES == (DATA_OFFSET - MAP_OFFSET) * 8 * EXTENT_BYTES);
-/// Most holes that are counted for one scrub, because writes to its extent wait meanwhile.
+
+/// The most holes that are counted for one scrub. There is a limit because writes to its extent wait meanwhile.
 const HOLE_RUN_MAX: usize = 4096;
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
@@ -77,7 +80,8 @@ pub enum ImageError {
 }
 
 impl ImageError {
-    /// Whether the file has no readable header, so that it can't be said whose image it is. One of a newer program has.
+    /// Whether the file has no readable header, so that its owner is unknown. A newer program's header counts as
+    /// readable.
     pub fn is_unidentifiable(&self) -> bool {
         match self {
             Self::Broken { source, .. } => !matches!(source, BadHeader::TooNew(_)),
@@ -91,14 +95,15 @@ impl ImageError {
 #[derive(Debug)]
 pub struct Image {
     file: File,
-    /// The same file, for [`Self::sync`] alone. The kernel reports a lost write once to each open file, to whichever call
-    /// waits for the disk first.
+    /// The same file, opened for [`Self::sync`] alone. The kernel reports a lost write once to each open file, to
+    /// whichever call waits for the disk first.
     to_sync: File,
     header: Mutex<Header>,
     /// The size in the header. Kept separately, because reads and writes must not wait while a header is being written.
     size_bytes: AtomicU64,
-    /// The count of the header that was written last, and of the last one that is surely on the disk; 0: none yet.
+    /// The count of the header that was written last, or 0 if none was written yet.
     written_count: AtomicU64,
+    /// The count of the last header that is surely on the disk, or 0 if there is none yet.
     durable_count: AtomicU64,
     marks: Mutex<Bitmap>,
     map: Mutex<Bitmap>,
@@ -107,10 +112,11 @@ pub struct Image {
     copied: CopiedExtents,
     snapshots: Snapshots,
     queued_copies: QueuedCopies,
-    /// When it was opened, CLOCK_BOOTTIME ms; 0 once it is known to have everything that an in-sync replica has.
+    /// When the image was opened, in milliseconds of CLOCK_BOOTTIME. It becomes 0 once the image is known to have
+    /// everything that an in-sync replica has.
     opened_ms: AtomicU64,
     /// Why an extent that should have been sent could not be read.
-    unread: Mutex<Option<io::Error>>,
+    send_error: Mutex<Option<io::Error>>,
     lost: Mutex<UnreadableParts>,
 }
 
@@ -125,6 +131,7 @@ impl Image {
         if size > SIZE_MAX_BYTES {
             return Err(ImageError::TooLarge(size));
         }
+
         let header = Header {
             version: HEADER_VERSION,
             count: 1,
@@ -132,50 +139,47 @@ impl Image {
             formatted: false,
             words: String::new(),
         };
-        // Created under another name first: a crash in between leaves no image, rather than a broken one.
-        let made = path.with_extension("new");
+        // The image is created under another name first, so that a crash leaves no image rather than a broken one.
+        let temporary = path.with_extension("new");
         let file = OpenOptions::new()
             .read(true)
             .write(true)
             .create(true)
             .truncate(true)
             .mode(0o600)
-            .open(&made)
+            .open(&temporary)
             .map_err(io)?;
         let slot = header.encode().map_err(io)?;
-        file.set_len(DATA_OFFSET + size)
-            // Allocates the blocks of header and activity log now, so that errors can be recorded on a full disk.
-            .and_then(|()| Ok(fallocate(&file, FallocateFlags::empty(), 0, DATA_OFFSET)?))
-            .and_then(|()| file.write_all_at(&slot, SLOT_BYTES as u64))
-            .and_then(|()| file.sync_all())
-            .and_then(|()| {
-                rustix::fs::renameat_with(
-                    rustix::fs::CWD,
-                    &made,
-                    rustix::fs::CWD,
-                    path,
-                    rustix::fs::RenameFlags::NOREPLACE,
-                )
-                .map_err(io::Error::from)
-            })
-            .and_then(|()| sync_dir(path.parent().unwrap_or(Path::new("/"))))
-            .map_err(io)?;
-        let none = || Bitmap::new(vec![], extents_of(size));
-        Self::from_parts(path, file, header, none(), none())
+        file.set_len(DATA_OFFSET + size).map_err(io)?;
+        // The blocks of header and activity log are allocated now, so that errors can be recorded on a full disk.
+        fallocate(&file, FallocateFlags::empty(), 0, DATA_OFFSET).map_err(|e| io(e.into()))?;
+        file.write_all_at(&slot, SLOT_BYTES as u64).map_err(io)?;
+        file.sync_all().map_err(io)?;
+
+        renameat_with(CWD, &temporary, CWD, path, RenameFlags::NOREPLACE).map_err(|e| io(e.into()))?;
+        sync_dir(path.parent().unwrap_or(Path::new("/"))).map_err(io)?;
+
+        let empty_bitmap = || Bitmap::new(vec![], extents_of(size));
+        Self::from_parts(path, file, header, empty_bitmap(), empty_bitmap())
     }
 
     /// Opens an image and checks its identity.
     pub fn open(path: &Path, volume: &VolumeName, id: ReplicaId) -> Result<Self, ImageError> {
-        Self::open_if(path, volume, id, false)
+        Self::open_checked(path, volume, id, false)
     }
 
     /// Opens an image even if it is marked as failed, because no other replica has the data. Its content is as after a
     /// power loss.
     pub fn open_despite_failure(path: &Path, volume: &VolumeName, id: ReplicaId) -> Result<Self, ImageError> {
-        Self::open_if(path, volume, id, true)
+        Self::open_checked(path, volume, id, true)
     }
 
-    fn open_if(path: &Path, volume: &VolumeName, id: ReplicaId, is_last: bool) -> Result<Self, ImageError> {
+    fn open_checked(
+        path: &Path,
+        volume: &VolumeName,
+        id: ReplicaId,
+        accept_failed: bool,
+    ) -> Result<Self, ImageError> {
         let io = |source| ImageError::Io { path: path.into(), source };
         // An earlier process may have been told of a lost write, and have been unable to record it.
         direct_read::drop_page_cache(path).map_err(io)?;
@@ -183,48 +187,54 @@ impl Image {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(ImageError::Missing(path.into())),
             other => other.map_err(io)?,
         };
+
         let found_bytes = file.metadata().map_err(io)?.len();
         let truncated = |needed_bytes| ImageError::Truncated { path: path.into(), found_bytes, needed_bytes };
         if found_bytes < DATA_OFFSET {
             return Err(truncated(DATA_OFFSET));
         }
+
         let mut slots = [[0; SLOT_BYTES]; 2];
         file.read_exact_at(&mut slots[0], 0).map_err(io)?;
         file.read_exact_at(&mut slots[1], SLOT_BYTES as u64).map_err(io)?;
         let mut header = Header::choose([&slots[0], &slots[1]])
             .map_err(|source| ImageError::Broken { path: path.into(), source })?;
-        let known = &header.image;
-        if known.volume != *volume || known.replica != id {
+
+        let stored = &header.image;
+        if stored.volume != *volume || stored.replica != id {
             return Err(ImageError::Foreign {
                 path: path.into(),
-                volume: known.volume.clone(),
-                found: known.replica,
+                volume: stored.volume.clone(),
+                found: stored.replica,
                 expected: id,
             });
         }
-        if found_bytes < DATA_OFFSET + known.size_bytes {
-            return Err(truncated(DATA_OFFSET + known.size_bytes));
+        if found_bytes < DATA_OFFSET + stored.size_bytes {
+            return Err(truncated(DATA_OFFSET + stored.size_bytes));
         }
-        if known.failed && !is_last {
+        if stored.failed && !accept_failed {
             return Err(ImageError::Failed(header.words));
         }
-        if known.size_bytes > SIZE_MAX_BYTES {
-            return Err(ImageError::TooLarge(known.size_bytes));
+        if stored.size_bytes > SIZE_MAX_BYTES {
+            return Err(ImageError::TooLarge(stored.size_bytes));
         }
-        let extents = extents_of(known.size_bytes);
-        let read = |offset| {
+
+        let extents = extents_of(stored.size_bytes);
+        let read_bitmap = |offset| {
             let mut bits = vec![0; extents.div_ceil(8) as usize];
             file.read_exact_at(&mut bits, offset).map_err(io)?;
             Ok(Bitmap::new(bits, extents))
         };
-        let marks = read(MARKS_OFFSET)?;
-        let map = read(MAP_OFFSET)?;
+        let marks = read_bitmap(MARKS_OFFSET)?;
+        let map = read_bitmap(MAP_OFFSET)?;
+
         if header.image.failed {
             tracing::warn!(
                 words = header.words,
                 "opening the image although it is marked as failed: no other replica has the data"
             );
-            (header.image.failed, header.words) = (false, String::new());
+            header.image.failed = false;
+            header.words = String::new();
         }
         Self::from_parts(path, file, header, marks, map)
     }
@@ -253,7 +263,7 @@ impl Image {
             snapshots: Snapshots::default(),
             queued_copies: QueuedCopies::default(),
             opened_ms: AtomicU64::new((boottime_ns() / 1_000_000).max(1)),
-            unread: Mutex::default(),
+            send_error: Mutex::default(),
             lost: Mutex::default(),
         })
     }
@@ -283,12 +293,12 @@ impl Image {
         self.header.lock().clone()
     }
 
-    /// Size of the device, bytes.
+    /// The size of the device, in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes.load(Ordering::Acquire)
     }
 
-    /// Allocated space on the disk, bytes.
+    /// Allocated space on the disk, in bytes.
     pub fn used_bytes(&self) -> io::Result<u64> {
         Ok(self.stat()?.stx_blocks * 512)
     }
@@ -299,6 +309,7 @@ impl Image {
     }
 
     /// Changes the header; the next [`Self::sync`] makes that durable.
+    #[deprecated = "note=>update_without_sync"]
     pub fn note(&self, change: impl FnOnce(&mut Header)) -> io::Result<()> {
         self.write_header(change, ReadWriteFlags::empty())
     }
@@ -317,9 +328,12 @@ impl Image {
     fn put_header(&self, header: &mut Header, mut next: Header, flags: ReadWriteFlags) -> io::Result<()> {
         next.count += 1;
         let slot = next.encode()?;
-        // Even after an error: this header may be the one that records it.
-        let kept = self.make_slot_durable(header.count);
-        self.write_through(&slot, next.count % 2 * SLOT_BYTES as u64, flags).and(kept)?;
+
+        // The slot is written even if the other one can't be made durable: this header may record that error.
+        let other_slot = self.make_slot_durable(header.count);
+        self.write_through(&slot, next.count % 2 * SLOT_BYTES as u64, flags)?;
+        other_slot?;
+
         self.written_count.store(next.count, Ordering::Release);
         if flags.contains(ReadWriteFlags::DSYNC) {
             self.durable_count.fetch_max(next.count, Ordering::AcqRel);
@@ -353,8 +367,8 @@ impl Image {
         self.sync()
     }
 
-    /// The count of the last header that is surely on the disk. What was acknowledged is not newer than that header. 0:
-    /// none was written since the image was opened.
+    /// The count of the last header that is surely on the disk, or 0 if none was written since the image was opened.
+    /// What was acknowledged is not newer than that header.
     pub fn durable_count(&self) -> u64 {
         self.durable_count.load(Ordering::Acquire)
     }
@@ -391,14 +405,14 @@ impl Image {
         &self,
         mark: &[u64],
         unmark: &[u64],
-        note: &[u64],
-        forget: &[u64],
+        dirty: &[u64],
+        clean: &[u64],
     ) -> io::Result<()> {
         self.checksums.invalidate(mark)?;
 
         let has_new_marks = self.change_bits(&self.marks, MARKS_OFFSET, mark, unmark)?;
-        let has_new_notes = self.change_bits(&self.map, MAP_OFFSET, note, forget)?;
-        if has_new_marks || has_new_notes {
+        let has_new_dirty = self.change_bits(&self.map, MAP_OFFSET, dirty, clean)?;
+        if has_new_marks || has_new_dirty {
             write_back::sync_range(&self.file, MARKS_OFFSET..DATA_OFFSET).map_err(direct_read::sync_error)?;
         }
         Ok(())
@@ -415,13 +429,19 @@ impl Image {
     }
 
     /// Durably adds extents to the dirty-extent map; others are removed whenever the disk gets to it.
-    pub fn set_dirty(&self, note: &[u64], forget: &[u64]) -> io::Result<()> {
-        self.mark_and_set_dirty(&[], &[], note, forget)
+    pub fn set_dirty(&self, dirty: &[u64], clean: &[u64]) -> io::Result<()> {
+        self.mark_and_set_dirty(&[], &[], dirty, clean)
     }
 
     /// Returns whether the change has to become durable.
-    fn change_bits(&self, of: &Mutex<Bitmap>, offset: u64, set: &[u64], unset: &[u64]) -> io::Result<bool> {
-        let mut bits = of.lock();
+    fn change_bits(
+        &self,
+        bitmap: &Mutex<Bitmap>,
+        offset: u64,
+        set: &[u64],
+        unset: &[u64],
+    ) -> io::Result<bool> {
+        let mut bits = bitmap.lock();
         let Some(bytes) = bits.change(set, unset) else { return Ok(false) };
         let at = offset + bytes.start as u64;
         self.file.write_all_at(&bits.bytes()[bytes], at)?;
@@ -448,12 +468,12 @@ impl Image {
         }
     }
 
-    /// Whether it is known to have everything that an in-sync replica has.
+    /// Whether the image is known to have everything that an in-sync replica has.
     pub fn is_known_current(&self) -> bool {
         self.opened_ms.load(Ordering::Acquire) == 0
     }
 
-    /// Call this once it has followed a primary, or served with the consent of the other members.
+    /// Call this once the replica has followed a primary, or served with the consent of the other members.
     pub fn set_known_current(&self) {
         self.opened_ms.store(0, Ordering::Release);
     }
@@ -462,7 +482,8 @@ impl Image {
     pub fn store(&self, op: &Op, payload: &[u8]) -> io::Result<()> {
         self.inside(op.offset, op.len)?;
         self.queued_copies.keep_before(op, |extent| self.extent_unless_known_bad(extent));
-        let done = self.snapshots.change_image(op, || match op.kind {
+
+        let result = self.snapshots.change_image(op, || match op.kind {
             OpKind::Write if payload.len() as u64 == op.len => {
                 self.write(payload, op.offset)?;
                 self.fill_ahead(op.offset, op.len);
@@ -472,7 +493,7 @@ impl Image {
             OpKind::Discard | OpKind::Zero => self.punch(op.offset, op.len),
         });
         self.changed(op);
-        done
+        result
     }
 
     /// Reads a whole extent. The device's last one may be shorter; extents beyond the end are empty.
@@ -490,12 +511,12 @@ impl Image {
     /// requested forever.
     pub fn extent_to_send(&self, extent: u64) -> io::Result<Vec<u8>> {
         self.extent(extent)
-            .inspect_err(|e| *self.unread.lock() = Some(io::Error::new(e.kind(), e.to_string())))
+            .inspect_err(|e| *self.send_error.lock() = Some(io::Error::new(e.kind(), e.to_string())))
     }
 
     /// Returns why an extent could not be sent, once.
     pub fn take_send_error(&self) -> Option<io::Error> {
-        self.unread.lock().take()
+        self.send_error.lock().take()
     }
 
     /// Hashes an extent as it is on the disk and compares it with its stored checksum.
@@ -510,12 +531,15 @@ impl Image {
             }
         });
         let hash = hash.inspect_err(|e| tracing::warn!(extent, error = %e, "can't read an extent")).ok();
-        let sealed = hash.map(|hash| self.checksums.of(extent, length, &hash));
-        // An unreadable checksum proves nothing.
-        let checksum = sealed
-            .transpose()
-            .inspect_err(|e| tracing::warn!(extent, error = %e, "can't read the checksum of an extent"));
-        let checksum = checksum.ok().flatten().unwrap_or(ChecksumState::Absent);
+
+        let checksum = match hash {
+            Some(hash) => self.checksums.of(extent, length, &hash).unwrap_or_else(|e| {
+                // An unreadable checksum proves nothing.
+                tracing::warn!(extent, error = %e, "can't read the checksum of an extent");
+                ChecksumState::Absent
+            }),
+            None => ChecksumState::Absent,
+        };
         ExtentScan { hash, checksum, is_copy: self.copied.contains(extent) }
     }
 
@@ -607,23 +631,24 @@ impl Image {
         }
     }
 
-    /// Asks for no times. Once somebody has seen them, Linux 6.13 and later changes the inode with the next write, and
-    /// the flush after it may have to write that too.
+    /// Reads the file's status without its times. Once somebody has seen them, Linux 6.13 and later changes the inode
+    /// with the next write, and the flush after it may have to write that too.
     fn stat(&self) -> io::Result<Statx> {
         let wanted = StatxFlags::NLINK | StatxFlags::SIZE | StatxFlags::BLOCKS;
         Ok(statx(&self.file, "", AtFlags::EMPTY_PATH, wanted)?)
     }
 
+    /// Fails if the file was deleted or truncated.
     fn is_whole(&self) -> io::Result<()> {
-        let found = self.stat()?;
+        let stat = self.stat()?;
         let needed = DATA_OFFSET + self.size_bytes();
-        if found.stx_nlink == 0 {
+        if stat.stx_nlink == 0 {
             return Err(io::Error::other("the image was deleted"));
         }
-        if found.stx_size < needed {
+        if stat.stx_size < needed {
             return Err(io::Error::other(format!(
                 "the image was truncated to {} of {needed} bytes",
-                found.stx_size
+                stat.stx_size
             )));
         }
         Ok(())

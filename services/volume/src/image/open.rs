@@ -6,7 +6,8 @@ use crate::snapshot;
 use std::path::{Path, PathBuf};
 use thermidor_model::{ReplicaId, VolumeName};
 
-/// With `create`, no data is expected here yet.
+/// Opens the image and loads its snapshots. With `create`, no data is expected here yet, so a missing, foreign or
+/// unidentifiable image is replaced by a new one.
 pub(crate) fn open_image(
     path: &Path,
     name: &VolumeName,
@@ -17,6 +18,7 @@ pub(crate) fn open_image(
     let io = |source| ImageError::Io { path: path.into(), source };
     let dir = path.parent().unwrap_or(Path::new("/"));
     let damaged = path.with_extension(format!("{id}.damaged.aside"));
+
     let snapshots_aside = |replica| {
         for image in [&aside_path(path, replica), &damaged] {
             if image.try_exists()? {
@@ -36,6 +38,7 @@ pub(crate) fn open_image(
         tracing::warn!(path = %aside.display(), "kept an image that is not this replica's");
         Ok(())
     };
+
     let image = match Image::open(path, name, id) {
         Err(ImageError::Missing(_)) if create => create_new(),
         Err(ImageError::Foreign { found, .. }) if create => {
@@ -50,7 +53,8 @@ pub(crate) fn open_image(
         }
         other => other,
     }?;
-    // Loaded before anything is written, because snapshots need the data that is overwritten.
+
+    // The snapshots are loaded before anything is written, because they need the data that is overwritten.
     image.snapshots().load(&image.origin(dir)).map_err(io)?;
     Ok(image)
 }

@@ -6,6 +6,7 @@ use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_ro
 use std::sync::LazyLock;
 use thermidor_replication::{PIECE_BYTES, PieceHashes};
 
+/// Hashes each piece of an extent.
 pub fn of(extent: &[u8]) -> PieceHashes {
     let hash = |(number, piece): (u64, &[u8])| {
         blake3::Hasher::new().set_input_offset(number * PIECE_BYTES).update(piece).finalize_non_root()
@@ -19,8 +20,8 @@ pub fn of_hole() -> &'static [[u8; 32]] {
     &OF_ZEROS
 }
 
-/// BLAKE3 of the whole extent. `None`: it has only one piece, whose node does not reveal that.
-pub fn whole(pieces: &[[u8; 32]]) -> Option<[u8; 32]> {
+/// Returns the BLAKE3 hash of the whole extent, or `None` if it has only one piece, whose node does not reveal it.
+pub fn extent_hash(pieces: &[[u8; 32]]) -> Option<[u8; 32]> {
     let (left, right) = children(pieces)?;
     Some(merge_subtrees_root(&left, &right, Mode::Hash).into())
 }
@@ -30,6 +31,7 @@ fn children(pieces: &[[u8; 32]]) -> Option<([u8; 32], [u8; 32])> {
     if pieces.len() < 2 {
         return None;
     }
+
     let node = |pieces: &[[u8; 32]]| match children(pieces) {
         Some((left, right)) => merge_subtrees_non_root(&left, &right, Mode::Hash),
         None => pieces[0],
@@ -47,8 +49,8 @@ mod tests {
         let bytes: Vec<u8> = (0..EXTENT_BYTES).map(|n| (n % 251) as u8).collect();
         for length in [PIECE_BYTES + 1, 3 * PIECE_BYTES, 11 * PIECE_BYTES + 4096, EXTENT_BYTES] {
             let extent = &bytes[..length as usize];
-            assert_eq!(whole(&of(extent)), Some(*blake3::hash(extent).as_bytes()), "{length} bytes");
+            assert_eq!(extent_hash(&of(extent)), Some(*blake3::hash(extent).as_bytes()), "{length} bytes");
         }
-        assert_eq!(whole(&of(&bytes[..4096])), None);
+        assert_eq!(extent_hash(&of(&bytes[..4096])), None);
     }
 }

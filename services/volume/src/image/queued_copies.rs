@@ -1,24 +1,25 @@
-//! Keeps later writes out of the copy of an extent, which is read only when the connection has room for it. A replica in
-//! a resync does not mark copies, so a write that reached it inside one would be a difference that no image records.
+//! Keeps later writes out of the copy of an extent, which is read only when the connection has room for it. A replica
+//! in a resync does not mark copies, so a write that reached it inside one would be a difference that no image
+//! records.
 
 use parking_lot::Mutex;
 use std::io;
 use std::sync::{Arc, OnceLock, Weak};
 use thermidor_replication::Op;
 
-/// The copies of one image that are not read yet. Clones are the same.
+/// The copies of one image that are not read yet. Clones share the list.
 #[derive(Debug, Clone, Default)]
 pub struct QueuedCopies(Arc<Mutex<Vec<Weak<QueuedCopy>>>>);
 
 #[derive(Debug)]
 pub struct QueuedCopy {
     extent: u64,
-    /// The extent before the first write since the copy was queued; `None`: a part of it could not be read.
+    /// The extent before the first write since the copy was queued. `None` if a part of it could not be read.
     kept: OnceLock<Option<Vec<u8>>>,
 }
 
 impl QueuedCopies {
-    /// Follows an extent until the result is dropped.
+    /// Tracks the writes to an extent until the result is dropped.
     pub fn queue(&self, extent: u64) -> Arc<QueuedCopy> {
         let copy = Arc::new(QueuedCopy { extent, kept: OnceLock::new() });
         let mut copies = self.0.lock();

@@ -15,7 +15,7 @@ use thermidor_model::{ReplicaId, VolumeName};
 use thermidor_replication::{EXTENT_BYTES, ImageHeader, Position};
 
 /// A copy is flushed after so many extents: the replicas in use on this disk must not wait behind all of it.
-const FLUSH_EVERY: u64 = 32;
+const FLUSH_INTERVAL_EXTENTS: u64 = 32;
 
 /// A copy leaves this fraction (1/16) of its size free, for the differences.
 const ROOM_BESIDE_SHARE: u64 = 16;
@@ -25,22 +25,24 @@ const ROOM_BESIDE_SHARE: u64 = 16;
 pub struct FormerImage {
     folder: VolumePaths,
     pub id: ReplicaId,
-    /// The last flush that it may have acknowledged. `None`: it is torn or has failed, so its header may not tell.
+    /// The last flush that the replica may have acknowledged. `None` if the image is torn or has failed, so that its
+    /// header may be wrong.
     pub position: Option<Position>,
-    /// Allocated space on the disk, bytes.
+    /// Allocated space on the disk, in bytes.
     pub used_bytes: u64,
-    /// The snapshot from before a repair has most of its data in this image, which therefore can't be taken.
+    /// Whether the snapshot from before a repair has most of its data in this image, which then can't be taken.
     pub backs_snapshot: bool,
 }
 
 impl FormerImage {
-    /// `None`: the folder has no image with a readable header.
+    /// Returns `None` if the folder has no image with a readable header.
     pub fn find(dir: PathBuf) -> io::Result<Option<Self>> {
         let folder = VolumePaths { dir };
         let used_bytes = match folder.image().metadata() {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             found => found?.blocks() * 512,
         };
+
         let Some(Header { image, .. }) = delete::read_header(&folder.image())? else { return Ok(None) };
         let position = (!image.torn && !image.failed).then(|| image.latest_position());
         let backs_snapshot = snapshot::needs_image(&folder.dir)?;
@@ -55,16 +57,17 @@ impl FormerImage {
         if self.backs_snapshot {
             return Err(io(io::Error::other("the snapshot from before a repair depends on it")));
         }
-        let _alone = lock(to).map_err(io)?;
+
+        let _lock = lock(to).map_err(io)?;
         let image = Image::open(&path, volume, self.id)?;
         snapshot::invalidate_all(&self.folder.dir, "its image is used for a new replica").map_err(io)?;
-        relabel(&image, id)
-            .and_then(|()| put_in_place(&path, to))
-            .and_then(|()| sync_dir(&self.folder.dir))
-            .map_err(io)
+
+        relabel(&image, id).map_err(io)?;
+        put_in_place(&path, to).map_err(io)?;
+        sync_dir(&self.folder.dir).map_err(io)
     }
 
-    /// Gives a new replica a copy, and leaves the image as it is. It is given up once `is_wanted` says no.
+    /// Gives a new replica a copy, and leaves the image as it is. Copying stops once `is_wanted` returns `false`.
     pub fn copy(
         &self,
         to: &VolumePaths,
@@ -74,18 +77,20 @@ impl FormerImage {
     ) -> Result<(), ImageError> {
         let path = to.image().with_extension("new");
         let io = |source| ImageError::Io { path: path.clone(), source };
-        let _alone = lock(to).map_err(io)?;
+        let _lock = lock(to).map_err(io)?;
         let original = Image::open(&self.folder.image(), volume, self.id)?;
+
         let copied = original.copy_to(&path, &is_wanted).map_err(io).and_then(|()| {
             let copy = Image::open(&path, volume, self.id)?;
-            relabel(&copy, id).and_then(|()| put_in_place(&path, to)).map_err(io)
+            relabel(&copy, id).map_err(io)?;
+            put_in_place(&path, to).map_err(io)
         });
         remove_if_there(&path).map_err(io)?;
         copied
     }
 }
 
-/// Keeps the volume's process and its deletion away.
+/// Takes the volume's lock, so that no process serves or deletes the volume meanwhile.
 fn lock(folder: &VolumePaths) -> io::Result<File> {
     std::fs::create_dir_all(&folder.dir)?;
     let file = delete::lock_file(&folder.dir)?;
@@ -93,18 +98,20 @@ fn lock(folder: &VolumePaths) -> io::Result<File> {
     Ok(file)
 }
 
+/// Gives an image a new identity, a header that claims nothing, and empty bitmaps.
 fn relabel(image: &Image, id: ReplicaId) -> io::Result<()> {
     let known = image.header().image;
     let blank = ImageHeader { torn: true, ..ImageHeader::new(known.volume, id, known.size_bytes) };
     image.update(|header: &mut Header| header.image = blank)?;
-    // The other slot too.
+    // This overwrites the other slot too.
     image.save_without_failure()?;
+
     image.mark(&[], &Vec::from_iter(image.marked()))?;
     image.set_dirty(&[], &Vec::from_iter(image.dirty_extents()))?;
     image.sync()
 }
 
-/// Never replaces an image.
+/// Durably renames a file to be the folder's image. Never replaces an image.
 fn put_in_place(path: &Path, to: &VolumePaths) -> io::Result<()> {
     renameat_with(CWD, path, CWD, to.image(), RenameFlags::NOREPLACE)?;
     sync_dir(&to.dir)
@@ -117,16 +124,19 @@ impl Image {
         if ioctl_ficlone(&copy, &self.file).is_ok() {
             return copy.sync_all();
         }
+
         let used_bytes = self.used_bytes()?;
         if snapshot::usable_space(&copy)? < used_bytes + used_bytes / ROOM_BESIDE_SHARE {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk has no room for a copy"));
         }
+
         let size_bytes = self.size_bytes();
         copy.set_len(DATA_OFFSET + size_bytes)?;
         fallocate(&copy, FallocateFlags::empty(), 0, DATA_OFFSET)?;
         let mut head = vec![0; DATA_OFFSET as usize];
         self.file.read_exact_at(&mut head, 0)?;
         copy.write_all_at(&head, 0)?;
+
         let mut at = 0;
         let mut copied = 0;
         while at < size_bytes {
@@ -136,8 +146,9 @@ impl Image {
             }
             let extent = data / EXTENT_BYTES;
             copy.write_all_at(&self.extent(extent)?, DATA_OFFSET + extent * EXTENT_BYTES)?;
-            (at, copied) = ((extent + 1) * EXTENT_BYTES, copied + 1);
-            if copied % FLUSH_EVERY == 0 {
+            at = (extent + 1) * EXTENT_BYTES;
+            copied += 1;
+            if copied % FLUSH_INTERVAL_EXTENTS == 0 {
                 copy.sync_data()?;
             }
         }
@@ -163,11 +174,17 @@ mod tests {
         let new = root.path().join("box");
         std::fs::create_dir(&old).unwrap();
         assert!(FormerImage::find(old.clone()).unwrap().is_none());
+
         let image = Image::create(&old.join("image"), &volume(), ReplicaId(7), 16 * EXTENT_BYTES).unwrap();
         image.mark(&[9], &[]).unwrap();
         image.set_dirty(&[9], &[]).unwrap();
         image.write(b"a letter", 9 * EXTENT_BYTES + 5_000).unwrap();
-        image.update(|h| (h.image.promised, h.image.epoch, h.image.line) = (5, 5, 1)).unwrap();
+        let set_in_sync = |header: &mut Header| {
+            header.image.promised = 5;
+            header.image.epoch = 5;
+            header.image.line = 1;
+        };
+        image.update(set_in_sync).unwrap();
         (root, FormerImage::find(old).unwrap().unwrap(), VolumePaths { dir: new })
     }
 
@@ -187,6 +204,7 @@ mod tests {
         std::fs::write(to.image(), "another").unwrap();
         assert!(former.take(&to, &volume(), NEW).is_err());
         assert_eq!(std::fs::read(to.image()).unwrap(), b"another");
+
         std::fs::remove_file(to.image()).unwrap();
         let interrupted = FormerImage::find(former.folder.dir.clone()).unwrap().unwrap();
         assert_eq!(former.position.map(|it| it.epoch), Some(5));

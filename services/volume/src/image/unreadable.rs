@@ -9,15 +9,16 @@ use thermidor_model::NodeId;
 use thermidor_model::scrub::ChecksumState;
 use thermidor_replication::{Op, PieceHashes, Pieces};
 
-/// How much is read at once from an extent that cannot be read as a whole, bytes: disks lose at least that much.
-const PIECE_BYTES: usize = 4096;
+/// How much is read at once from an extent that cannot be read as a whole, in bytes: disks lose at least that much.
+const BLOCK_BYTES: usize = 4096;
 
 /// A failed read, for the primary to judge.
 #[derive(Debug)]
 pub struct FailedRead {
-    /// The extent. `None`: the disk reads nothing any longer, or the image was truncated or deleted.
+    /// The extent. `None` if the disk reads nothing any longer, or the image was truncated or deleted.
     pub extent: Option<u64>,
     /// The replica that was sent the readable rest of the extent.
+    #[deprecated = "given=>sent_to"]
     pub given: Option<NodeId>,
     pub error: io::Error,
 }
@@ -26,7 +27,7 @@ pub struct FailedRead {
 #[derive(Debug)]
 pub struct ReadableExtent {
     bytes: Vec<u8>,
-    /// The unreadable pieces; they are zero.
+    /// The unreadable blocks, which are zero in `bytes`.
     missing: BTreeSet<usize>,
 }
 
@@ -35,13 +36,13 @@ impl ReadableExtent {
         self.missing.is_empty()
     }
 
-    /// Returns the bytes. Unreadable pieces are taken from `theirs`, and are zero beyond its end.
+    /// Returns the bytes. Unreadable blocks are taken from `theirs`, and are zero beyond its end.
     pub fn filled_from(mut self, theirs: &[u8]) -> Vec<u8> {
-        for piece in &self.missing {
-            let into = self.bytes.chunks_mut(PIECE_BYTES).nth(*piece).unwrap_or_default();
-            let known = theirs.chunks(PIECE_BYTES).nth(*piece).unwrap_or_default();
-            let both = into.len().min(known.len());
-            into[..both].copy_from_slice(&known[..both]);
+        for block in &self.missing {
+            let into = self.bytes.chunks_mut(BLOCK_BYTES).nth(*block).unwrap_or_default();
+            let known = theirs.chunks(BLOCK_BYTES).nth(*block).unwrap_or_default();
+            let common_length = into.len().min(known.len());
+            into[..common_length].copy_from_slice(&known[..common_length]);
         }
         self.bytes
     }
@@ -50,10 +51,10 @@ impl ReadableExtent {
 /// The known unreadable parts.
 #[derive(Debug, Default)]
 pub(super) struct UnreadableParts {
-    unread: Vec<FailedRead>,
-    /// Extents that may be sent without their unreadable pieces.
+    failed_reads: Vec<FailedRead>,
+    /// Extents that may be sent without their unreadable blocks.
     dispensable: BTreeSet<u64>,
-    /// The unreadable pieces by extent, remembered until the extent is written: a disk may try for half a minute each
+    /// The unreadable blocks by extent, remembered until the extent is written: a disk may try for half a minute each
     /// time.
     missing: BTreeMap<u64, BTreeSet<usize>>,
     /// Counts the completed changes of the image.
@@ -64,26 +65,29 @@ impl Image {
     /// Reads for the kernel, and records what cannot be read.
     pub fn read_or_report(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
         let Err(error) = self.read(into, offset) else { return Ok(()) };
+
         let first = offset / EXTENT_BYTES;
         let last = (offset + into.len().max(1) as u64 - 1) / EXTENT_BYTES;
         if first == last || error.raw_os_error().is_none() {
             self.log_unreadable(first, &error);
             return Err(error);
         }
-        // Reads extent by extent to find the unreadable one.
+
+        // Reading extent by extent shows which one is unreadable.
         let mut rest = into;
         let mut at = offset;
-        let mut done = Ok(());
+        let mut result = Ok(());
         while !rest.is_empty() {
             let length = (EXTENT_BYTES - at % EXTENT_BYTES).min(rest.len() as u64);
             let (part, more) = std::mem::take(&mut rest).split_at_mut(length as usize);
             if let Err(e) = self.read(part, at) {
                 self.log_unreadable(at / EXTENT_BYTES, &e);
-                done = Err(e);
+                result = Err(e);
             }
-            (rest, at) = (more, at + length);
+            rest = more;
+            at += length;
         }
-        done
+        result
     }
 
     /// Reads the header from the disk. Fails if the disk reads nothing any longer.
@@ -97,54 +101,59 @@ impl Image {
 
     fn log_unreadable(&self, extent: u64, error: &io::Error) {
         tracing::warn!(extent, %error, "the disk can't read an extent");
-        let is_place = self.is_bad_sector(error);
+        let is_bad_sector = self.is_bad_sector(error);
         let error = io::Error::new(error.kind(), error.to_string());
-        let unread = FailedRead { extent: is_place.then_some(extent), given: None, error };
-        self.lost.lock().unread.push(unread);
+        let failed = FailedRead { extent: is_bad_sector.then_some(extent), given: None, error };
+        self.lost.lock().failed_reads.push(failed);
     }
 
-    /// Records that a replica was sent an extent without its unreadable pieces.
+    /// Records that a replica was sent an extent without its unreadable blocks.
     pub fn record_incomplete_copy(&self, extent: u64, to: NodeId) {
         let error = io::Error::other("part of an extent can't be read");
-        // Goes first, before other entries for the same extent: the replica has no better copy of it.
-        self.lost.lock().unread.insert(0, FailedRead { extent: Some(extent), given: Some(to), error });
+        // This entry goes before others for the same extent, because the replica has no better copy of it.
+        self.lost.lock().failed_reads.insert(0, FailedRead { extent: Some(extent), given: Some(to), error });
     }
 
     /// Returns the failed reads since the last call.
     pub fn take_failed_reads(&self) -> Vec<FailedRead> {
-        std::mem::take(&mut self.lost.lock().unread)
+        std::mem::take(&mut self.lost.lock().failed_reads)
     }
 
-    /// Sets the extents that may be sent without their unreadable pieces.
+    /// Sets the extents that may be sent without their unreadable blocks.
     pub fn allow_incomplete(&self, extents: BTreeSet<u64>) {
         self.lost.lock().dispensable = extents;
     }
 
-    /// Called after an operation has changed the image: unreadable pieces there may be readable now.
+    /// Records that an operation has changed the image, because unreadable blocks there may be readable now.
     pub(super) fn changed(&self, op: &Op) {
         let mut lost = self.lost.lock();
         lost.changes += 1;
         if !lost.missing.is_empty() {
-            op.extents().for_each(|extent| drop(lost.missing.remove(&extent)));
+            for extent in op.extents() {
+                lost.missing.remove(&extent);
+            }
         }
     }
 
-    fn read_pieces(&self, extent: u64) -> ReadableExtent {
+    fn read_blocks(&self, extent: u64) -> ReadableExtent {
         let (changes, mut missing) = {
             let lost = self.lost.lock();
             (lost.changes, lost.missing.get(&extent).cloned().unwrap_or_default())
         };
+
         let (at, length) = self.place(extent);
         let mut bytes = vec![0; length as usize];
-        for (piece, into) in bytes.chunks_mut(PIECE_BYTES).enumerate() {
-            let from = DATA_OFFSET + at + (piece * PIECE_BYTES) as u64;
-            // Past the page cache, whose read-ahead would hit the next bad place.
-            if !missing.contains(&piece)
+        for (block, into) in bytes.chunks_mut(BLOCK_BYTES).enumerate() {
+            let from = DATA_OFFSET + at + (block * BLOCK_BYTES) as u64;
+            // The read bypasses the page cache, whose read-ahead would hit the next bad sector.
+            if !missing.contains(&block)
                 && self.platter.read(&self.file, from, into.len(), |read| into.copy_from_slice(read)).is_err()
             {
-                missing.insert(piece);
+                missing.insert(block);
             }
         }
+
+        // A change in the meantime may have made the blocks readable.
         let mut lost = self.lost.lock();
         if lost.changes == changes && !missing.is_empty() {
             lost.missing.insert(extent, missing.clone());
@@ -158,14 +167,14 @@ impl Image {
         if is_bad { Err(io::Error::from_raw_os_error(libc::EIO)) } else { self.extent(extent) }
     }
 
-    /// Reads an extent as a whole, or else piece by piece. Returns an error too if part of it is unreadable.
-    fn read_whole_or_pieces(&self, extent: u64) -> (ReadableExtent, Option<io::Error>) {
+    /// Reads an extent as a whole, or else block by block. Returns an error too if part of it is unreadable.
+    fn read_whole_or_blocks(&self, extent: u64) -> (ReadableExtent, Option<io::Error>) {
         match self.extent_unless_known_bad(extent) {
             Ok(bytes) => (ReadableExtent { bytes, missing: BTreeSet::new() }, None),
             Err(e) => {
-                let gathered = self.read_pieces(extent);
-                let error = (!gathered.is_whole()).then_some(e);
-                (gathered, error)
+                let readable = self.read_blocks(extent);
+                let error = (!readable.is_whole()).then_some(e);
+                (readable, error)
             }
         }
     }
@@ -173,12 +182,12 @@ impl Image {
     /// Reads an extent that a replica lacks. If part of it is unreadable here and another replica may have it, the read
     /// is recorded and fails.
     pub fn extent_to_copy(&self, extent: u64) -> io::Result<ReadableExtent> {
-        match self.read_whole_or_pieces(extent) {
+        match self.read_whole_or_blocks(extent) {
             (_, Some(e)) if !self.lost.lock().dispensable.contains(&extent) => {
                 self.log_unreadable(extent, &e);
                 Err(e)
             }
-            (gathered, _) => Ok(gathered),
+            (readable, _) => Ok(readable),
         }
     }
 
@@ -188,6 +197,7 @@ impl Image {
         if self.is_hole(extent)? {
             return Ok(PieceHashes::new());
         }
+
         match self.extent(extent) {
             Err(error) if self.is_bad_sector(&error) => {
                 tracing::warn!(extent, %error, "the disk can't read an extent: it is copied again");
@@ -202,8 +212,8 @@ impl Image {
         if let Ok(true) = self.is_hole(extent) {
             return Ok(piece_hashes::of_hole().to_vec());
         }
-        match self.read_whole_or_pieces(extent) {
-            (gathered, None) => Ok(piece_hashes::of(&gathered.bytes)),
+        match self.read_whole_or_blocks(extent) {
+            (readable, None) => Ok(piece_hashes::of(&readable.bytes)),
             (_, Some(error)) => Err(error),
         }
     }
@@ -223,7 +233,7 @@ impl Image {
         };
 
         let (_, length) = self.place(extent);
-        if let Some(hash) = piece_hashes::whole(theirs)
+        if let Some(hash) = piece_hashes::extent_hash(theirs)
             && let Ok(ChecksumState::Whole) = self.checksums.of(extent, length, &hash)
         {
             return Pieces::NONE;

@@ -30,7 +30,7 @@ pub fn sync_range(file: &File, range: Range<u64>) -> io::Result<()> {
     }
 }
 
-/// For the first `length` bytes; 0: for all.
+/// Applies to the first `length` bytes of the file, or to all of it if `length` is 0.
 #[allow(unsafe_code, reason = "rustix does not have this call")]
 fn sync_file_range(file: &File, length: i64, flags: libc::c_uint) -> io::Result<()> {
     // SAFETY: the descriptor is open, and the call touches no memory of this process.

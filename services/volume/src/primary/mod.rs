@@ -27,11 +27,11 @@ use thermidor_model::state::Volume;
 use thermidor_model::{NodeId, VolumeName};
 use thermidor_replication::{self as replication, CannotServe, DeviceOp, Op, OpKind, PrimaryEvent, Progress};
 
-/// Longest queue of messages for the owner; senders wait when it is full.
+/// The longest queue of messages for the owner; senders wait when it is full.
 const QUEUE_MAX: usize = 1024;
-/// Limit of the payloads of unanswered requests, bytes; the kernel's further requests wait.
+/// The limit of the payloads of unanswered requests, in bytes; the kernel's further requests wait.
 const UNANSWERED_MAX_BYTES: usize = 16 << 20;
-/// How often a read that waits in a pause looks at the lease.
+/// How often a read that waits in a pause checks the lease.
 const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Everything that is passed to the owner.
@@ -46,7 +46,7 @@ pub enum PrimaryInput {
     /// A session to a replica was established.
     Connected {
         replica: NodeId,
-        /// Never used before.
+        /// A session number that was never used before.
         session: u64,
         writer: Session,
     },
@@ -54,7 +54,7 @@ pub enum PrimaryInput {
     Fetched {
         from: NodeId,
         extent: u64,
-        /// `None`: unreadable.
+        /// `None` if the extent is unreadable.
         payload: Option<Bytes>,
     },
     /// The outcome of the proposal with this number.
@@ -83,7 +83,7 @@ impl HeldLease {
         self.page.standing(&self.service, self.epoch)
     }
 
-    /// When it runs out or has run out, CLOCK_BOOTTIME ms; 0: it has ended.
+    /// When the lease runs out or has run out, in milliseconds of CLOCK_BOOTTIME, or 0 if it has ended.
     pub fn until_ms(&self) -> u64 {
         match self.standing() {
             Standing::Held { until_ns } | Standing::Paused { since_ns: until_ns } => until_ns / 1_000_000,
@@ -91,13 +91,13 @@ impl HeldLease {
         }
     }
 
-    /// Whether it is held now.
+    /// Whether the lease is held now.
     pub fn holds(&self) -> bool {
         self.page.holds(&self.service, self.epoch)
     }
 }
 
-/// The part of its state that others may read.
+/// The part of the primary's state that others may read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PrimaryView {
     /// The resync progress of each replica.
@@ -108,9 +108,9 @@ pub struct PrimaryView {
     pub fenced: Option<String>,
     /// Set when all writes are durable on every in-sync replica after a planned detach.
     pub detached: bool,
-    /// Members that have not connected yet may have later writes than the local image.
+    /// Whether members that have not connected yet may have later writes than the local image.
     pub in_doubt: bool,
-    /// Progress of the search for bit rot.
+    /// The progress of the search for bit rot.
     pub scrub: Option<ScrubRecord>,
     /// How often that search has repaired the local image in this epoch.
     pub own_repairs: u64,
@@ -118,15 +118,17 @@ pub struct PrimaryView {
     /// The last of the owner's ticks at which the lease was paused.
     pub last_paused: Option<Instant>,
     /// Counts the owner's ticks; if it stops, the owner is stuck.
+    #[deprecated = "beats=>ticks"]
     pub beats: u64,
 }
 
+/// The handle of the primary role, and the [`Device`] that is exported.
 pub struct Primary {
     owner_lock: OwnerLock<PrimaryOwner>,
-    /// For callers that must not wait for the owner's lock.
+    /// The queue for callers that must not wait for the owner's lock.
     queue: SyncSender<PrimaryInput>,
     disk: Arc<Disk>,
-    right: HeldLease,
+    lease: HeldLease,
     fenced: Arc<Fence>,
     unanswered: Arc<InFlightBytes>,
     view: Arc<Mutex<PrimaryView>>,
@@ -142,9 +144,9 @@ pub(crate) struct Fence {
 }
 
 impl Fence {
-    /// Returns whether it was set before.
+    /// Sets the fence, and returns whether it was set before.
     fn set(&self) -> bool {
-        // First, so that the service's clients are cut off before it sees an error.
+        // The lock is released first, so that the service's clients are cut off before it sees an error.
         self.lock.release();
         self.is_set.swap(true, Ordering::AcqRel)
     }
@@ -158,7 +160,7 @@ impl Fence {
 #[derive(Debug, Default)]
 struct InFlightBytes {
     bytes: Mutex<usize>,
-    less: Condvar,
+    released: Condvar,
 }
 
 impl InFlightBytes {
@@ -166,22 +168,22 @@ impl InFlightBytes {
     fn take(self: &Arc<Self>, bytes: usize) -> BytePermit {
         let mut held = self.bytes.lock();
         while *held > 0 && *held + bytes > UNANSWERED_MAX_BYTES {
-            self.less.wait(&mut held);
+            self.released.wait(&mut held);
         }
         *held += bytes;
-        BytePermit { of: self.clone(), bytes }
+        BytePermit { counter: self.clone(), bytes }
     }
 }
 
 struct BytePermit {
-    of: Arc<InFlightBytes>,
+    counter: Arc<InFlightBytes>,
     bytes: usize,
 }
 
 impl Drop for BytePermit {
     fn drop(&mut self) {
-        *self.of.bytes.lock() -= self.bytes;
-        self.of.less.notify_all();
+        *self.counter.bytes.lock() -= self.bytes;
+        self.counter.released.notify_all();
     }
 }
 
@@ -191,13 +193,13 @@ pub struct PrimarySettings {
     pub volume: VolumeName,
     /// The volume's record as the local Raft node has applied it.
     pub record: Volume,
-    pub right: HeldLease,
+    pub lease: HeldLease,
     pub lock: VolumeLock,
     /// Proposes commands to Raft.
     pub propose: Propose,
     /// Limits of the replication protocol.
     pub limits: replication::Limits,
-    /// Speed of the search for bit rot.
+    /// The speed of the search for bit rot.
     pub pace: Pace,
     /// The runtime that waits for proposals.
     pub runtime: tokio::runtime::Handle,
@@ -206,18 +208,20 @@ pub struct PrimarySettings {
 
 impl Primary {
     /// Starts to serve as the primary of the record's epoch. An epoch can be served only once.
-    pub fn start(disk: Arc<Disk>, setting: PrimarySettings) -> Result<Result<Self, CannotServe>, io::Error> {
-        let (queue, arrivals) = sync_channel(QUEUE_MAX);
+    pub fn start(disk: Arc<Disk>, settings: PrimarySettings) -> Result<Result<Self, CannotServe>, io::Error> {
+        let (queue, inputs) = sync_channel(QUEUE_MAX);
         let state = disk.image().state();
         let now = boottime_ns() / 1_000_000;
-        let PrimarySettings { node, volume, record, right, lock, propose, limits, pace, runtime, changes } =
-            setting;
+        let PrimarySettings { node, volume, record, lease, lock, propose, limits, pace, runtime, changes } =
+            settings;
+
         let started =
-            replication::Primary::start(node, &volume, &record, state, right.until_ms(), limits, now);
+            replication::Primary::start(node, &volume, &record, state, lease.until_ms(), limits, now);
         let (machine, effects) = match started {
             Ok(started) => started,
-            Err(cannot) => return Ok(Err(cannot)),
+            Err(refusal) => return Ok(Err(refusal)),
         };
+
         let fenced = Arc::new(Fence { is_set: AtomicBool::new(false), lock });
         let view = Arc::<Mutex<PrimaryView>>::default();
         let owner_lock = OwnerLock::new(|owner_lock| PrimaryOwner {
@@ -225,7 +229,7 @@ impl Primary {
             disk: disk.clone(),
             owner_lock,
             queue: queue.clone(),
-            right: right.clone(),
+            lease: lease.clone(),
             revoked: false,
             is_asleep: false,
             stopping: None,
@@ -240,7 +244,7 @@ impl Primary {
             proposals: 0,
             unflushed: None,
             waiting: HashMap::new(),
-            kept_replies: Vec::new(),
+            deferred_replies: Vec::new(),
             payloads: BTreeMap::new(),
             sessions: BTreeMap::new(),
             local_hashes: BTreeMap::new(),
@@ -248,11 +252,12 @@ impl Primary {
         });
         let begun = owner_lock.deliver(effects, PrimaryOwner::begin);
         debug_assert!(begun.is_ok(), "the role has just begun");
+
         let primary = Self {
             owner_lock: owner_lock.clone(),
             queue,
             disk: disk.clone(),
-            right,
+            lease,
             fenced,
             unanswered: Arc::default(),
             view,
@@ -261,7 +266,7 @@ impl Primary {
         };
         let thread = std::thread::Builder::new()
             .name("volume-active".into())
-            .spawn(move || owner::run(&owner_lock, &arrivals, disk.progress()))?;
+            .spawn(move || owner::run(&owner_lock, &inputs, disk.progress()))?;
         *primary.thread.lock() = Some(thread);
         Ok(Ok(primary))
     }
@@ -274,15 +279,17 @@ impl Primary {
         self.view.lock().clone()
     }
 
-    /// Whether it may answer requests now.
+    /// Whether the primary may answer requests now.
+    #[deprecated = "serves=>is_serving"]
     pub fn serves(&self) -> bool {
-        !self.fenced.is_set() && self.right.holds()
+        !self.fenced.is_set() && self.lease.holds()
     }
 
-    /// The same, but waits for the end of a pause first.
+    /// Whether the primary may answer requests. If the lease is paused, waits for the end of the pause first.
+    #[deprecated = "serves_after_pause=>is_serving_after_pause"]
     pub fn serves_after_pause(&self) -> bool {
         while !self.fenced.is_set() {
-            match self.right.standing() {
+            match self.lease.standing() {
                 Standing::Held { .. } => return true,
                 Standing::Paused { .. } => std::thread::sleep(PAUSE_POLL_INTERVAL),
                 Standing::Ended => break,
@@ -302,27 +309,30 @@ impl Primary {
             Some(end) if end <= self.size_bytes() => return done(Ok(())),
             _ => return done(Err(Fault::Refused)),
         }
+
         self.disk.image().snapshots().save_ahead(&op);
-        let room = self.unanswered.take(data.len());
+        let permit = self.unanswered.take(data.len());
         let done: Done = Box::new(move |outcome| {
-            drop(room);
+            drop(permit);
             done(outcome);
         });
-        self.ask(DeviceOp::Change(op), Bytes::copy_from_slice(data), done);
+        self.submit(DeviceOp::Change(op), Bytes::copy_from_slice(data), done);
     }
 
-    fn ask(&self, op: DeviceOp, payload: Bytes, done: Done) {
+    fn submit(&self, op: DeviceOp, payload: Bytes, done: Done) {
         if self.fenced.is_set() {
             return done(Err(Fault::Failed));
         }
-        if let Err(PrimaryInput::Device { done, .. }) =
-            self.owner_lock.deliver(PrimaryInput::Device { op, payload, done }, PrimaryOwner::handle_input)
-        {
+
+        let input = PrimaryInput::Device { op, payload, done };
+        let delivered = self.owner_lock.deliver(input, PrimaryOwner::handle_input);
+        if let Err(PrimaryInput::Device { done, .. }) = delivered {
             done(Err(Fault::Failed));
         }
     }
 
     /// Records whether the replica of a session keeps a durable snapshot.
+    #[deprecated = "note_durable_snapshot=>record_durable_snapshot"]
     pub(crate) fn note_durable_snapshot(&self, session: u64, is_kept: bool) {
         let mut sessions = self.sessions_with_snapshot.lock();
         if is_kept {
@@ -344,9 +354,9 @@ impl Primary {
     }
 
     /// Makes every request fail from now on.
-    pub fn fence(&self, why: String) {
+    pub fn fence(&self, reason: String) {
         if !self.fenced.set() {
-            enqueue(&self.queue, PrimaryInput::Fence(why));
+            enqueue(&self.queue, PrimaryInput::Fence(reason));
         }
     }
 
@@ -363,7 +373,8 @@ impl Primary {
 }
 
 impl Device for Primary {
-    /// Size of the device, bytes. It is the image's size, which grows only after the state machine knows about it.
+    /// The size of the device, in bytes. It is the image's size, which grows only after the state machine knows about
+    /// it.
     fn size_bytes(&self) -> u64 {
         self.disk.image().size_bytes()
     }
@@ -373,12 +384,14 @@ impl Device for Primary {
         if self.fenced.is_set() {
             return Err(Fault::Failed);
         }
+
         // The owner decides at its next tick whether this error ends the service on this disk.
         if self.disk.image().read_or_report(into, offset).is_err() {
             self.enqueue(PrimaryEvent::Tick);
             return Err(Fault::Failed);
         }
-        // Checked after the read, because the lease must still be held when the answer goes out.
+
+        // The lease is checked after the read, because it must still be held when the answer goes out.
         if self.serves_after_pause() {
             return Ok(());
         }
@@ -396,7 +409,7 @@ impl Device for Primary {
         let (offset, length) = match self.disk.image().data_in(offset, length) {
             Ok(None) if self.serves() => return done(Ok(())),
             Ok(Some(from)) => (from, offset + length - from),
-            // Refused or failed below, like any other request.
+            // `change` refuses or fails the request, like any other.
             Ok(None) | Err(_) => (offset, length),
         };
         self.change(Op { kind: OpKind::Discard, offset, len: length }, &[], done);
@@ -404,20 +417,20 @@ impl Device for Primary {
 
     /// Makes every acknowledged write durable on every member of the in-sync set.
     fn flush(&self, done: Done) {
-        self.ask(DeviceOp::Flush, Bytes::new(), done);
+        self.submit(DeviceOp::Flush, Bytes::new(), done);
     }
 }
 
-pub(super) fn deliver(owner_lock: &OwnerLock<PrimaryOwner>, arrived: PrimaryInput) {
-    // The role has ended, so it is not needed.
-    if owner_lock.deliver(arrived, PrimaryOwner::handle_input).is_err() {
+pub(super) fn deliver(owner_lock: &OwnerLock<PrimaryOwner>, input: PrimaryInput) {
+    // Once the role has ended, the input is not needed.
+    if owner_lock.deliver(input, PrimaryOwner::handle_input).is_err() {
         tracing::debug!("ignored a message: this radiator is no longer active");
     }
 }
 
-pub(super) fn enqueue(queue: &SyncSender<PrimaryInput>, arrived: PrimaryInput) {
-    // The role has ended, so it is not needed.
-    if queue.send(arrived).is_err() {
+pub(super) fn enqueue(queue: &SyncSender<PrimaryInput>, input: PrimaryInput) {
+    // Once the role has ended, the input is not needed.
+    if queue.send(input).is_err() {
         tracing::debug!("ignored a message: this radiator is no longer active");
     }
 }

@@ -25,24 +25,24 @@ use thermidor_replication::{
     self as replication, DeviceOp, Frame, LocalEffect, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
 };
 
-const TICK: Duration = Duration::from_millis(20);
-/// Longest time before a change is flushed even if no program asks for it, as on an idle volume: a secondary's snapshot
-/// waits for that flush.
+const TICK_INTERVAL: Duration = Duration::from_millis(20);
+/// The longest time before a change is flushed even if no program asks for it, as on an idle volume: a secondary's
+/// snapshot waits for that flush.
 const UNFLUSHED_MAX: Duration = Duration::from_secs(2);
 /// How long the state machine may take to become idle when its role ends.
-const REST_MAX: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The owner of the protocol's state machine.
 pub(crate) struct PrimaryOwner {
     pub(crate) machine: replication::Primary,
     pub(crate) disk: Arc<Disk>,
-    /// For answers that come later.
+    /// The owner's own lock, for results that arrive later.
     pub(crate) owner_lock: OwnerLock<PrimaryOwner>,
-    /// For messages that must not wait for the owner's lock.
+    /// The queue for messages that must not wait for the owner's lock.
     pub(crate) queue: SyncSender<PrimaryInput>,
-    pub(crate) right: HeldLease,
+    pub(crate) lease: HeldLease,
     pub(crate) revoked: bool,
-    /// The primary's thread leaves out its ticks, and has to be woken when they are needed again.
+    /// Whether the primary's thread leaves out its ticks, and has to be woken when they are needed again.
     pub(crate) is_asleep: bool,
     /// Since when the role is ending.
     pub(crate) stopping: Option<Instant>,
@@ -53,6 +53,7 @@ pub(crate) struct PrimaryOwner {
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) pace: Pace,
     pub(crate) node: NodeId,
+    /// The number of the latest request.
     pub(crate) requests: u64,
     /// The number of the latest proposal. The state machine has given up on all earlier ones.
     pub(crate) proposals: u64,
@@ -60,12 +61,12 @@ pub(crate) struct PrimaryOwner {
     pub(crate) unflushed: Option<Instant>,
     /// Requests not answered yet.
     pub(crate) waiting: HashMap<u64, (Bytes, Done)>,
-    /// Those of them that succeeded just when the lease ran out, before the state machine knew that.
-    pub(crate) kept_replies: Vec<u64>,
+    /// The waiting requests that succeeded just when the lease ran out, before the state machine knew that.
+    pub(crate) deferred_replies: Vec<u64>,
     /// Payloads by the operation's number, until the protocol no longer needs them.
     pub(crate) payloads: BTreeMap<u64, Bytes>,
     pub(crate) sessions: BTreeMap<(NodeId, u64), Session>,
-    /// The hashes here of the extents that each replica was last asked for.
+    /// The local hashes of the extents that were last requested from each replica.
     pub(crate) local_hashes: BTreeMap<NodeId, LocalHashes>,
     /// Why the last session to each replica ended; logged once, not at every attempt.
     pub(crate) last_logged: BTreeMap<NodeId, String>,
@@ -74,7 +75,7 @@ pub(crate) struct PrimaryOwner {
 /// The primary's thread: ticks, and handles the queue, for as long as the role lasts.
 pub(crate) fn run(
     owner_lock: &OwnerLock<PrimaryOwner>,
-    arrivals: &Receiver<PrimaryInput>,
+    inputs: &Receiver<PrimaryInput>,
     record: ScrubRecord,
 ) {
     let begin = |owner: &mut PrimaryOwner, record| {
@@ -84,31 +85,31 @@ pub(crate) fn run(
     if owner_lock.deliver(record, begin).is_err() {
         return;
     }
-    let tick = slowness::stretched_less(TICK);
-    let mut ticked = Instant::now();
-    let mut pause = tick;
+
+    let tick = slowness::stretched_less(TICK_INTERVAL);
+    let mut last_tick = Instant::now();
+    let mut timeout = tick;
     loop {
-        let arrived = match arrivals.recv_timeout(pause) {
-            Ok(arrived) => Some(arrived),
+        let input = match inputs.recv_timeout(timeout) {
+            Ok(input) => Some(input),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => Some(PrimaryInput::Stop),
         };
+
         let ended = owner_lock.end_if(|owner| {
             owner.is_asleep = false;
-            pause = tick;
-            match arrived {
-                Some(arrived) => owner.handle_input(arrived),
+            timeout = tick;
+            match input {
+                Some(input) => owner.handle_input(input),
                 None => owner.update_lease(),
             }
-            if ticked.elapsed() >= tick {
-                ticked = Instant::now();
-                owner.report_unreadable();
-                owner.handle([PrimaryEvent::Tick]);
-                owner.flush_old_writes();
-                owner.update_view();
+
+            if last_tick.elapsed() >= tick {
+                last_tick = Instant::now();
+                owner.tick();
                 if let Some(until_ms) = owner.sleeps_until_ms() {
                     owner.is_asleep = true;
-                    pause =
+                    timeout =
                         Duration::from_millis(until_ms.saturating_sub(boottime_ns() / 1_000_000)).max(tick);
                 }
             }
@@ -126,6 +127,7 @@ impl PrimaryOwner {
         // These errors belong to an earlier role.
         drop(self.disk.image().take_failed_reads());
         self.disk.image().allow_incomplete(self.machine.incomplete_extents());
+
         let mut events = VecDeque::new();
         for effect in effects {
             self.execute(effect, &mut events);
@@ -134,14 +136,23 @@ impl PrimaryOwner {
         self.update_view();
     }
 
+    fn tick(&mut self) {
+        self.report_unreadable();
+        self.handle([PrimaryEvent::Tick]);
+        self.flush_old_writes();
+        self.update_view();
+    }
+
     fn sleeps_until_ms(&self) -> Option<u64> {
-        self.machine.sleeps_until_ms().filter(|_| self.stopping.is_none() && self.kept_replies.is_empty())
+        let until_ms = self.machine.sleeps_until_ms()?;
+        let may_sleep = self.stopping.is_none() && self.deferred_replies.is_empty();
+        may_sleep.then_some(until_ms)
     }
 
     fn is_over(&self) -> bool {
         match self.stopping {
             Some(_) if self.machine.is_idle() => true,
-            Some(since) if since.elapsed() > REST_MAX => {
+            Some(since) if since.elapsed() > STOP_TIMEOUT => {
                 tracing::error!("the volume did not finish its writes in time: the disk hangs");
                 true
             }
@@ -157,16 +168,18 @@ impl PrimaryOwner {
     }
 
     fn update_lease(&mut self) {
-        self.handle([PrimaryEvent::Lease { until_ms: if self.revoked { 0 } else { self.right.until_ms() } }]);
-        for request in std::mem::take(&mut self.kept_replies) {
+        let until_ms = if self.revoked { 0 } else { self.lease.until_ms() };
+        self.handle([PrimaryEvent::Lease { until_ms }]);
+        for request in std::mem::take(&mut self.deferred_replies) {
             self.reply(request, true);
         }
     }
 
-    pub(crate) fn handle_input(&mut self, arrived: PrimaryInput) {
+    pub(crate) fn handle_input(&mut self, input: PrimaryInput) {
         self.update_lease();
-        match arrived {
-            PrimaryInput::Device { op, payload, done } => self.ask(op, payload, done),
+
+        match input {
+            PrimaryInput::Device { op, payload, done } => self.submit(op, payload, done),
             PrimaryInput::Connected { replica, session, writer } if self.stopping.is_none() => {
                 self.sessions.insert((replica, session), writer);
                 self.handle([PrimaryEvent::Connected { replica, session }]);
@@ -189,7 +202,7 @@ impl PrimaryOwner {
             }
             PrimaryInput::Event(event) => {
                 if matches!(event, PrimaryEvent::Compared { .. }) {
-                    // Before any of these extents is sent.
+                    // Failed reads must be reported before any of these extents is sent.
                     self.report_unreadable();
                 }
                 self.handle([event]);
@@ -203,13 +216,15 @@ impl PrimaryOwner {
             }
             PrimaryInput::Connected { .. } => {}
         }
+
+        // The primary's thread is woken if the input has made its ticks necessary again.
         if self.is_asleep && self.sleeps_until_ms().is_none() {
             self.is_asleep = false;
             try_enqueue(&self.queue, PrimaryInput::Event(PrimaryEvent::Tick));
         }
     }
 
-    fn ask(&mut self, op: DeviceOp, payload: Bytes, done: Done) {
+    fn submit(&mut self, op: DeviceOp, payload: Bytes, done: Done) {
         match op {
             DeviceOp::Change(_) => self.unflushed = self.unflushed.or_else(|| Some(Instant::now())),
             DeviceOp::Flush => self.unflushed = None,
@@ -219,6 +234,7 @@ impl PrimaryOwner {
     }
 
     /// Stores a request until it is answered, and returns its number.
+    #[deprecated = "await_answer=>register_request"]
     pub(crate) fn await_answer(&mut self, payload: Bytes, done: Done) -> u64 {
         self.requests += 1;
         self.waiting.insert(self.requests, (payload, done));
@@ -228,17 +244,18 @@ impl PrimaryOwner {
     fn flush_old_writes(&mut self) {
         if self.stopping.is_none() && self.unflushed.is_some_and(|since| since.elapsed() > UNFLUSHED_MAX) {
             // The answer is not needed.
-            self.ask(DeviceOp::Flush, Bytes::new(), Box::new(drop));
+            self.submit(DeviceOp::Flush, Bytes::new(), Box::new(drop));
         }
     }
 
     /// Reports unreadable extents to the state machine, which decides which of them may be sent incompletely.
     fn report_unreadable(&mut self) {
         for FailedRead { extent, given, error } in self.disk.image().take_failed_reads() {
-            self.handle([match extent {
+            let event = match extent {
                 Some(extent) => PrimaryEvent::Unreadable { extent, given, error: error_text(&error) },
                 None => PrimaryEvent::Local(failed(&error)),
-            }]);
+            };
+            self.handle([event]);
         }
         self.disk.image().allow_incomplete(self.machine.incomplete_extents());
     }
@@ -259,7 +276,7 @@ impl PrimaryOwner {
         let mut events: VecDeque<PrimaryEvent> = events.into_iter().collect();
         while let Some(event) = events.pop_front() {
             let effects = self.machine.handle(boottime_ns() / 1_000_000, event);
-            // Before any of them fails a request.
+            // The fence is set before any of the effects fails a request.
             if effects.iter().any(|effect| matches!(effect, PrimaryEffect::Fenced { .. })) {
                 self.fenced.set();
             }
@@ -271,7 +288,7 @@ impl PrimaryOwner {
 
     fn execute(&mut self, effect: PrimaryEffect, events: &mut VecDeque<PrimaryEvent>) {
         match effect {
-            PrimaryEffect::Local(local) => self.local(local, events),
+            PrimaryEffect::Local(effect) => self.execute_local(effect, events),
             PrimaryEffect::Number { request, seq } => {
                 if let Some((payload, _)) = self.waiting.get_mut(&request) {
                     self.payloads.insert(seq, std::mem::take(payload));
@@ -280,8 +297,8 @@ impl PrimaryOwner {
             PrimaryEffect::Forget { up_to } => self.payloads = self.payloads.split_off(&(up_to + 1)),
             PrimaryEffect::Send { replica, session, frame } => self.send(replica, session, frame, events),
             PrimaryEffect::Close { replica, session, why } => {
-                if self.last_logged.insert(replica, why.clone()).is_none_or(|last_logged| last_logged != why)
-                {
+                let last_logged = self.last_logged.insert(replica, why.clone());
+                if last_logged.as_ref() != Some(&why) {
                     tracing::info!(replica, session, why, "closed the session to a replica");
                 }
                 self.sessions.remove(&(replica, session));
@@ -308,24 +325,26 @@ impl PrimaryOwner {
         }
     }
 
-    fn local(&mut self, local: LocalEffect, events: &mut VecDeque<PrimaryEvent>) {
-        let payload = match &local {
+    fn execute_local(&mut self, effect: LocalEffect, events: &mut VecDeque<PrimaryEvent>) {
+        let payload = match &effect {
             LocalEffect::Store { id, .. } => self.payloads.get(id).cloned().unwrap_or_default(),
             _ => Bytes::new(),
         };
-        if matches!(&local, LocalEffect::Mark { mark, .. } if !mark.is_empty()) {
+
+        if matches!(&effect, LocalEffect::Mark { mark, .. } if !mark.is_empty()) {
             // The replicas need the same mark, and can write it meanwhile.
             self.sessions.values().for_each(Session::hurry);
         }
-        if let LocalEffect::SaveHeader { header, .. } = &local
+        if let LocalEffect::SaveHeader { header, .. } = &effect
             && header.failed
             && let Some(why) = &self.view.lock().fenced
         {
             self.disk.set_failure(why);
         }
+
         let owner_lock = self.owner_lock.clone();
-        let answer = move |event| deliver(&owner_lock, PrimaryInput::Event(PrimaryEvent::Local(event)));
-        events.extend(self.disk.execute(local, &payload, answer).map(PrimaryEvent::Local));
+        let respond = move |event| deliver(&owner_lock, PrimaryInput::Event(PrimaryEvent::Local(event)));
+        events.extend(self.disk.execute(effect, &payload, respond).map(PrimaryEvent::Local));
     }
 
     fn send(&mut self, replica: NodeId, session: u64, frame: Frame, events: &mut VecDeque<PrimaryEvent>) {
@@ -346,10 +365,10 @@ impl PrimaryOwner {
 
     fn reply(&mut self, request: u64, ok: bool) {
         // The lease is read again, because this thread may have been frozen since the batch began.
-        let standing = if ok && !self.revoked { self.right.standing() } else { Standing::Ended };
+        let standing = if ok && !self.revoked { self.lease.standing() } else { Standing::Ended };
         let outcome = match standing {
             Standing::Held { .. } => Ok(()),
-            Standing::Paused { .. } => return self.kept_replies.push(request),
+            Standing::Paused { .. } => return self.deferred_replies.push(request),
             Standing::Ended => Err(Fault::Failed),
         };
 
@@ -367,6 +386,7 @@ impl PrimaryOwner {
         let proposal = self.proposals;
         let outcome = (self.propose)(command);
         let queue = self.queue.clone();
+
         self.runtime.spawn(async move {
             let result = match outcome.await {
                 Ok(Outcome::Set(version)) => ProposalResult::Set(version),
@@ -389,15 +409,18 @@ impl PrimaryOwner {
         if is_proved {
             image.set_known_current();
         }
+
         let mut view = self.view.lock();
         let standing = |(node, p): (&NodeId, &Progress)| (*node, p.connected, p.counted, p.extents_left > 0);
         let is_same = view.progress.iter().map(standing).eq(progress.iter().map(standing))
             && view.in_sync == *in_sync
             && view.scrub.as_ref() == Some(scrub);
         if is_proved || !is_same {
-            (view.in_sync, view.scrub) = (in_sync.clone(), Some(scrub.clone()));
+            view.in_sync = in_sync.clone();
+            view.scrub = Some(scrub.clone());
             self.changes.send_replace(());
         }
+
         view.in_doubt = self.machine.in_doubt();
         view.progress = progress;
         view.own_repairs = self.machine.own_repairs();
@@ -409,10 +432,10 @@ impl PrimaryOwner {
     }
 }
 
-/// For the owner itself, which must not wait for its own queue. If that is full, the thread is awake, and the next
-/// request finds out that the lease has ended.
-fn try_enqueue(queue: &SyncSender<PrimaryInput>, arrived: PrimaryInput) {
-    if queue.try_send(arrived).is_err() {
+/// Enqueues without waiting, because the owner must not wait for its own queue. If the queue is full, the thread is
+/// awake, and the next request finds out that the lease has ended.
+fn try_enqueue(queue: &SyncSender<PrimaryInput>, input: PrimaryInput) {
+    if queue.try_send(input).is_err() {
         tracing::debug!("the queue of the volume's main thread is full");
     }
 }

@@ -1,5 +1,5 @@
-//! Compares the replicas before e2fsck changes anything. If they agree on all that it reads, it would do the same on each
-//! of them, so none has better metadata. The files' contents are left to the weekly search for bit rot.
+//! Compares the replicas before e2fsck changes anything. If they agree on all that it reads, it would do the same on
+//! each of them, so none has better metadata. The files' contents are left to the weekly search for bit rot.
 
 use super::rehearsal::{Rehearsal, rehearse};
 use super::{Repair, unfinished};
@@ -13,7 +13,7 @@ use thermidor_model::scrub::ScrubRecord;
 use thermidor_replication::PrimaryEvent;
 
 /// How long the service stays down for a comparison that makes no progress.
-const STALL_MAX: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// If so many rehearsals have each led to further bad blocks here, the disk has many, and everything is compared.
 const REHEARSALS_MAX: usize = 8;
 
@@ -35,6 +35,7 @@ impl Repair<'_> {
         for _ in 0..REHEARSALS_MAX {
             let repairs = self.primary.view().own_repairs;
             let Ok(Rehearsal { mut extents, changes }) = self.rehearse(is_full) else { break };
+
             // Earlier findings may be out of date.
             extents.extend(record.open.keys());
             let record = self.compare_extents(extents)?;
@@ -42,18 +43,19 @@ impl Repair<'_> {
                 // The record has no room for all findings, and only a pass counts them anew.
                 break;
             }
+
             // A block that has come from another replica may lead e2fsck to further ones.
             if self.primary.view().own_repairs == repairs {
-                return Ok(Comparison { differing: differing(record), changes: Ok(changes) });
+                return Ok(Comparison { differing: differing_extents(record), changes: Ok(changes) });
             }
         }
 
-        let differing = differing(self.compare_everything()?);
+        let differing = differing_extents(self.compare_everything()?);
         Ok(Comparison { differing, changes: self.expected_changes(is_full) })
     }
 
     fn rehearse(&self, is_full: bool) -> Result<Rehearsal, String> {
-        rehearse(self.image, self.primary, &self.attachment.places, is_full)
+        rehearse(self.image, self.primary, &self.attachment.paths, is_full)
             .map_err(|e| format!("a trial run of e2fsck has failed: {}", chain(&e)))
             .inspect_err(|why| tracing::warn!(why, "can't tell what the repair will touch"))
     }
@@ -78,7 +80,7 @@ impl Repair<'_> {
     fn compare_everything(&self) -> Result<ScrubRecord, Obstacle> {
         let before = self.wait_for(|| self.primary.view().scrub).map_err(unfinished)?.pass;
         self.wait_for_comparison(|_, record| {
-            // It is ignored until a pass that a person has asked for has ended.
+            // The event is ignored until a pass that a person has asked for has ended.
             if record.pass == before || (record.running && !record.asked) {
                 self.primary.enqueue(PrimaryEvent::Check);
             }
@@ -94,21 +96,26 @@ impl Repair<'_> {
         &self,
         progress: impl Fn(&PrimaryView, &ScrubRecord) -> ControlFlow<(), u64>,
     ) -> Result<ScrubRecord, Obstacle> {
-        let mut last = (0, Instant::now());
+        let mut last_progress = 0;
+        let mut last_change = Instant::now();
         let ended = self.wait_for(|| {
             let view = self.primary.view();
             let record = view.scrub.as_ref()?;
             let ControlFlow::Continue(now) = progress(&view, record) else { return Some(Ok(record.clone())) };
-            if now != last.0 {
-                last = (now, Instant::now());
+            if now != last_progress {
+                last_progress = now;
+                last_change = Instant::now();
             }
-            let is_stalled = self.primary.since_last_pause(last.1.elapsed()) > STALL_MAX;
-            is_stalled.then(|| Err(Obstacle::Unfinished("a replica is resyncing, or its disk hangs".into())))
+
+            if self.primary.since_last_pause(last_change.elapsed()) > STALL_TIMEOUT {
+                return Some(Err(Obstacle::Unfinished("a replica is resyncing, or its disk hangs".into())));
+            }
+            None
         });
         ended.map_err(unfinished)?
     }
 }
 
-fn differing(record: ScrubRecord) -> Vec<u64> {
+fn differing_extents(record: ScrubRecord) -> Vec<u64> {
     record.open.into_iter().filter(|(_, found)| found.groups.len() > 1).map(|(extent, _)| extent).collect()
 }

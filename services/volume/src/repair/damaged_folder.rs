@@ -19,12 +19,12 @@ const BUFFER_BYTES: usize = 32 << 10;
 #[derive(Debug, Default)]
 pub struct FolderListing {
     pub names: BTreeSet<OsString>,
-    /// Set if it may have further entries.
+    /// The first error, if the folder may have further entries.
     pub error: Option<io::Error>,
 }
 
 impl FolderListing {
-    /// Blocks on the disk.
+    /// Lists a folder, skipping its bad blocks. This blocks on the disk.
     pub fn read(path: &Path) -> Self {
         let mut listing = Self::default();
         let mut position = 0;
@@ -61,6 +61,7 @@ fn next_readable(path: &Path, mut bad: u64) -> Option<u64> {
         open_at(path, position)
             .is_ok_and(|folder| !matches!(RawDir::new(folder, &mut buffer).next(), Some(Err(_))))
     };
+
     let mut good = loop {
         let probe = bad.checked_add(PROBE_STEP).filter(|probe| *probe < POSITION_END)?;
         if is_readable(probe) {
@@ -69,6 +70,7 @@ fn next_readable(path: &Path, mut bad: u64) -> Option<u64> {
         bad = probe;
     };
 
+    // Bisection finds where the bad block ends.
     while good - bad > 1 {
         let middle = bad.midpoint(good);
         if is_readable(middle) {

@@ -1,5 +1,5 @@
-//! The files that a repair has lost. They are found by comparing the repaired file system with the snapshot from before,
-//! in which a file still has its name although its inode is destroyed. The list is stored with that snapshot.
+//! The files that a repair has lost. They are found by comparing the repaired file system with the snapshot from
+//! before, in which a file still has its name although its inode is destroyed. The list is stored with that snapshot.
 
 use super::damaged_folder::FolderListing;
 use crate::loop_device::VolumePaths;
@@ -11,7 +11,7 @@ use thermidor_host::durable_file::{read_if_there, write_atomic};
 use thermidor_model::SnapshotName;
 pub use thermidor_model::lost_files::{LossKind, LostFile};
 
-/// In the snapshot's folder, with one JSON object in each line.
+/// The list's file in the snapshot's folder. It has one JSON object in each line.
 const FILE: &str = "lost-files";
 
 /// The list of the repair that followed a snapshot; `None` if it could not be made.
@@ -34,14 +34,14 @@ pub fn list_path(volume: &VolumePaths, snapshot: &SnapshotName) -> PathBuf {
     volume.snapshot(snapshot).dir.join(FILE)
 }
 
-/// What `after` lacks of `before`. Nothing may write to either. Fails once `is_wanted` returns `false`.
+/// Lists what `after` lacks of `before`. Nothing may write to either. Fails once `is_wanted` returns `false`.
 pub(super) fn compare(
     before: &Path,
     after: &Path,
     is_wanted: impl Fn() -> bool,
 ) -> io::Result<Vec<LostFile>> {
     let mut lost = Vec::new();
-    let mut note =
+    let mut record_loss =
         |path: &Path, loss| lost.push(LostFile { path: path.to_string_lossy().into_owned(), loss });
     let mut folders = vec![PathBuf::from(".")];
     let mut seen_folders = std::collections::HashSet::new();
@@ -50,22 +50,26 @@ pub(super) fn compare(
         if !is_wanted() {
             return Err(io::ErrorKind::Interrupted.into());
         }
+
         let listing = FolderListing::read(&before.join(&folder));
         if listing.error.is_some() {
-            note(&folder, LossKind::UnknownContent);
+            record_loss(&folder, LossKind::UnknownContent);
         }
+
         for name in listing.names {
             let path = if folder == Path::new(".") { name.into() } else { folder.join(name) };
-            let was = before.join(&path).symlink_metadata();
-            match (&was, after.join(&path).symlink_metadata()) {
+            let old = before.join(&path).symlink_metadata();
+            match (&old, after.join(&path).symlink_metadata()) {
                 // Damage may have made a folder its own ancestor.
-                (Ok(was), _) if was.is_dir() => {
-                    folders.extend(seen_folders.insert(was.ino()).then_some(path))
+                (Ok(old), _) if old.is_dir() => {
+                    if seen_folders.insert(old.ino()) {
+                        folders.push(path);
+                    }
                 }
-                (Ok(was), Ok(is)) if is_same(was, &is) => {}
-                (_, Ok(_)) => note(&path, LossKind::Changed),
-                (_, Err(e)) if is_absent(&e) => note(&path, LossKind::Deleted),
-                // It is still damaged, and a later attempt decides about it.
+                (Ok(old), Ok(new)) if is_same(old, &new) => {}
+                (_, Ok(_)) => record_loss(&path, LossKind::Changed),
+                (_, Err(e)) if is_absent(&e) => record_loss(&path, LossKind::Deleted),
+                // The file is still damaged, and a later attempt decides about it.
                 (_, Err(_)) => {}
             }
         }
@@ -73,8 +77,8 @@ pub(super) fn compare(
     Ok(lost)
 }
 
-fn is_same(was: &Metadata, is: &Metadata) -> bool {
-    (was.file_type(), was.len(), was.blocks()) == (is.file_type(), is.len(), is.blocks())
+fn is_same(old: &Metadata, new: &Metadata) -> bool {
+    (old.file_type(), old.len(), old.blocks()) == (new.file_type(), new.len(), new.blocks())
 }
 
 fn is_absent(error: &io::Error) -> bool {

@@ -18,6 +18,7 @@ use crate::role::{Process, Role};
 use crate::snapshot::mount::MountedSnapshot;
 use crate::snapshot::{Origin, Snapshot};
 use crate::watched::{Watched, next_change};
+use comparison::Comparison;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,7 +27,7 @@ use thermidor_host::threads::blocking;
 use thermidor_model::SnapshotName;
 use thermidor_replication::{EXTENT_BYTES, PrimaryEvent};
 
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(crate) struct RepairState {
@@ -36,10 +37,11 @@ pub(crate) struct RepairState {
     earlier: Option<Damage>,
     /// The primary's count of repairs of its own replica when it was mounted.
     pub repairs_at_mount: u64,
-    /// The last epoch that was attached here. What follows is void once another radiator has served.
+    /// The last epoch that was attached here. The fields below are void once another radiator has served.
     epoch: u64,
-    /// The kernel has found the damage in this replica.
+    /// Whether the kernel has found the damage in this replica.
     is_found_here: bool,
+    /// The full check that a person has asked for.
     asked: Option<FullCheck>,
     /// When damage was last repaired without a person.
     repaired_at: Option<Instant>,
@@ -51,7 +53,9 @@ impl RepairState {
         if self.epoch + 1 != epoch {
             *self = Self::default();
         }
-        (self.epoch, self.earlier, self.checked) = (epoch, earlier, None);
+        self.epoch = epoch;
+        self.earlier = earlier;
+        self.checked = None;
     }
 }
 
@@ -60,11 +64,11 @@ struct BeforeCheck {
     snapshot: Arc<Snapshot>,
     /// The snapshot of an attempt before, which has left the file system damaged.
     earlier_attempt: Option<SnapshotName>,
-    /// `false`: e2fsck has found nothing, since another replica had the good block.
+    /// `false` if e2fsck has found nothing, since another replica had the good block.
     has_changed: bool,
 }
 
-/// One attach. Everything in it blocks.
+/// The repair and mount during one attach. All of its methods block.
 pub(crate) struct Repair<'a> {
     pub state: &'a Watched<RepairState>,
     pub primary: &'a Arc<Primary>,
@@ -81,30 +85,37 @@ impl Repair<'_> {
         let mut is_due = asked.is_some() || damage == Some(Damage::Due);
         let mut is_tried = false;
         let mut checked_since = None;
+
         loop {
             if is_due {
-                (damage, is_tried) = (self.repair(&mut checked_since)?.map(Damage::Unrepaired), true);
+                damage = self.repair(&mut checked_since)?.map(Damage::Unrepaired);
+                is_tried = true;
             }
+
             let repairs = self.primary.view().own_repairs;
             self.with_state(|state| state.repairs_at_mount = repairs);
             let refusal = match self.attachment.mount(self.primary) {
                 Err(e) if e.is_damage() && self.primary.serves_after_pause() => e,
                 Err(e) => return Err(e),
                 Ok(()) => {
-                    // Before the service starts, and deletes files itself.
-                    if let Some(Err(e)) = checked_since.map(|before| self.list_lost_files(before)) {
+                    // The list is made before the service starts and deletes files itself.
+                    if let Some(before) = checked_since
+                        && let Err(e) = self.list_lost_files(before)
+                    {
                         tracing::warn!(error = %chain(&e), "can't list the files that the repair has lost");
                     }
                     return Ok(damage);
                 }
             };
-            self.attachment.places.detach()?;
+
+            // The kernel has refused the file system, so a repair is due.
+            self.attachment.paths.detach()?;
             self.with_state(|state| state.is_found_here = true);
             is_due = true;
             if is_tried || earlier.is_some() || damage.is_some() {
-                let left = damage.take().or(earlier.clone());
-                let left = left.unwrap_or(Damage::Unrepaired(Obstacle::NeedsFullCheck));
-                self.with_state(|state| state.damage = Some(left));
+                let remaining = damage.take().or(earlier.clone());
+                let remaining = remaining.unwrap_or(Damage::Unrepaired(Obstacle::NeedsFullCheck));
+                self.with_state(|state| state.damage = Some(remaining));
                 // The first failure lets the home try another radiator.
                 if earlier.is_none() && asked.is_none() {
                     return Err(refusal);
@@ -114,17 +125,20 @@ impl Repair<'_> {
         }
     }
 
-    /// Returns why it has not succeeded. If e2fsck has run, `checked_since` is set to what came before.
+    /// Repairs the file system, and returns the obstacle if that fails. If e2fsck has run, `checked_since` is set to
+    /// what came before.
     fn repair(&self, checked_since: &mut Option<BeforeCheck>) -> Result<Option<Obstacle>, AttachError> {
         let (asked, is_found_here) = self.with_state(|state| {
             state.damage = Some(Damage::Repairing);
             (state.asked, state.is_found_here)
         });
         tracing::warn!(?asked, "repairing the file system");
+
         let outcome = self.try_to_repair(asked, is_found_here, checked_since);
         // A device that was cut off says nothing about its file system.
         self.ensure_serving()?;
         tracing::warn!(?outcome, "the repair has ended");
+
         self.with_state(|state| {
             state.checked = outcome.clone().ok();
             state.repaired_at = state.asked.take().is_none().then(Instant::now);
@@ -146,6 +160,7 @@ impl Repair<'_> {
             // An unattended e2fsck stops at severe damage, and the replicas may differ behind it too.
             comparison = self.compare_replicas(true)?;
         }
+
         // If the replicas differ in one place, and this one is damaged, the others are most likely right.
         let suspect = match comparison.differing[..] {
             [extent] if is_found_here => Some(extent),
@@ -156,8 +171,9 @@ impl Repair<'_> {
             return Err(Obstacle::ReplicasDiffer);
         }
 
+        // The snapshot is taken before anything is overwritten.
         let image = self.image;
-        let dir = &self.attachment.places.dir;
+        let dir = &self.attachment.paths.dir;
         let seems_sound = are_alike && !is_found_here && ext4::recorded_damage(image).is_none();
         let earlier_attempt = self.snapshot_of_failed_attempt();
         // The image's own epoch is still the previous one, since nothing has been written yet.
@@ -173,32 +189,26 @@ impl Repair<'_> {
         });
         let snapshot = unless_accepted(taken, accept_loss)?;
 
-        if let Some(extent) = suspect {
-            self.primary.enqueue(PrimaryEvent::Distrust { extent });
-            comparison = self.compare_replicas(is_full)?;
-        }
-        if !comparison.differing.is_empty() && accept_loss {
-            comparison.differing.iter().try_for_each(|extent| self.overwrite_others(*extent))?;
-            comparison = self.compare_replicas(is_full)?;
-        }
-        if !comparison.differing.is_empty() {
-            return Err(Obstacle::ReplicasDiffer);
-        }
+        let comparison = self.reconcile(comparison, suspect, is_full, accept_loss)?;
 
         if let Some(snapshot) = &snapshot {
             let prepare = |changes: Vec<_>| {
                 image.snapshots().prepare_for(&origin, &changes)?;
-                // It may have been given up during a comparison.
+                // The snapshot may have been given up during a comparison.
                 image.snapshots().get(snapshot.name())
             };
             let prepared = comparison.changes.and_then(|changes| prepare(changes).map_err(|e| chain(&e)));
             unless_accepted(prepared, accept_loss)?;
         }
-        let checked = ext4::e2fsck(&self.attachment.places, is_full).map_err(unfinished)?;
+
+        let checked = ext4::e2fsck(&self.attachment.paths, is_full).map_err(unfinished)?;
         if checked == Some(Checked::NoDamage) && seems_sound {
-            snapshot.map_or(Ok(()), |it| image.snapshots().discard(&it)).map_err(unfinished)?;
+            if let Some(snapshot) = snapshot {
+                image.snapshots().discard(&snapshot).map_err(unfinished)?;
+            }
             return Ok(Checked::NoDamage);
         }
+
         let has_changed = checked != Some(Checked::NoDamage);
         *checked_since = snapshot.map(|snapshot| BeforeCheck { snapshot, earlier_attempt, has_changed });
         match (checked, asked) {
@@ -206,6 +216,32 @@ impl Repair<'_> {
             (None, None) => Err(Obstacle::NeedsFullCheck),
             (None, Some(_)) => Err(Obstacle::BeyondRepair(format!("see {}", dir.join("log").display()))),
         }
+    }
+
+    /// Makes the replicas agree, which they must before e2fsck runs. Returns the last comparison.
+    fn reconcile(
+        &self,
+        mut comparison: Comparison,
+        suspect: Option<u64>,
+        is_full: bool,
+        accept_loss: bool,
+    ) -> Result<Comparison, Obstacle> {
+        if let Some(extent) = suspect {
+            self.primary.enqueue(PrimaryEvent::Distrust { extent });
+            comparison = self.compare_replicas(is_full)?;
+        }
+
+        if !comparison.differing.is_empty() && accept_loss {
+            for extent in &comparison.differing {
+                self.overwrite_others(*extent)?;
+            }
+            comparison = self.compare_replicas(is_full)?;
+        }
+
+        if !comparison.differing.is_empty() {
+            return Err(Obstacle::ReplicasDiffer);
+        }
+        Ok(comparison)
     }
 
     /// The last snapshot before a repair, if e2fsck has failed since.
@@ -219,12 +255,12 @@ impl Repair<'_> {
 
     /// Compares the mounted volume with the snapshot, and stores the result there.
     fn list_lost_files(&self, before: BeforeCheck) -> io::Result<()> {
-        let places = &self.attachment.places;
+        let paths = &self.attachment.paths;
         let mut lost = Vec::new();
         if before.has_changed {
             let mut mounted = MountedSnapshot::make(before.snapshot.clone()).map_err(io::Error::other)?;
             let compared =
-                lost_files::compare(&mounted.point(), &places.mount(), || self.primary.serves_after_pause());
+                lost_files::compare(&mounted.point(), &paths.mount(), || self.primary.serves_after_pause());
             mounted.unmount().or_else(|_| mounted.force_remove()).map_err(io::Error::other)?;
             lost = compared?;
         }
@@ -234,11 +270,11 @@ impl Repair<'_> {
 
         // An attempt that failed half way may have deleted files too.
         if let Some(earlier) = &before.earlier_attempt {
-            lost.extend(lost_files::read(places, earlier)?.unwrap_or_default());
+            lost.extend(lost_files::read(paths, earlier)?.unwrap_or_default());
         }
         lost.sort();
         lost.dedup();
-        lost_files::write(places, before.snapshot.name(), &lost)
+        lost_files::write(paths, before.snapshot.name(), &lost)
     }
 
     fn overwrite_others(&self, extent: u64) -> Result<(), Obstacle> {
@@ -248,21 +284,21 @@ impl Repair<'_> {
         outcome.recv().map_err(unfinished)?.map_err(unfinished)
     }
 
-    fn wait_for<T>(&self, mut found: impl FnMut() -> Option<T>) -> Result<T, AttachError> {
+    fn wait_for<T>(&self, mut poll: impl FnMut() -> Option<T>) -> Result<T, AttachError> {
         loop {
             self.ensure_serving()?;
-            match found() {
+            match poll() {
                 Some(found) => return Ok(found),
-                None => std::thread::sleep(POLL),
+                None => std::thread::sleep(POLL_INTERVAL),
             }
         }
     }
 
     fn ensure_serving(&self) -> Result<(), AttachError> {
-        self.primary
-            .serves_after_pause()
-            .then_some(())
-            .ok_or_else(|| AttachError::Fenced("its repair was interrupted".into()))
+        if !self.primary.serves_after_pause() {
+            return Err(AttachError::Fenced("its repair was interrupted".into()));
+        }
+        Ok(())
     }
 
     fn with_state<T>(&self, change: impl FnOnce(&mut RepairState) -> T) -> T {
@@ -270,7 +306,7 @@ impl Repair<'_> {
     }
 }
 
-/// `None`: the snapshot does not protect the repair, and a person has accepted that.
+/// Returns `None` if the snapshot does not protect the repair, and a person has accepted that.
 fn unless_accepted<T>(protection: Result<T, String>, accept_loss: bool) -> Result<Option<T>, Obstacle> {
     match protection {
         Err(why) if !accept_loss => Err(Obstacle::NoSnapshot(why)),
@@ -283,11 +319,12 @@ fn unfinished(error: impl std::error::Error + 'static) -> Obstacle {
 }
 
 /// How often the superblock of a mounted volume is read.
-const WATCH_EVERY: Duration = Duration::from_secs(5);
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 /// Damage that returns sooner goes to a person, or the service might restart for ever.
-const REPAIRS_APART: Duration = Duration::from_secs(24 * 3600);
+const REPAIR_INTERVAL_MIN: Duration = Duration::from_secs(24 * 3600);
 
 impl Process {
+    #[deprecated = "ask_for_full_check=>request_full_check"]
     pub(crate) fn ask_for_full_check(&self, check: FullCheck) -> Result<(), Refused> {
         let state = self.state.lock();
         let mut repair = self.repair.lock();
@@ -296,7 +333,8 @@ impl Process {
                 Err(Refused::Failed("a repair is already under way".into()))
             }
             (Role::Primary { attached, .. }, damage) if attached.is_some() || damage.is_some() => {
-                (repair.damage, repair.asked) = (Some(Damage::Due), Some(check));
+                repair.damage = Some(Damage::Due);
+                repair.asked = Some(check);
                 Ok(())
             }
             _ => Err(Refused::advised("its service is starting or stopping", "try again in a moment")),
@@ -307,7 +345,10 @@ impl Process {
     fn watched_image(&self) -> Option<(u64, Arc<Image>)> {
         let state = self.state.lock();
         let Role::Primary { epoch, attached: Some(_), .. } = &state.role else { return None };
-        let (_, disk) = state.disk.as_ref().filter(|_| self.repair.lock().damage.is_none())?;
+        let (_, disk) = state.disk.as_ref()?;
+        if self.repair.lock().damage.is_some() {
+            return None;
+        }
         Some((*epoch, disk.image().clone()))
     }
 
@@ -318,12 +359,14 @@ impl Process {
                 next_change(&mut changes).await;
                 continue;
             };
+
             if let Some(damage) = blocking(move || ext4::recorded_damage(&image)).await {
                 tracing::error!(?damage, "the kernel has found damage in the file system");
                 let mut repair = self.repair.lock();
                 if repair.epoch == epoch {
-                    let is_back = repair.repaired_at.is_some_and(|at| at.elapsed() < REPAIRS_APART);
-                    repair.damage.get_or_insert(if is_back {
+                    let is_recurring =
+                        repair.repaired_at.is_some_and(|at| at.elapsed() < REPAIR_INTERVAL_MIN);
+                    repair.damage.get_or_insert(if is_recurring {
                         Damage::Unrepaired(Obstacle::Recurring)
                     } else {
                         damage
@@ -331,7 +374,7 @@ impl Process {
                     repair.is_found_here = true;
                 }
             }
-            tokio::time::sleep(WATCH_EVERY).await;
+            tokio::time::sleep(WATCH_INTERVAL).await;
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Runs e2fsck on an overlay, which leaves the image as it is. That shows which blocks the repair depends on, and which it
-//! will overwrite, however damaged the file system is. Everything here blocks.
+//! Runs e2fsck on an overlay, which leaves the image as it is. That shows which blocks the repair depends on, and
+//! which it will overwrite, however damaged the file system is. Everything here blocks.
 
 use super::ext4::e2fsck_command;
 use crate::fuse_export;
@@ -21,7 +21,7 @@ use thermidor_replication::EXTENT_BYTES;
 /// No snapshot can have this name. It lies among them, so that the next process removes what a killed one has left.
 const FOLDER: &str = ".rehearsal";
 /// So much of the volume's reserve may be borrowed, so that a nearly full disk is not compared as a whole only to be
-/// refused, bytes.
+/// refused.
 const WRITTEN_MIN_BYTES: u64 = 2 << 20;
 
 pub struct Rehearsal {
@@ -31,7 +31,7 @@ pub struct Rehearsal {
     pub changes: Vec<Range<u64>>,
 }
 
-/// Reads the image, and notes where.
+/// Reads the image, and records which extents were read.
 struct ReadRecorder {
     image: Arc<Image>,
     primary: Arc<Primary>,
@@ -60,28 +60,31 @@ pub fn rehearse(
     volume: &VolumePaths,
     is_full: bool,
 ) -> io::Result<Rehearsal> {
-    let places = VolumePaths { dir: folder(&volume.dir).join(FOLDER) };
-    std::fs::create_dir_all(places.fuse())?;
-    let usable_bytes = usable_space(&File::open(&places.dir)?)?;
+    let paths = VolumePaths { dir: folder(&volume.dir).join(FOLDER) };
+    std::fs::create_dir_all(paths.fuse())?;
+
+    let usable_bytes = usable_space(&File::open(&paths.dir)?)?;
     // A snapshot is given up once no usable space is left, and that of an earlier repair may have the only good copy.
     let room_bytes = if image.snapshots().has_one_before_repair() {
         usable_bytes / 2
     } else {
         usable_bytes.max(WRITTEN_MIN_BYTES)
     };
+
     let recorder =
         Arc::new(ReadRecorder { image: image.clone(), primary: primary.clone(), extents: Mutex::default() });
-    let overlay = Arc::new(Overlay::new(recorder.clone(), &places.dir, room_bytes)?);
-    let export = fuse_export::serve(overlay.clone(), &places.fuse(), "rehearsal")?;
+    let overlay = Arc::new(Overlay::new(recorder.clone(), &paths.dir, room_bytes)?);
+    let export = fuse_export::serve(overlay.clone(), &paths.fuse(), "rehearsal")?;
 
-    let checked = run_e2fsck(&places, is_full);
+    let checked = run_e2fsck(&paths, is_full);
 
-    let released = places.detach().map_err(io::Error::other);
-    mountinfo::unmount_all(&places.fuse(), true)?;
+    let released = paths.detach().map_err(io::Error::other);
+    mountinfo::unmount_all(&paths.fuse(), true)?;
     drop(export);
-    std::fs::remove_dir_all(&places.dir)?;
+    std::fs::remove_dir_all(&paths.dir)?;
 
-    checked.and(released)?;
+    checked?;
+    released?;
     let changes = overlay.changes()?;
     let mut extents = recorder.extents.lock().clone();
     extents.extend(changes.iter().map(|block| block.start / EXTENT_BYTES));
@@ -89,8 +92,8 @@ pub fn rehearse(
 }
 
 /// Whether e2fsck could repair the file system does not matter yet, only that it has run to its end.
-fn run_e2fsck(places: &VolumePaths, is_full: bool) -> io::Result<()> {
-    let device = places.make_loop().map_err(io::Error::other)?;
+fn run_e2fsck(paths: &VolumePaths, is_full: bool) -> io::Result<()> {
+    let device = paths.make_loop().map_err(io::Error::other)?;
     let status = e2fsck_command(&device, is_full).stdout(Stdio::null()).stderr(Stdio::null()).status()?;
     match status.code() {
         Some(_) => Ok(()),

@@ -38,6 +38,7 @@ async fn pair() -> [TlsStream<Stream>; 2] {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut roots = RootCertStore::empty();
     roots.add(cert.der().clone()).unwrap();
+
     let server = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -52,6 +53,7 @@ async fn pair() -> [TlsStream<Stream>; 2] {
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let near = Stream::connect(listener.local_addr().unwrap()).await.unwrap();
     let far = listener.accept().await.unwrap().0;
@@ -87,11 +89,12 @@ async fn frames_of_all_sizes_arrive_in_order_before_the_session_ends() {
     let [near, far] = pair().await;
     let (near_sender, near_receiver) = channel();
     let (far_sender, far_receiver) = channel();
-    let near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
-    let far_life = start(far, image, Listener(far_sender)).unwrap();
+    let near_handle = start(near, image.clone(), Listener(near_sender)).unwrap();
+    let far_handle = start(far, image, Listener(far_sender)).unwrap();
     let near = opened(&near_receiver);
     let far = opened(&far_receiver);
-    let sizes = [1, 4096, 1 << 20, 3, AT_ONCE_BYTES, AT_ONCE_BYTES + 1, 7, 700_000, 0, 5];
+
+    let sizes = [1, 4096, 1 << 20, 3, SMALL_PAYLOAD_BYTES, SMALL_PAYLOAD_BYTES + 1, 7, 700_000, 0, 5];
     let payloads: Vec<Bytes> =
         (0..400u64).map(|n| vec![n as u8; sizes[n as usize % sizes.len()]].into()).collect();
     let sent = payloads.clone();
@@ -100,8 +103,9 @@ async fn frames_of_all_sizes_arrive_in_order_before_the_session_ends() {
             assert!(near.send(op(n as u64, payload)), "frame {n}");
         }
         assert!(near.send(Outgoing { frame: Frame::Ping, payload: Bytes::new() }));
-        // Dropped while much of it is still unsent.
+        // The session is dropped while many of its frames are still unsent.
     });
+
     for (n, payload) in payloads.iter().enumerate() {
         let Received::Frame(frame, bytes) = far_receiver.recv().unwrap() else {
             panic!("ended before frame {n}")
@@ -109,12 +113,13 @@ async fn frames_of_all_sizes_arrive_in_order_before_the_session_ends() {
         assert_eq!((frame, bytes.len()), (op(n as u64, payload).frame, payload.len()));
         assert!(bytes == payload, "frame {n} has other bytes");
     }
+
     assert!(matches!(far_receiver.recv().unwrap(), Received::Frame(Frame::Ping, _)));
     assert!(matches!(far_receiver.recv().unwrap(), Received::Closed));
     sender.join().unwrap();
     assert!(matches!(near_receiver.recv().unwrap(), Received::Closed));
-    near_life.ended().await.unwrap();
-    far_life.ended().await.unwrap();
+    near_handle.ended().await.unwrap();
+    far_handle.ended().await.unwrap();
     assert!(!far.send(op(0, &Bytes::new())), "it has ended");
 }
 
@@ -125,10 +130,11 @@ async fn a_write_waits_for_the_next_frame_unless_it_is_hurried_or_the_last() {
     let [near, far] = pair().await;
     let (near_sender, near_receiver) = channel();
     let (far_sender, far_receiver) = channel();
-    let _near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
-    let _far_life = start(far, image, Listener(far_sender)).unwrap();
+    let _near_handle = start(near, image.clone(), Listener(near_sender)).unwrap();
+    let _far_handle = start(far, image, Listener(far_sender)).unwrap();
     let near = opened(&near_receiver);
     let _far = opened(&far_receiver);
+
     let payload = Bytes::from_static(b"abc");
     let next = || far_receiver.recv().unwrap();
     // The writer is busy while the end of the handshake is sent.
@@ -136,14 +142,16 @@ async fn a_write_waits_for_the_next_frame_unless_it_is_hurried_or_the_last() {
     let mut hold_one = || loop {
         seq += 1;
         assert!(near.send(op(seq, &payload)));
-        if !near.wire.line.lock().held.is_empty() {
+        if !near.wire.queue.lock().held.is_empty() {
             return seq;
         }
         assert!(seq < 1000 && matches!(next(), Received::Frame(Frame::Op { .. }, _)));
     };
+
     let first = hold_one();
     near.hurry();
     assert!(matches!(next(), Received::Frame(Frame::Op { seq, .. }, _) if seq == first));
+
     let last = hold_one();
     drop(near);
     assert!(matches!(next(), Received::Frame(Frame::Op { seq, .. }, _) if seq == last));
@@ -156,13 +164,15 @@ async fn a_dropped_session_ends_on_both_sides_even_if_one_does_not_read() {
     let image = image(dir.path());
     let [near, far] = pair().await;
     let (sender, receiver) = channel();
-    let life = start(near, image, Listener(sender)).unwrap();
+    let handle = start(near, image, Listener(sender)).unwrap();
     let session = opened(&receiver);
+
     let large = Bytes::from(vec![1; 1 << 20]);
     for n in 0..64 {
         assert!(session.send(op(n, &large)), "more than the connection takes is queued");
     }
-    drop(life);
+
+    drop(handle);
     assert!(matches!(receiver.recv().unwrap(), Received::Closed));
     assert!(!session.send(op(64, &large)));
     drop(far);
@@ -177,11 +187,13 @@ async fn a_copy_that_waits_for_the_connection_has_no_later_write() {
         frame: Frame::Copy { seq, offset: 0, len: 1 << 20, hole: false },
         payload: Bytes::new(),
     };
+
     let [near, far] = pair().await;
     let (near_sender, near_receiver) = channel();
     let (far_sender, far_receiver) = channel();
-    let _near_life = start(near, image.clone(), Listener(near_sender)).unwrap();
+    let _near_handle = start(near, image.clone(), Listener(near_sender)).unwrap();
     let near = opened(&near_receiver);
+
     let large = Bytes::from(vec![0; 1 << 20]);
     // More than the connection takes while nobody reads.
     assert!((0..32).all(|seq| near.send(op(seq, &large))));
@@ -190,7 +202,8 @@ async fn a_copy_that_waits_for_the_connection_has_no_later_write() {
     store(2);
     store(3);
     assert!(near.send(copy(33)));
-    let _far_life = start(far, image.clone(), Listener(far_sender)).unwrap();
+
+    let _far_handle = start(far, image.clone(), Listener(far_sender)).unwrap();
     let _far = opened(&far_receiver);
     let first_byte = |received| match received {
         Received::Frame(Frame::Copy { .. }, bytes) => Some(bytes[0]),

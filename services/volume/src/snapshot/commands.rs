@@ -21,10 +21,10 @@ use thermidor_model::SnapshotName;
 use tokio::sync::MutexGuard;
 
 /// How long a secondary waits for the flush that covers a snapshot; the primary flushes at least every two seconds.
-const FLUSHED_WITHIN: Duration = Duration::from_secs(7);
-const POLL: Duration = Duration::from_millis(10);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(7);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often snapshots are checked.
-const LOOK: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why the image is consistent, and what must still be true after the snapshot was taken.
 enum SnapshotPoint {
@@ -36,8 +36,8 @@ enum SnapshotPoint {
     AtRest { frames: u64 },
 }
 
-fn interrupted(why: &str) -> Refused {
-    Refused::advised(not_now(why).to_string(), "try again")
+fn interrupted(reason: &str) -> Refused {
+    Refused::advised(not_now(reason).to_string(), "try again")
 }
 
 fn refused(error: &SnapshotError) -> Refused {
@@ -47,8 +47,8 @@ fn refused(error: &SnapshotError) -> Refused {
     Refused::Failed(chain(error))
 }
 
-fn not_now(why: &str) -> Refused {
-    Refused::Failed(format!("can't take a snapshot here now: {why}"))
+fn not_now(reason: &str) -> Refused {
+    Refused::Failed(format!("can't take a snapshot here now: {reason}"))
 }
 
 impl Process {
@@ -56,7 +56,7 @@ impl Process {
         let state = self.state.lock();
         match (&state.disk, &state.role) {
             (Some((_, disk)), _) => Ok(disk.image().clone()),
-            (None, Role::Idle(words)) => Err(Refused::NoImage(words.clone())),
+            (None, Role::Idle(reason)) => Err(Refused::NoImage(reason.clone())),
             (None, Role::Full) => Err(Refused::NoImage(FULL.into())),
             (None, _) => Err(Refused::NoImage("the image does not exist yet".into())),
         }
@@ -69,11 +69,11 @@ impl Process {
         match &state.role {
             Role::Primary { primary, .. } if primary.serves() => Ok(SnapshotPoint::Primary(primary.clone())),
             Role::Primary { .. } | Role::Ending(_) => Err(not_now("the device is paused or cut off")),
-            Role::Idle(words) => Err(Refused::NoImage(words.clone())),
+            Role::Idle(reason) => Err(Refused::NoImage(reason.clone())),
             Role::Full => Err(Refused::NoImage(FULL.into())),
             Role::Unconfigured => Err(not_now("the volume process has not received its configuration yet")),
             Role::Secondary(secondary) => match (secondary.view(), record) {
-                (SecondaryView { failed: Some(words), .. }, _) => Err(Refused::NoImage(words)),
+                (SecondaryView { failed: Some(reason), .. }, _) => Err(Refused::NoImage(reason)),
                 (_, None) => Err(not_now("the volume process has not received its configuration yet")),
                 (_, Some(record)) if !record.in_sync.contains(&me) => {
                     Err(not_now("this replica is not in sync"))
@@ -97,30 +97,36 @@ impl Process {
 
     /// Takes a snapshot of this replica.
     pub(crate) async fn take_snapshot(&self, name: SnapshotName) -> Result<SnapshotView, Refused> {
-        let _one = self.snapshots.lock().await;
+        let _lock = self.snapshots.lock().await;
         let image = self.image()?;
         let snapshot_point = self.snapshot_point()?;
-        let dir = self.places.dir.clone();
-        let of = image.clone();
-        let begun = blocking(move || of.snapshots().begin(&name, &of.origin(&dir))).await;
+
+        let dir = self.paths.dir.clone();
+        let source = image.clone();
+        let begun = blocking(move || source.snapshots().begin(&name, &source.origin(&dir))).await;
         let begun = begun.map_err(|e| refused(&e))?;
-        let held = match snapshot_point {
+
+        // The snapshot is valid only if its point still holds now that it was taken.
+        let consistent = match snapshot_point {
             SnapshotPoint::Primary(primary) if primary.serves() => Ok(()),
             SnapshotPoint::Primary(_) => Err(not_now("the device was paused or cut off meanwhile")),
             SnapshotPoint::Secondary(stream) => self.wait_until_flushed(&stream).await,
             SnapshotPoint::AtRest { frames } => self.ensure_idle(frames).await,
         };
+
         let snapshot = begun.clone();
         let outcome = blocking(move || {
-            let kept = held.and_then(|()| image.snapshots().commit(&begun).map_err(|e| refused(&e)));
-            if kept.is_err()
+            let committed =
+                consistent.and_then(|()| image.snapshots().commit(&begun).map_err(|e| refused(&e)));
+            if committed.is_err()
                 && let Err(e) = image.snapshots().discard(&begun)
             {
                 tracing::error!(error = %chain(&e), "can't delete an unfinished snapshot");
             }
-            kept
+            committed
         });
         outcome.await?;
+
         self.changes.send_replace(());
         let view = snapshot.view();
         tracing::info!(snapshot = %view.name, way = %view.way, held_us = view.held_us, "took a snapshot");
@@ -134,7 +140,7 @@ impl Process {
             Role::Secondary(secondary) => secondary.latest_view(),
             _ => return Err(changed()),
         };
-        let view = tokio::time::timeout(FLUSHED_WITHIN, blocking(latest_view)).await;
+        let view = tokio::time::timeout(FLUSH_TIMEOUT, blocking(latest_view)).await;
         view.map_err(|_| not_now("the disk does not answer"))?.ok_or_else(changed)
     }
 
@@ -152,17 +158,17 @@ impl Process {
         let since = Instant::now();
         let mut stored = None;
         loop {
-            let now = self.secondary_view().await?;
-            let Some(stream) = now.stream.filter(|s| s.is_of(began) && s.whole && !now.torn) else {
+            let view = self.secondary_view().await?;
+            let Some(stream) = view.stream.filter(|s| s.is_of(began) && s.whole && !view.torn) else {
                 return Err(interrupted("the connection to the active radiator broke off meanwhile"));
             };
             if stream.durable >= *stored.get_or_insert(stream.received) {
                 return Ok(());
             }
-            if since.elapsed() > FLUSHED_WITHIN {
+            if since.elapsed() > FLUSH_TIMEOUT {
                 return Err(not_now("the active radiator does not flush its writes"));
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -188,12 +194,14 @@ impl Process {
         if let Some(mounted) = mounts.get(name) {
             return Ok(mounted.point());
         }
+
         let was_formatted = self.image()?.header().formatted;
         let made = match blocking(move || MountedSnapshot::make(snapshot)).await {
             Err(AttachError::Unformatted) if !was_formatted => Err(AttachError::NeverUsed),
             made => made,
         };
         let made = made.map_err(|e| Refused::Failed(chain(&e)))?;
+
         let point = made.point();
         self.mounted.lock().insert(name.clone(), point.clone());
         mounts.insert(name.clone(), made);
@@ -214,18 +222,19 @@ impl Process {
         let Some(mut mounted) = mounts.remove(name) else {
             return self.image()?.snapshots().find(name).map(drop).map_err(|e| refused(&e));
         };
-        let (back, done) = blocking(move || {
-            let done = mounted.unmount();
-            (mounted, done)
+
+        let (mounted, result) = blocking(move || {
+            let result = mounted.unmount();
+            (mounted, result)
         })
         .await;
-        match done {
+        match result {
             Ok(()) => {
                 self.mounted.lock().remove(name);
                 Ok(())
             }
             Err(e) => {
-                mounts.insert(name.clone(), back);
+                mounts.insert(name.clone(), mounted);
                 Err(Refused::Failed(format!("the snapshot {name} is in use: {}", chain(&e))))
             }
         }
@@ -245,13 +254,15 @@ impl Process {
 
     /// Gives up snapshots that are too old or need too much space, and unmounts them. This is a task of its own,
     /// because a command about a snapshot may take seconds.
+    #[deprecated = "look_after_snapshots=>maintain_snapshots"]
     pub(crate) async fn look_after_snapshots(self: Arc<Self>) {
         let mut changes = self.changes.subscribe();
         loop {
             while self.snapshot_views().is_empty() && self.mounted.lock().is_empty() {
                 next_change(&mut changes).await;
             }
-            tokio::time::sleep(LOOK).await;
+
+            tokio::time::sleep(MAINTENANCE_INTERVAL).await;
             let Ok(image) = self.image() else { continue };
             blocking(move || image.snapshots().drop_if_old_or_large()).await;
             drop(self.unmount_snapshots(|mounted| mounted.snapshot().lost().is_some()).await);

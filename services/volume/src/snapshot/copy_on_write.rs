@@ -1,10 +1,10 @@
 //! Copy-on-write: data that the image is about to lose is first copied to a file of the snapshot. A bitmap shows which
-//! pieces are stored there; all others are still in the image.
+//! chunks are stored there; all others are still in the image.
 //!
-//! The order is: first the piece's old bytes, then its bit in the bitmap, then the image. All three go through the page
+//! The order is: first the chunk's old bytes, then its bit in the bitmap, then the image. All three go through the page
 //! cache, which outlives the process, so the snapshot is exact even if the process is killed in between. The page cache
-//! does not survive a power loss, so a bitmap from an earlier boot is not trusted, unless the snapshot is *durable*: then
-//! each step waits for the disk.
+//! does not survive a power loss, so a bitmap from an earlier boot is not trusted, unless the snapshot is *durable*:
+//! then each step waits for the disk.
 
 use super::metadata::SnapshotMetadata;
 use crate::image::direct_read::DirectFile;
@@ -22,22 +22,24 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering, fence};
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 
-/// Size of a piece, bytes. Small, because a write waits until it is copied.
+/// The size of a chunk, in bytes. Small, because a write waits until it is copied.
+#[deprecated = "PIECE_BYTES=>CHUNK_BYTES"]
 pub const PIECE_BYTES: u64 = 64 << 10;
 /// Disks lose at least so many bytes at once.
 const BLOCK_BYTES: usize = 4096;
 /// How long one operation may wait while its old data is copied: less than a replica may be silent. A durable snapshot
 /// may have the only good copy, so for it an operation waits as long as it takes.
-const HOLD_MAX: Duration = Duration::from_millis(400);
-/// So many pieces share their flushes, and other writers wait for them.
-const BATCH_PIECES: usize = 128;
-/// Snapshots leave this share of the disk (1/20) free for the volume ...
+const COPY_TIMEOUT: Duration = Duration::from_millis(400);
+/// So many chunks share their flushes, and other writers wait for them.
+const BATCH_CHUNKS: usize = 128;
+
+/// Snapshots leave this share of the disk (1/20) free for the volume.
 const RESERVE_SHARE: u64 = 20;
-/// ... but at least and at most this many bytes.
+/// The lower and upper limit of that reserve.
 const RESERVE_MIN_BYTES: u64 = 4 << 20;
 const RESERVE_MAX_BYTES: u64 = 1 << 30;
 
-/// The free space that snapshots may use on a file's disk, bytes; 0: only the reserve for the volume is left.
+/// The free bytes that snapshots may use on a file's disk, or 0 if only the reserve for the volume is left.
 pub fn usable_space(file: &File) -> io::Result<u64> {
     let DiskSpace { free, size, .. } = DiskSpace::of_file(file)?;
     Ok(free.saturating_sub(reserve_bytes(size)))
@@ -48,7 +50,7 @@ pub fn reserve_bytes(disk_bytes: u64) -> u64 {
     (disk_bytes / RESERVE_SHARE).clamp(RESERVE_MIN_BYTES, RESERVE_MAX_BYTES)
 }
 
-/// The copied pieces of one snapshot. One thread at a time copies, any thread reads.
+/// The copied chunks of one snapshot. One thread at a time copies, any thread reads.
 #[derive(Debug)]
 pub struct CopiedBlocks {
     bytes: File,
@@ -59,10 +61,10 @@ pub struct CopiedBlocks {
     kept_max_bytes: u64,
     is_durable: bool,
     is_invalidated: AtomicBool,
-    /// A buffer for one piece, allocated in advance, because a write must not wait for memory. Whoever changes the files
-    /// holds its lock.
+    /// A buffer for one chunk, allocated in advance, because a write must not wait for memory. Whoever changes the
+    /// files holds its lock.
     buffer: Mutex<Vec<u8>>,
-    /// The disk's error, which the kernel tells to one reader only.
+    /// The disk's error, which the kernel reports to one reader only.
     refusal: Mutex<Option<String>>,
 }
 
@@ -93,8 +95,8 @@ fn map_bytes(about: &SnapshotMetadata) -> u64 {
     about.size_bytes.div_ceil(PIECE_BYTES).div_ceil(8)
 }
 
-/// The pieces that a range of the device touches.
-pub fn pieces_of(bytes: Range<u64>) -> Range<u64> {
+/// The chunks that a range of the device touches.
+pub fn chunks_of(bytes: Range<u64>) -> Range<u64> {
     bytes.start / PIECE_BYTES..bytes.end.div_ceil(PIECE_BYTES)
 }
 
@@ -109,7 +111,7 @@ impl CopiedBlocks {
         Self::from_parts(bytes, map, about)
     }
 
-    /// Opens existing files; `None`: they are incomplete.
+    /// Opens existing files. Returns `None` if they are incomplete.
     pub fn open(bytes: &Path, map: &Path, about: &SnapshotMetadata) -> io::Result<Option<Self>> {
         let bytes = open(bytes, false)?;
         let map = open(map, false)?;
@@ -146,8 +148,8 @@ impl CopiedBlocks {
         if self.is_durable { file.sync_data() } else { Ok(()) }
     }
 
-    /// Empties the bitmap, so that the next process sees that the snapshot is incomplete. Once that has succeeded, nothing
-    /// is copied any more, and further calls cost nothing.
+    /// Empties the bitmap, so that the next process sees that the snapshot is incomplete. Once that has succeeded,
+    /// nothing is copied any more, and further calls cost nothing.
     pub fn invalidate(&self) -> io::Result<()> {
         let _copying = self.buffer.lock();
         if !self.is_invalidated.load(Ordering::Relaxed) {
@@ -167,15 +169,15 @@ impl CopiedBlocks {
         &self.bytes
     }
 
-    pub fn is_kept(&self, piece: u64) -> bool {
-        let bits = self.bits.get((piece / 8) as usize);
-        bits.is_some_and(|b| b.load(Ordering::SeqCst) & (1 << (piece % 8)) != 0)
+    pub fn is_kept(&self, chunk: u64) -> bool {
+        let bits = self.bits.get((chunk / 8) as usize);
+        bits.is_some_and(|b| b.load(Ordering::SeqCst) & (1 << (chunk % 8)) != 0)
     }
 
-    /// Sets the bits of ascending pieces. Writers rely on the bits in memory, so those come last.
-    fn set(&self, pieces: &[u64]) -> io::Result<()> {
-        let bit = |piece: &u64| 1_u8 << (piece % 8);
-        for neighbours in pieces.chunk_by(|one, next| one / 8 == next / 8) {
+    /// Sets the bits of ascending chunks. Writers rely on the bits in memory, so those come last.
+    fn set(&self, chunks: &[u64]) -> io::Result<()> {
+        let bit = |chunk: &u64| 1_u8 << (chunk % 8);
+        for neighbours in chunks.chunk_by(|one, next| one / 8 == next / 8) {
             let at = neighbours[0] / 8;
             let before = self.bits[at as usize].load(Ordering::SeqCst);
             let after = neighbours.iter().map(bit).fold(before, |byte, bit| byte | bit);
@@ -183,8 +185,8 @@ impl CopiedBlocks {
         }
         self.sync_if_durable(&self.map)?;
 
-        for piece in pieces {
-            self.bits[(piece / 8) as usize].fetch_or(bit(piece), Ordering::SeqCst);
+        for chunk in chunks {
+            self.bits[(chunk / 8) as usize].fetch_or(bit(chunk), Ordering::SeqCst);
         }
         Ok(())
     }
@@ -196,8 +198,8 @@ impl CopiedBlocks {
         let mut hole = 0;
         loop {
             let data = next_data(image, hole)?.min(self.size_bytes);
-            for piece in hole.div_ceil(PIECE_BYTES)..data / PIECE_BYTES {
-                map[(piece / 8) as usize] |= 1 << (piece % 8);
+            for chunk in hole.div_ceil(PIECE_BYTES)..data / PIECE_BYTES {
+                map[(chunk / 8) as usize] |= 1 << (chunk % 8);
             }
             if data == self.size_bytes {
                 break;
@@ -207,29 +209,33 @@ impl CopiedBlocks {
 
         self.map.write_all_at(&map, 0)?;
         self.sync_if_durable(&self.map)?;
-        self.bits.iter().zip(map).for_each(|(bits, byte)| bits.store(byte, Ordering::SeqCst));
+        for (bits, byte) in self.bits.iter().zip(map) {
+            bits.store(byte, Ordering::SeqCst);
+        }
         Ok(())
     }
 
     /// Copies the old data of a range that is about to change in the image, unless it was copied before.
     pub fn keep(&self, image: &File, offset: u64, length: u64) -> Result<(), CopyError> {
         let end = offset.saturating_add(length).min(self.size_bytes);
-        self.keep_pieces(image, pieces_of(offset..end))
+        self.keep_chunks(image, chunks_of(offset..end))
     }
 
-    /// Does the same for ascending pieces.
-    pub fn keep_pieces(&self, image: &File, pieces: impl IntoIterator<Item = u64>) -> Result<(), CopyError> {
+    /// Copies the old data of these chunks, which must be ascending, unless it was copied before.
+    pub fn keep_chunks(&self, image: &File, chunks: impl IntoIterator<Item = u64>) -> Result<(), CopyError> {
         let began = Instant::now();
         let is_missing =
-            |piece: &u64| *piece < self.size_bytes.div_ceil(PIECE_BYTES) && !self.is_kept(*piece);
-        let mut missing = pieces.into_iter().filter(is_missing).peekable();
+            |chunk: &u64| *chunk < self.size_bytes.div_ceil(PIECE_BYTES) && !self.is_kept(*chunk);
+        let mut missing = chunks.into_iter().filter(is_missing).peekable();
+
         while missing.peek().is_some() {
             let mut buffer = self.buffer.lock();
             if self.is_invalidated.load(Ordering::Relaxed) {
                 break;
             }
-            // Another thread may have copied the first piece while this one waited for the lock.
-            let batch = Vec::from_iter(missing.by_ref().take(BATCH_PIECES).filter(is_missing));
+
+            // Another thread may have copied the first chunk while this one waited for the lock.
+            let batch = Vec::from_iter(missing.by_ref().take(BATCH_CHUNKS).filter(is_missing));
             self.copy(image, &batch, &mut buffer, began)?;
             self.sync_if_durable(&self.bytes)?;
             self.set(&batch)?;
@@ -240,10 +246,10 @@ impl CopiedBlocks {
         Ok(())
     }
 
-    fn copy(&self, image: &File, pieces: &[u64], buffer: &mut [u8], began: Instant) -> Result<(), CopyError> {
+    fn copy(&self, image: &File, chunks: &[u64], buffer: &mut [u8], began: Instant) -> Result<(), CopyError> {
         let mut data_from = 0;
-        for piece in pieces {
-            let from = piece * PIECE_BYTES;
+        for chunk in chunks {
+            let from = chunk * PIECE_BYTES;
             let until = (from + PIECE_BYTES).min(self.size_bytes);
             if data_from <= from {
                 data_from = next_data(image, from)?;
@@ -252,7 +258,7 @@ impl CopiedBlocks {
             if data_from >= until {
                 continue;
             }
-            if !self.is_durable && began.elapsed() > HOLD_MAX {
+            if !self.is_durable && began.elapsed() > COPY_TIMEOUT {
                 return Err(CopyError::Slow);
             }
 
@@ -270,8 +276,8 @@ impl CopiedBlocks {
         Ok(())
     }
 
-    fn reserve_space(&self, more: u64) -> Result<(), CopyError> {
-        if self.kept_bytes.fetch_add(more, Ordering::Relaxed) + more > self.kept_max_bytes {
+    fn reserve_space(&self, more_bytes: u64) -> Result<(), CopyError> {
+        if self.kept_bytes.fetch_add(more_bytes, Ordering::Relaxed) + more_bytes > self.kept_max_bytes {
             return Err(CopyError::Large(self.kept_max_bytes));
         }
         if usable_space(&self.bytes)? == 0 {
@@ -294,18 +300,20 @@ impl CopiedBlocks {
         let mut at = offset;
         let mut rest = into;
         while !rest.is_empty() {
-            let piece = at / PIECE_BYTES;
-            let length = ((piece + 1) * PIECE_BYTES - at).min(rest.len() as u64) as usize;
+            let chunk = at / PIECE_BYTES;
+            let length = ((chunk + 1) * PIECE_BYTES - at).min(rest.len() as u64) as usize;
             let (part, tail) = std::mem::take(&mut rest).split_at_mut(length);
-            if !self.is_kept(piece) {
+
+            if !self.is_kept(chunk) {
                 image.read_exact_at(part, DATA_OFFSET + at)?;
                 // If it was overwritten meanwhile, it was copied before; so the bit is checked again.
                 fence(Ordering::SeqCst);
             }
-            if self.is_kept(piece) {
+            if self.is_kept(chunk) {
                 self.bytes.read_exact_at(part, at)?;
             }
-            (at, rest) = (at + length as u64, tail);
+            at += length as u64;
+            rest = tail;
         }
         Ok(())
     }
@@ -331,7 +339,7 @@ fn read_around_bad_sectors(image: &File, into: &mut [u8], offset: u64) -> io::Re
     Ok(())
 }
 
-/// The next offset of the device from `from` on at which the image contains data; `u64::MAX`: none.
+/// Returns the first offset of the device from `from` on that contains data, or `u64::MAX` if there is none.
 pub fn next_data(image: &File, from: u64) -> io::Result<u64> {
     match seek(image, SeekFrom::Data(DATA_OFFSET + from)) {
         Ok(at) => Ok(at.saturating_sub(DATA_OFFSET)),

@@ -34,30 +34,33 @@ pub struct SnapshotMetadata {
     /// [`METADATA_VERSION`] of its writer.
     pub version: u32,
     pub name: SnapshotName,
-    /// When it was taken, Unix ms.
+    /// When the snapshot was taken, in Unix milliseconds.
     pub taken_ms: u64,
+    #[deprecated = "way=>method"]
     pub way: SnapshotMethod,
-    /// It is durable, and has no limit of age or size. Version 0.2.0 made a plain copy, and called that a reflink.
+    /// Whether the snapshot was taken before a repair. Such a snapshot is durable, and has no limit of age or size.
+    /// Version 0.2.0 made a plain copy, and called that a reflink.
     #[serde(default)]
     pub before_repair: bool,
-    /// The machine's boot id when it was taken.
+    /// The machine's boot id when the snapshot was taken.
     pub boot: String,
     pub replica: ReplicaId,
-    /// Size of the device, bytes.
+    /// The size of the device, in bytes.
     pub size_bytes: u64,
-    /// The image's epoch when it was taken.
+    /// The image's epoch when the snapshot was taken.
     pub epoch: u64,
-    /// Limit of the overwritten data that it may store, bytes. Before a repair it is the size of a plain copy, or 0.
+    /// The limit of the overwritten data that it may store, in bytes. Before a repair it is the size of a plain copy,
+    /// or 0.
     pub kept_max_bytes: u64,
-    /// How long the volume's writes waited while it was taken, µs.
+    /// How long the volume's writes waited while the snapshot was taken, in microseconds.
     pub held_us: u64,
-    /// Why it was given up, if it was.
+    /// Why the snapshot was given up, if it was.
     pub lost: Option<String>,
 }
 
 impl SnapshotMetadata {
-    /// For a reflink of this image that is taken now.
-    pub fn new(name: SnapshotName, of: &Origin, kept_max_bytes: u64) -> io::Result<Self> {
+    /// Creates the metadata for a reflink of this image that is taken now.
+    pub fn new(name: SnapshotName, origin: &Origin, kept_max_bytes: u64) -> io::Result<Self> {
         Ok(Self {
             version: METADATA_VERSION,
             name,
@@ -65,9 +68,9 @@ impl SnapshotMetadata {
             way: SnapshotMethod::Reflink,
             before_repair: false,
             boot: boot_id()?,
-            replica: of.replica,
-            size_bytes: of.size_bytes,
-            epoch: of.epoch,
+            replica: origin.replica,
+            size_bytes: origin.size_bytes,
+            epoch: origin.epoch,
             kept_max_bytes,
             held_us: 0,
             lost: None,
@@ -79,7 +82,7 @@ impl SnapshotMetadata {
         self.before_repair && self.way == SnapshotMethod::CopyOnWrite && self.lost.is_none()
     }
 
-    /// Reads the metadata; `None`: there is none.
+    /// Reads the metadata. Returns `None` if there is none.
     pub fn read(dir: &Path) -> io::Result<Option<Self>> {
         let Some(text) = read_if_there(&dir.join(FILE))? else { return Ok(None) };
         let about: Self = serde_json::from_slice(&text)?;

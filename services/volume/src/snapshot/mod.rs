@@ -37,13 +37,13 @@ use thermidor_host::durable_file::remove_dir_if_there;
 use thermidor_model::{ReplicaId, SnapshotName};
 use thermidor_replication::Op;
 
-/// Limit of a replica's snapshots for each [`SnapshotPurpose`].
+/// The limit of a replica's snapshots for each [`SnapshotPurpose`].
 pub const SNAPSHOTS_MAX: usize = 4;
 /// A snapshot this old is given up.
 pub const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// The reason for a snapshot whose files were emptied by an earlier process.
-const EMPTIED: &str = "the disk became nearly full or too slow";
-/// Limit of given-up snapshots that are still listed; older ones are deleted.
+const EMPTIED_REASON: &str = "the disk became nearly full or too slow";
+/// The limit of given-up snapshots that are still listed; older ones are deleted.
 const LOST_MAX: usize = 8;
 
 /// Why a snapshot command failed.
@@ -69,20 +69,21 @@ pub enum SnapshotError {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotView {
     pub name: SnapshotName,
-    /// When it was taken, Unix ms.
+    /// When the snapshot was taken, in Unix milliseconds.
     pub taken_ms: u64,
+    #[deprecated = "way=>method"]
     pub way: SnapshotMethod,
     #[serde(default)]
     pub before_repair: bool,
-    /// The volume's epoch when it was taken.
+    /// The volume's epoch when the snapshot was taken.
     pub epoch: u64,
-    /// Size of the copied data, bytes; 0 for a reflink, where the size is unknown.
+    /// The size of the copied data, in bytes; 0 for a reflink, where the size is unknown.
     pub kept_bytes: u64,
-    /// How long the volume's writes waited while it was taken, µs.
+    /// How long the volume's writes waited while the snapshot was taken, in microseconds.
     pub held_us: u64,
     /// Its mountpoint, if it is mounted.
     pub mounted: Option<PathBuf>,
-    /// Why it was given up, if it was.
+    /// Why the snapshot was given up, if it was.
     pub lost: Option<String>,
 }
 
@@ -92,25 +93,26 @@ enum Bytes {
     Shared(File),
     /// The copied data, and the image itself.
     Kept { kept: CopiedBlocks, image: File },
-    /// Given up before this process started.
+    /// The snapshot was given up before this process started.
     Nothing,
 }
 
+/// The device as it was at one moment.
 #[derive(Debug)]
 pub struct Snapshot {
     dir: PathBuf,
     about: SnapshotMetadata,
     bytes: Bytes,
     lost: OnceLock<String>,
-    /// It was given up, and its space was freed.
-    tidied: AtomicBool,
+    /// Whether the snapshot was given up, and its space was freed.
+    is_space_freed: AtomicBool,
 }
 
 impl Snapshot {
     fn new(dir: &Path, about: SnapshotMetadata, bytes: Bytes) -> Self {
-        let tidied = AtomicBool::new(about.lost.is_some());
+        let is_space_freed = AtomicBool::new(about.lost.is_some());
         let lost = about.lost.clone().map_or_else(OnceLock::new, OnceLock::from);
-        Self { dir: dir.into(), about, bytes, lost, tidied }
+        Self { dir: dir.into(), about, bytes, lost, is_space_freed }
     }
 
     pub fn name(&self) -> &SnapshotName {
@@ -121,12 +123,12 @@ impl Snapshot {
         &self.dir
     }
 
-    /// Size of the device, bytes.
+    /// The size of the device, in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.about.size_bytes
     }
 
-    /// Why it was given up, if it was.
+    /// Why the snapshot was given up, if it was.
     pub fn lost(&self) -> Option<&str> {
         self.lost.get().map(String::as_str)
     }
@@ -137,6 +139,7 @@ impl Snapshot {
             Some(end) if end <= self.about.size_bytes => {}
             _ => return Err(io::Error::new(io::ErrorKind::InvalidInput, "outside of the device")),
         }
+
         match &self.bytes {
             Bytes::Shared(file) => file.read_exact_at(into, DATA_OFFSET + offset)?,
             Bytes::Kept { kept, image } => {
@@ -147,14 +150,15 @@ impl Snapshot {
             }
             Bytes::Nothing => {}
         }
-        // Checked after the read: if it was given up meanwhile, the data may be newer.
+
+        // This is checked after the read: if the snapshot was given up meanwhile, the data may be newer.
         match self.lost() {
             None => Ok(()),
             Some(why) => Err(io::Error::other(why.to_string())),
         }
     }
 
-    /// Its status, without the mountpoint, which is known elsewhere.
+    /// The snapshot's status, without the mountpoint, which is known elsewhere.
     pub fn view(&self) -> SnapshotView {
         let kept_bytes = match (&self.bytes, self.lost()) {
             (Bytes::Kept { kept, .. }, None) => kept.kept_bytes(),
@@ -174,8 +178,8 @@ impl Snapshot {
         }
     }
 
-    /// Gives the snapshot up: reads fail from now on. This is quick, because a write may be waiting; [`Self::free_space`]
-    /// frees the space later.
+    /// Gives the snapshot up: reads fail from now on. This is quick, because a write may be waiting;
+    /// [`Self::free_space`] frees the space later.
     fn give_up(&self, why: &str) {
         if self.lost.set(why.to_string()).is_err() {
             return;
@@ -207,7 +211,7 @@ impl Snapshot {
 
     /// Whether it still uses disk space, even if it was just given up.
     fn uses_space(&self) -> bool {
-        !self.tidied.load(Ordering::Relaxed)
+        !self.is_space_freed.load(Ordering::Relaxed)
     }
 
     /// Frees the space of a snapshot that was given up.
@@ -216,13 +220,13 @@ impl Snapshot {
     }
 
     fn free_space(&self, why: &str) {
-        if self.tidied.swap(true, Ordering::Relaxed) {
+        if self.is_space_freed.swap(true, Ordering::Relaxed) {
             return;
         }
         let marked = SnapshotMetadata { lost: Some(why.to_string()), ..self.about.clone() };
         if let Err(e) = self.truncate().and_then(|()| marked.write(&self.dir)) {
             tracing::warn!(snapshot = %self.about.name, error = %e, "can't free the space of a snapshot yet");
-            self.tidied.store(false, Ordering::Relaxed);
+            self.is_space_freed.store(false, Ordering::Relaxed);
         }
     }
 
@@ -236,8 +240,8 @@ impl Snapshot {
         }
     }
 
-    /// A durable snapshot that was given up must be so on the disk before the image changes. Otherwise a power cut would
-    /// bring it back with newer data.
+    /// A durable snapshot that was given up must be so on the disk before the image changes. Otherwise a power cut
+    /// would bring it back with newer data.
     fn ensure_loss_is_durable(&self) -> io::Result<()> {
         match &self.bytes {
             Bytes::Kept { kept, .. } if self.about.before_repair && self.lost().is_some() => {
@@ -251,8 +255,9 @@ impl Snapshot {
         if let Some(why) = self.lost() {
             return self.free_space(why);
         }
-        // One from the far future was taken while the clock was ahead, and would otherwise stay for years. But one that
-        // shares its blocks outlives a restart, after which it is the clock that may be behind.
+
+        // A snapshot from the far future was taken while the clock was ahead, and would otherwise stay for years. But
+        // a reflink outlives a restart, after which it is the clock that may be behind.
         let age_ms = match self.bytes {
             Bytes::Shared(_) => now_ms.saturating_sub(self.about.taken_ms),
             _ => now_ms.abs_diff(self.about.taken_ms),
@@ -260,6 +265,7 @@ impl Snapshot {
         if age_ms > AGE_MAX.as_millis() as u64 && !self.about.before_repair {
             return self.give_up(&format!("it was older than {} hours", AGE_MAX.as_secs() / 3600));
         }
+
         let Some(file) = self.file() else { return };
         match usable_space(file) {
             Ok(0) => self.give_up("the disk became nearly full"),
@@ -284,7 +290,7 @@ pub struct Origin<'a> {
     pub dir: &'a Path,
     pub image: &'a File,
     pub replica: ReplicaId,
-    /// Size of the device, bytes.
+    /// The size of the device, in bytes.
     pub size_bytes: u64,
     pub epoch: u64,
 }
@@ -300,34 +306,36 @@ impl Snapshots {
             snapshot.ensure_loss_is_durable()?;
         }
 
-        // Those of repairs go last.
-        let mut done = change();
+        // The snapshots of repairs are given up last.
+        let mut result = change();
         for is_of_repair in [false, true] {
-            let is_full = done.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull);
+            let is_full = result.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::StorageFull);
             let next = gate.iter().filter(|s| s.uses_space() && s.about.before_repair == is_of_repair);
             if is_full && next.clone().next().is_some() {
                 next.for_each(|snapshot| snapshot.give_up_at_once("the disk became full"));
-                done = change();
+                result = change();
             }
         }
-        done
+        result
     }
 
     /// Loads the snapshots from the disk, and gives up those that may be inexact.
-    pub fn load(&self, of: &Origin) -> io::Result<()> {
-        let folder = folder(of.dir);
+    pub fn load(&self, origin: &Origin) -> io::Result<()> {
+        let folder = folder(origin.dir);
         let entries = match std::fs::read_dir(&folder) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
             other => other?,
         };
+
         for entry in entries {
             let dir = entry?.path();
             if !dir.is_dir() {
                 continue;
             }
+
             let read = SnapshotMetadata::read(&dir);
             let unfinished = matches!(read, Ok(None));
-            match read.and_then(|about| about.map(|about| load_or_give_up(&dir, about, of)).transpose()) {
+            match read.and_then(|about| about.map(|about| load_or_give_up(&dir, about, origin)).transpose()) {
                 Ok(Some(snapshot)) => {
                     let snapshot = Arc::new(snapshot);
                     self.gate.lock().push(snapshot.clone());
@@ -360,9 +368,10 @@ impl Snapshots {
     }
 
     /// Takes a snapshot now. It becomes valid with [`Self::commit`]; otherwise it must be discarded.
-    pub fn begin(&self, name: &SnapshotName, of: &Origin) -> Result<Arc<Snapshot>, SnapshotError> {
-        let dir = folder(of.dir).join(name.as_str());
+    pub fn begin(&self, name: &SnapshotName, origin: &Origin) -> Result<Arc<Snapshot>, SnapshotError> {
+        let dir = folder(origin.dir).join(name.as_str());
         let io = |source| SnapshotError::Io { path: dir.clone(), source };
+
         {
             let known = self.known.lock();
             let purpose = SnapshotPurpose::of(name);
@@ -377,22 +386,23 @@ impl Snapshots {
                 _ => {}
             }
         }
-        let room = usable_space(of.image).map_err(io)?;
+
+        let room = usable_space(origin.image).map_err(io)?;
         if room == 0 {
             return Err(SnapshotError::Short);
         }
-        self.create(SnapshotMetadata::new(name.clone(), of, room / 2).map_err(io)?, of)
+        self.create(SnapshotMetadata::new(name.clone(), origin, room / 2).map_err(io)?, origin)
     }
 
-    fn create(&self, about: SnapshotMetadata, of: &Origin) -> Result<Arc<Snapshot>, SnapshotError> {
-        let dir = folder(of.dir).join(about.name.as_str());
+    fn create(&self, about: SnapshotMetadata, origin: &Origin) -> Result<Arc<Snapshot>, SnapshotError> {
+        let dir = folder(origin.dir).join(about.name.as_str());
         let io = |source| SnapshotError::Io { path: dir.clone(), source };
         self.forget(&about.name).map_err(io)?;
-        // Deletes leftovers in its folder; they belong to no valid snapshot.
+        // Leftovers in the folder belong to no valid snapshot.
         remove_dir_if_there(&dir).map_err(io)?;
         std::fs::create_dir_all(&dir).map_err(io)?;
 
-        let begun = self.freeze(&dir, about, of);
+        let begun = self.freeze(&dir, about, origin);
         if begun.is_err()
             && let Err(e) = std::fs::remove_dir_all(&dir)
         {
@@ -401,17 +411,19 @@ impl Snapshots {
         begun.map_err(io)
     }
 
-    fn freeze(&self, dir: &Path, mut about: SnapshotMetadata, of: &Origin) -> io::Result<Arc<Snapshot>> {
-        // Writes dirty data back now, so that the volume does not wait for it later.
-        if let Err(e) = sync_image(of.image) {
+    fn freeze(&self, dir: &Path, mut about: SnapshotMetadata, origin: &Origin) -> io::Result<Arc<Snapshot>> {
+        // Dirty data is written back now, so that the volume does not wait for it later.
+        if let Err(e) = sync_image(origin.image) {
             tracing::warn!(error = %e, "can't write the image back before a snapshot");
         }
+
+        // A reflink is tried first.
         let path = dir.join("bytes");
         let file = OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;
         {
             let mut gate = self.gate.lock();
             let held = Instant::now();
-            match rustix::fs::ioctl_ficlone(&file, of.image) {
+            match rustix::fs::ioctl_ficlone(&file, origin.image) {
                 Ok(()) => {
                     about.held_us = held.elapsed().as_micros() as u64;
                     return Ok(push(&mut gate, Snapshot::new(dir, about, Bytes::Shared(file))));
@@ -419,10 +431,11 @@ impl Snapshots {
                 Err(e) => tracing::debug!(error = %e, "the file system has no reflinks: using copy-on-write"),
             }
         }
+
         std::fs::remove_file(&path)?;
         about.way = SnapshotMethod::CopyOnWrite;
         let kept = CopiedBlocks::create(&path, &dir.join("map"), &about)?;
-        let snapshot = Snapshot::new(dir, about, Bytes::Kept { kept, image: of.image.try_clone()? });
+        let snapshot = Snapshot::new(dir, about, Bytes::Kept { kept, image: origin.image.try_clone()? });
         Ok(push(&mut self.gate.lock(), snapshot))
     }
 
@@ -433,6 +446,7 @@ impl Snapshots {
             file.sync_all().map_err(io)?;
         }
         snapshot.about.write(&snapshot.dir).map_err(io)?;
+
         if let Some(why) = snapshot.lost() {
             return Err(SnapshotError::Lost { name: snapshot.name().clone(), why: why.into() });
         }
@@ -454,15 +468,16 @@ impl Snapshots {
         self.known.lock().get(name).cloned().ok_or_else(|| SnapshotError::Unknown(name.clone()))
     }
 
-    /// Deletes the snapshot of that name if it was given up, and the oldest if too many were. That of a repair has the
-    /// list of lost files, so it waits for a person.
+    /// Deletes the snapshot of that name if it was given up, and the oldest if too many were. A repair's snapshot has
+    /// the list of lost files, so it waits for a person.
     fn forget(&self, name: &SnapshotName) -> io::Result<()> {
         let mut lost: Vec<_> = self.all().into_iter().filter(|s| s.lost().is_some()).collect();
         lost.retain(|s| !s.about.before_repair || s.name() == name);
         lost.sort_by_key(|s| (s.name() == name, s.about.taken_ms));
-        let over = lost.len().saturating_sub(LOST_MAX);
+
+        let excess = lost.len().saturating_sub(LOST_MAX);
         for (number, snapshot) in lost.iter().enumerate() {
-            if number < over || snapshot.name() == name {
+            if number < excess || snapshot.name() == name {
                 self.discard(snapshot).map_err(io::Error::other)?;
             }
         }
@@ -474,11 +489,14 @@ impl Snapshots {
         let now_ms = unix_ms();
         let all = self.all();
         before_repair::make_room(&all, 0);
-        all.iter().for_each(|s| s.drop_if_old_or_large(now_ms));
+        for snapshot in &all {
+            snapshot.drop_if_old_or_large(now_ms);
+        }
     }
 }
 
-/// Uses a file opened only for this: the kernel reports a disk error once per open file, and the image's own must receive it.
+/// Syncs the image through a file that is opened only for this. The kernel reports a disk error once per open file,
+/// and the image's own file must receive it.
 fn sync_image(image: &File) -> io::Result<()> {
     File::open(format!("/proc/self/fd/{}", image.as_raw_fd()))?.sync_data()
 }
@@ -490,12 +508,14 @@ fn push(gate: &mut Vec<Arc<Snapshot>>, snapshot: Snapshot) -> Arc<Snapshot> {
     snapshot
 }
 
-/// A repair's snapshot that can't be opened stays listed, so that a person learns of it and still has its list of lost files.
-fn load_or_give_up(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snapshot> {
+/// Loads a snapshot. A repair's snapshot that can't be opened stays listed, so that a person learns of it and still
+/// has its list of lost files.
+fn load_or_give_up(dir: &Path, about: SnapshotMetadata, origin: &Origin) -> io::Result<Snapshot> {
     if dir.file_name() != Some(about.name.as_str().as_ref()) {
         return Err(io::Error::other("the folder has another name than the snapshot in it"));
     }
-    match load_one(dir, about.clone(), of) {
+
+    match load_one(dir, about.clone(), origin) {
         Err(e) if about.before_repair => {
             let lost =
                 SnapshotMetadata { lost: Some(format!("its files could not be opened: {e}")), ..about };
@@ -506,31 +526,33 @@ fn load_or_give_up(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Resu
     }
 }
 
-fn load_one(dir: &Path, about: SnapshotMetadata, of: &Origin) -> io::Result<Snapshot> {
+fn load_one(dir: &Path, about: SnapshotMetadata, origin: &Origin) -> io::Result<Snapshot> {
     if about.lost.is_some() {
         return Ok(Snapshot::new(dir, about, Bytes::Nothing));
     }
+
     let path = dir.join("bytes");
     let size_bytes = about.size_bytes;
     let (bytes, why) = match about.way {
         SnapshotMethod::Reflink => {
             let file = OpenOptions::new().read(true).write(true).open(&path)?;
-            let whole = file.metadata()?.len() >= DATA_OFFSET + size_bytes;
-            (Bytes::Shared(file), (!whole).then_some(EMPTIED))
+            let is_whole = file.metadata()?.len() >= DATA_OFFSET + size_bytes;
+            (Bytes::Shared(file), (!is_whole).then_some(EMPTIED_REASON))
         }
         SnapshotMethod::CopyOnWrite => {
             let kept = CopiedBlocks::open(&path, &dir.join("map"), &about)?;
             let why = if !about.before_repair && about.boot != boot_id()? {
                 Some("the machine was restarted, which ends copy-on-write snapshots")
-            } else if about.replica != of.replica || size_bytes > of.size_bytes {
+            } else if about.replica != origin.replica || size_bytes > origin.size_bytes {
                 Some("the replica was replaced")
             } else {
-                kept.is_none().then_some(EMPTIED)
+                kept.is_none().then_some(EMPTIED_REASON)
             };
-            let image = of.image.try_clone()?;
+            let image = origin.image.try_clone()?;
             (kept.map_or(Bytes::Nothing, |kept| Bytes::Kept { kept, image }), why)
         }
     };
+
     let snapshot = Snapshot::new(dir, about, bytes);
     if let Some(why) = why {
         snapshot.give_up(why);
@@ -568,6 +590,7 @@ fn for_each_snapshot(
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
+
     for entry in entries {
         let dir = entry?.path();
         match SnapshotMetadata::read(&dir) {

@@ -11,40 +11,43 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use thermidor_host::mountinfo;
 
-/// Limit of what the kernel may write, bytes; a journal is far smaller.
+/// The limit of what the kernel may write, in bytes; a journal is far smaller.
 const WRITTEN_MAX_BYTES: u64 = 256 << 20;
 
 pub struct MountedSnapshot {
     snapshot: Arc<Snapshot>,
-    places: VolumePaths,
+    paths: VolumePaths,
     export: Option<ExportSession>,
 }
 
 impl MountedSnapshot {
     /// Mounts a snapshot. After an error everything is removed again.
     pub fn make(snapshot: Arc<Snapshot>) -> Result<Self, AttachError> {
-        let places = VolumePaths { dir: snapshot.dir().into() };
+        let paths = VolumePaths { dir: snapshot.dir().into() };
         let mut start = [0; 2048];
         snapshot.read(&mut start, 0).map_err(AttachError::Export)?;
         if !is_formatted(&start) {
             return Err(AttachError::Unformatted);
         }
-        for point in [places.fuse(), places.mount()] {
+
+        for point in [paths.fuse(), paths.mount()] {
             match std::fs::create_dir(&point) {
                 Err(e) if e.kind() != io::ErrorKind::AlreadyExists => return Err(AttachError::Export(e)),
                 _ => {}
             }
         }
+
         let overlay = Overlay::new(snapshot.clone(), snapshot.dir(), WRITTEN_MAX_BYTES);
         let device = Arc::new(overlay.map_err(AttachError::Export)?);
-        let export = fuse_export::serve(device, &places.fuse(), snapshot.name().as_str())
+        let export = fuse_export::serve(device, &paths.fuse(), snapshot.name().as_str())
             .map_err(AttachError::Export)?;
-        let mut mounted = Self { snapshot, places, export: Some(export) };
-        match mounted.places.attach_read_only() {
+
+        let mut mounted = Self { snapshot, paths, export: Some(export) };
+        match mounted.paths.attach_read_only() {
             Ok(()) => Ok(mounted),
             Err(e) => {
-                if let Err(left) = mounted.force_remove() {
-                    tracing::error!(error = %left, "can't clean up after a failed mount of a snapshot");
+                if let Err(cleanup_error) = mounted.force_remove() {
+                    tracing::error!(error = %cleanup_error, "can't clean up after a failed mount of a snapshot");
                 }
                 Err(e.into())
             }
@@ -56,29 +59,30 @@ impl MountedSnapshot {
     }
 
     pub fn point(&self) -> PathBuf {
-        self.places.mount()
+        self.paths.mount()
     }
 
     /// Unmounts the snapshot. If it is in use, it stays mounted.
     pub fn unmount(&mut self) -> Result<(), AttachError> {
-        self.places.detach()?;
+        self.paths.detach()?;
         self.end_export()
     }
 
     /// Unmounts by force: programs that read it get errors.
     pub fn force_remove(&mut self) -> Result<(), AttachError> {
-        let fuse = self.places.fuse();
+        let fuse = self.paths.fuse();
         if let Some(mount) = mountinfo::mount_at(&fuse).map_err(AttachError::Export)? {
             abort(&fuse, mount.minor).map_err(AttachError::Export)?;
         }
-        let loops = self.places.detach_by_force();
+
+        let loops = self.paths.detach_by_force();
         self.end_export()?;
         Ok(loops?)
     }
 
     fn end_export(&mut self) -> Result<(), AttachError> {
         if let Some(export) = self.export.take() {
-            mountinfo::unmount_all(&self.places.fuse(), true).map_err(AttachError::Export)?;
+            mountinfo::unmount_all(&self.paths.fuse(), true).map_err(AttachError::Export)?;
             drop(export);
         }
         Ok(())

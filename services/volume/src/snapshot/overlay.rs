@@ -1,5 +1,5 @@
-//! Makes something read-only writable: writes go to an unnamed temporary file. This lets the kernel replay the journal of a
-//! snapshot without changing it, and lets e2fsck rehearse a repair.
+//! Makes something read-only writable: writes go to an unnamed temporary file. This lets the kernel replay the journal
+//! of a snapshot without changing it, and lets e2fsck rehearse a repair.
 
 use super::Snapshot;
 use crate::device::{Device, Done, Fault};
@@ -14,7 +14,8 @@ use std::sync::{Arc, OnceLock};
 
 const BLOCK_BYTES: u64 = 4096;
 
-/// What lies below an [`Overlay`]. A block that was overwritten as a whole is not read here, since it may be unreadable.
+/// What lies below an [`Overlay`]. A block that was overwritten as a whole is not read here, since it may be
+/// unreadable.
 pub trait Base: Send + Sync + 'static {
     fn size_bytes(&self) -> u64;
     fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()>;
@@ -68,28 +69,29 @@ impl Overlay {
         (self.base.size_bytes() - block * BLOCK_BYTES).min(BLOCK_BYTES) as usize
     }
 
-    fn look(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
+    fn read_merged(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
         let written = self.written.read();
         let end = offset + into.len() as u64;
-        let place = |range: Range<u64>| (range.start - offset) as usize..(range.end - offset) as usize;
+        let within_buffer =
+            |range: Range<u64>| (range.start - offset) as usize..(range.end - offset) as usize;
 
         let mut done = offset;
         for block in written.range(offset / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES)) {
             let from = (block * BLOCK_BYTES).max(offset);
             let until = (block * BLOCK_BYTES + BLOCK_BYTES).min(end);
             if done < from {
-                self.base.read(&mut into[place(done..from)], done)?;
+                self.base.read(&mut into[within_buffer(done..from)], done)?;
             }
-            self.file.read_exact_at(&mut into[place(from..until)], from)?;
+            self.file.read_exact_at(&mut into[within_buffer(from..until)], from)?;
             done = until;
         }
         if done < end {
-            self.base.read(&mut into[place(done..end)], done)?;
+            self.base.read(&mut into[within_buffer(done..end)], done)?;
         }
         Ok(())
     }
 
-    fn put(&self, data: &[u8], offset: u64) -> io::Result<()> {
+    fn write_blocks(&self, data: &[u8], offset: u64) -> io::Result<()> {
         let mut written = self.written.write();
         let end = offset + data.len() as u64;
         for block in offset / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES) {
@@ -99,6 +101,7 @@ impl Overlay {
                 }
                 let start = block * BLOCK_BYTES;
                 let length = self.block_length(block);
+                // A block that is written only in part is first copied from the base.
                 if offset > start || end < start + length as u64 {
                     let mut whole = [0; BLOCK_BYTES as usize];
                     self.base.read(&mut whole[..length], start)?;
@@ -110,14 +113,14 @@ impl Overlay {
         self.file.write_all_at(data, offset)
     }
 
-    fn inside(&self, offset: u64, length: usize) -> Result<(), Fault> {
+    fn check_range(&self, offset: u64, length: usize) -> Result<(), Fault> {
         match offset.checked_add(length as u64) {
             Some(end) if end <= self.base.size_bytes() => Ok(()),
             _ => Err(Fault::Refused),
         }
     }
 
-    fn failed(&self, error: &io::Error) -> Fault {
+    fn log_failure(&self, error: &io::Error) -> Fault {
         tracing::warn!(path = %self.dir.display(), %error, "can't access an overlay");
         Fault::Failed
     }
@@ -129,16 +132,19 @@ impl Device for Overlay {
     }
 
     fn read(&self, into: &mut [u8], offset: u64) -> Result<(), Fault> {
-        self.inside(offset, into.len())?;
-        self.look(into, offset).map_err(|e| self.failed(&e))
+        self.check_range(offset, into.len())?;
+        self.read_merged(into, offset).map_err(|e| self.log_failure(&e))
     }
 
     fn write(&self, data: &[u8], offset: u64, done: Done) {
         let failed = |e: io::Error| {
             self.write_error.get_or_init(|| e.kind());
-            self.failed(&e)
+            self.log_failure(&e)
         };
-        done(self.inside(offset, data.len()).and_then(|()| self.put(data, offset).map_err(failed)));
+        done(
+            self.check_range(offset, data.len())
+                .and_then(|()| self.write_blocks(data, offset).map_err(failed)),
+        );
     }
 
     fn punch(&self, _: u64, _: u64, done: Done) {
@@ -176,12 +182,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let overlay = Overlay::new(Arc::new(BadSector), dir.path(), u64::MAX).unwrap();
         let mut all = vec![0; 3 * BLOCK_BYTES as usize];
-        assert!(overlay.look(&mut all, 0).is_err());
-        assert!(overlay.put(&[7; 512], BLOCK_BYTES).is_err());
+        assert!(overlay.read_merged(&mut all, 0).is_err());
+        assert!(overlay.write_blocks(&[7; 512], BLOCK_BYTES).is_err());
 
-        overlay.put(&[7; 4096 + 10], BLOCK_BYTES - 10).unwrap();
+        overlay.write_blocks(&[7; 4096 + 10], BLOCK_BYTES - 10).unwrap();
 
-        overlay.look(&mut all, 0).unwrap();
+        overlay.read_merged(&mut all, 0).unwrap();
         assert!(all == [vec![1; 4096 - 10], vec![7; 4096 + 10], vec![1; 4096]].concat());
     }
 }

@@ -7,7 +7,7 @@ pub enum SnapshotPurpose {
     Backup,
     Export,
     Update,
-    /// A person has taken it.
+    /// A person has taken the snapshot.
     Manual,
 }
 
@@ -36,6 +36,7 @@ impl SnapshotPurpose {
     }
 }
 
+/// The digits of a time in milliseconds in a snapshot's name.
 const TIME_MS_DIGITS: usize = 13;
 
 #[cfg(test)]

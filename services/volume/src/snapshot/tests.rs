@@ -18,19 +18,19 @@ fn volume() -> VolumeName {
 }
 
 /// In memory, where no snapshot is a reflink.
-fn made() -> (tempfile::TempDir, Image) {
+fn create_image() -> (tempfile::TempDir, Image) {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let image = Image::create(&dir.path().join("image"), &volume(), ReplicaId(1), SIZE).unwrap();
     (dir, image)
 }
 
-fn opened(dir: &Path) -> Image {
+fn open_image(dir: &Path) -> Image {
     let image = Image::open(&dir.join("image"), &volume(), ReplicaId(1)).unwrap();
     image.snapshots().load(&image.origin(dir)).unwrap();
     image
 }
 
-fn taken(dir: &Path, image: &Image, text: &str) -> Arc<Snapshot> {
+fn take_snapshot(dir: &Path, image: &Image, text: &str) -> Arc<Snapshot> {
     let snapshot = image.snapshots().begin(&name(text), &image.origin(dir)).unwrap();
     image.snapshots().commit(&snapshot).unwrap();
     snapshot
@@ -75,41 +75,44 @@ impl Dice {
 #[test]
 fn a_snapshot_keeps_the_device_as_it_was() {
     for seed in 0..20 {
-        let (dir, image) = made();
+        let (dir, image) = create_image();
         let mut dice = Dice(seed);
         let mut snapshots = vec![];
         for round in 0..SNAPSHOTS_MAX {
             (0..10).for_each(|_| dice.change(&image));
-            snapshots.push((taken(dir.path(), &image, &format!("s{round}")), device(&image)));
+            snapshots.push((take_snapshot(dir.path(), &image, &format!("s{round}")), device(&image)));
         }
+
         (0..30).for_each(|_| dice.change(&image));
-        for (snapshot, then) in &snapshots {
-            assert!(bytes_of(snapshot) == *then, "seed {seed}: {} differs", snapshot.name());
+        for (snapshot, expected) in &snapshots {
+            assert!(bytes_of(snapshot) == *expected, "seed {seed}: {} differs", snapshot.name());
         }
-        // As a new process finds it after a kill: nothing was made durable on purpose.
+
+        // A new process finds this state after a kill: nothing was made durable on purpose.
         drop(image);
-        let image = opened(dir.path());
+        let image = open_image(dir.path());
         (0..10).for_each(|_| dice.change(&image));
-        for (snapshot, then) in &snapshots {
+        for (snapshot, expected) in &snapshots {
             let snapshot = image.snapshots().get(snapshot.name()).unwrap();
-            assert!(bytes_of(&snapshot) == *then, "seed {seed}: {} differs later", snapshot.name());
+            assert!(bytes_of(&snapshot) == *expected, "seed {seed}: {} differs later", snapshot.name());
         }
     }
 }
 
 #[test]
 fn a_reader_during_writes_sees_one_consistent_state() {
-    let (dir, image) = made();
+    let (dir, image) = create_image();
     let mut dice = Dice(7);
     (0..20).for_each(|_| dice.change(&image));
-    let snapshot = taken(dir.path(), &image, "s");
-    let then = device(&image);
+    let snapshot = take_snapshot(dir.path(), &image, "s");
+    let expected = device(&image);
+
     let ended = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             let mut rounds = 0;
             while !ended.load(Ordering::Relaxed) || rounds == 0 {
-                assert!(bytes_of(&snapshot) == then, "round {rounds}");
+                assert!(bytes_of(&snapshot) == expected, "round {rounds}");
                 rounds += 1;
             }
         });
@@ -117,50 +120,56 @@ fn a_reader_during_writes_sees_one_consistent_state() {
         ended.store(true, Ordering::Relaxed);
         reader.join().unwrap();
     });
-    assert!(bytes_of(&snapshot) == then);
+    assert!(bytes_of(&snapshot) == expected);
 }
 
 /// After a kill between any two steps the snapshot is still exact: the old data is copied first, then the bitmap
 /// changes, then the image.
 #[test]
 fn a_snapshot_is_exact_after_every_step_of_a_copy() {
-    let (dir, image) = made();
+    let (dir, image) = create_image();
     let mut dice = Dice(3);
     (0..20).for_each(|_| dice.change(&image));
-    let snapshot = taken(dir.path(), &image, "s");
-    let then = device(&image);
+    let snapshot = take_snapshot(dir.path(), &image, "s");
+    let expected = device(&image);
     let Bytes::Kept { kept, image: file } = &snapshot.bytes else { panic!("it is a reflink") };
+
     // The data is copied, but the bitmap has not changed yet.
-    let mut piece = vec![0; PIECE_BYTES as usize];
-    image.read(&mut piece, PIECE_BYTES).unwrap();
-    kept.file().write_all_at(&piece, PIECE_BYTES).unwrap();
-    assert!(bytes_of(opened(dir.path()).snapshots().get(&name("s")).unwrap().as_ref()) == then);
+    let mut chunk = vec![0; PIECE_BYTES as usize];
+    image.read(&mut chunk, PIECE_BYTES).unwrap();
+    kept.file().write_all_at(&chunk, PIECE_BYTES).unwrap();
+    assert!(bytes_of(open_image(dir.path()).snapshots().get(&name("s")).unwrap().as_ref()) == expected);
+
     // The bitmap has changed, but the image has not.
     kept.keep(file, 0, 3 * PIECE_BYTES).unwrap();
-    let again = opened(dir.path());
-    assert!(bytes_of(&again.snapshots().get(&name("s")).unwrap()) == then);
+    let again = open_image(dir.path());
+    assert!(bytes_of(&again.snapshots().get(&name("s")).unwrap()) == expected);
+
     // The image has changed too.
     let op = Op { kind: OpKind::Write, offset: 0, len: 3 * PIECE_BYTES };
     again.store(&op, &vec![0xee; op.len as usize]).unwrap();
-    assert!(bytes_of(&again.snapshots().get(&name("s")).unwrap()) == then);
-    assert!(bytes_of(&snapshot) == then);
+    assert!(bytes_of(&again.snapshots().get(&name("s")).unwrap()) == expected);
+    assert!(bytes_of(&snapshot) == expected);
 }
 
 #[test]
 fn a_copy_on_write_snapshot_ends_with_a_reboot_or_its_image() {
-    let (dir, image) = made();
-    let snapshot = taken(dir.path(), &image, "s");
+    let (dir, image) = create_image();
+    let snapshot = take_snapshot(dir.path(), &image, "s");
     assert_ne!(snapshot.about.way, SnapshotMethod::Reflink);
     drop(image);
+
     SnapshotMetadata { boot: "another".into(), ..snapshot.about.clone() }.write(&snapshot.dir).unwrap();
-    let image = opened(dir.path());
+    let image = open_image(dir.path());
     let lost = image.snapshots().get(&name("s")).unwrap_err().to_string();
     assert!(lost.contains("given up: the machine was restarted"), "{lost}");
-    let again = taken(dir.path(), &image, "s");
+
+    let again = take_snapshot(dir.path(), &image, "s");
     assert!(again.lost().is_none(), "the name is free again");
     drop(image);
+
     invalidate_all(dir.path(), "the image is gone").unwrap();
-    let image = opened(dir.path());
+    let image = open_image(dir.path());
     assert!(image.snapshots().get(&name("s")).unwrap_err().to_string().contains("the image is gone"));
     image.snapshots().discard(&image.snapshots().find(&name("s")).unwrap()).unwrap();
     assert!(image.snapshots().all().is_empty() && !folder(dir.path()).join("s").exists());
@@ -168,26 +177,28 @@ fn a_copy_on_write_snapshot_ends_with_a_reboot_or_its_image() {
 
 #[test]
 fn an_expired_snapshot_is_dropped_and_cannot_be_read() {
-    let (dir, image) = made();
-    let snapshot = taken(dir.path(), &image, "s");
-    let born = snapshot.about.taken_ms;
-    snapshot.drop_if_old_or_large(born + AGE_MAX.as_millis() as u64);
+    let (dir, image) = create_image();
+    let snapshot = take_snapshot(dir.path(), &image, "s");
+    let taken_ms = snapshot.about.taken_ms;
+    snapshot.drop_if_old_or_large(taken_ms + AGE_MAX.as_millis() as u64);
     assert_eq!(snapshot.lost(), None);
-    snapshot.drop_if_old_or_large(born + AGE_MAX.as_millis() as u64 + 1);
+
+    snapshot.drop_if_old_or_large(taken_ms + AGE_MAX.as_millis() as u64 + 1);
     assert_eq!(snapshot.lost(), Some("it was older than 24 hours"));
     assert!(snapshot.read(&mut [0; 512], 0).is_err());
-    snapshot.drop_if_old_or_large(born);
-    assert!(snapshot.tidied.load(Ordering::Relaxed));
+    snapshot.drop_if_old_or_large(taken_ms);
+    assert!(snapshot.is_space_freed.load(Ordering::Relaxed));
+
     drop(image);
-    let later = opened(dir.path());
+    let later = open_image(dir.path());
     assert_eq!(later.snapshots().all()[0].lost(), Some("it was older than 24 hours"));
     assert!(later.store(&Op { kind: OpKind::Write, offset: 0, len: 2 }, b"ab").is_ok());
 }
 
 #[test]
 fn a_snapshot_taken_by_a_clock_that_was_years_ahead_expires_too() {
-    let (dir, image) = made();
-    let snapshot = taken(dir.path(), &image, "s");
+    let (dir, image) = create_image();
+    let snapshot = take_snapshot(dir.path(), &image, "s");
     snapshot.drop_if_old_or_large(snapshot.about.taken_ms - 3_600_000);
     assert_eq!(snapshot.lost(), None);
     snapshot.drop_if_old_or_large(snapshot.about.taken_ms - 1000 * AGE_MAX.as_millis() as u64);
@@ -196,28 +207,30 @@ fn a_snapshot_taken_by_a_clock_that_was_years_ahead_expires_too() {
 
 #[test]
 fn an_unfinished_snapshot_is_deleted() {
-    let (dir, image) = made();
+    let (dir, image) = create_image();
     let begun = image.snapshots().begin(&name("s"), &image.origin(dir.path())).unwrap();
     assert!(image.snapshots().all().is_empty());
     assert!(begun.dir().exists());
     drop(image);
-    let image = opened(dir.path());
+    let image = open_image(dir.path());
     assert!(image.snapshots().all().is_empty() && !begun.dir().exists());
 }
 
 #[test]
 fn names_and_numbers_of_snapshots_are_limited() {
-    let (dir, image) = made();
+    let (dir, image) = create_image();
     for text in ["a", "b", "c", "d"] {
-        taken(dir.path(), &image, text);
+        take_snapshot(dir.path(), &image, text);
     }
     let begin = |text| image.snapshots().begin(&name(text), &image.origin(dir.path())).unwrap_err();
     assert!(matches!(begin("a"), SnapshotError::Taken(_)));
     assert!(matches!(begin("e"), SnapshotError::TooMany));
+
     for own in [SnapshotPurpose::backup_name(1), SnapshotPurpose::export_name(1), "update-1-1".into()] {
         let taken = image.snapshots().begin(&name(&own), &image.origin(dir.path())).unwrap();
         image.snapshots().discard(&taken).unwrap();
     }
+
     remove_for_replica(dir.path(), ReplicaId(2)).unwrap();
     assert!(folder(dir.path()).join("a").exists(), "of another replica");
     remove_for_replica(dir.path(), ReplicaId(1)).unwrap();
@@ -226,9 +239,10 @@ fn names_and_numbers_of_snapshots_are_limited() {
 
 #[test]
 fn invalid_snapshot_folders_do_not_block_the_volume() {
-    let (dir, image) = made();
-    taken(dir.path(), &image, "good");
+    let (dir, image) = create_image();
+    take_snapshot(dir.path(), &image, "good");
     drop(image);
+
     let folder = folder(dir.path());
     std::fs::write(folder.join("stray"), "a file").unwrap();
     for (name, text) in [("garbage", "{"), ("newer", "{\"version\":99}")] {
@@ -240,11 +254,13 @@ fn invalid_snapshot_folders_do_not_block_the_volume() {
     for file in ["about", "bytes"] {
         std::fs::copy(folder.join("good").join(file), folder.join("copy").join(file)).unwrap();
     }
-    let image = opened(dir.path());
+
+    let image = open_image(dir.path());
     let known: Vec<String> = image.snapshots().all().iter().map(|s| s.name().to_string()).collect();
     assert_eq!(known, ["good"]);
     assert!(!folder.join("garbage").exists() && !folder.join("copy").exists());
+
     drop(image);
     invalidate_all(dir.path(), "gone").unwrap();
-    assert!(opened(dir.path()).snapshots().get(&name("good")).is_err());
+    assert!(open_image(dir.path()).snapshots().get(&name("good")).is_err());
 }
