@@ -25,45 +25,47 @@ pub(super) fn is_without_heat(view: &View<'_>, node: NodeId) -> bool {
     view.wanted_w(node).is_none() && !view.spec.heats()
 }
 
-/// All that decides a radiator's rank, for `explain`.
+/// Describes everything that decides a radiator's rank, for `explain`.
 pub(super) fn rank_text(view: &View<'_>, service: &ServiceName, node: NodeId) -> String {
-    let mut words =
+    let mut text =
         if is_without_heat(view, node) { "can run it".to_owned() } else { heat_text(view, service, node) };
     if let Some((wanted_w, now_w)) = view.wanted_w(node).zip(view.report(node).and_then(|r| r.demand_w))
         && wanted_w.round() != now_w.round()
     {
         let now_w = now_w.round() as i64;
-        words.push_str(&format!(" over the next hours (its demand is {now_w} W now)"));
+        text.push_str(&format!(" over the next hours (its demand is {now_w} W now)"));
     }
+
     let member = view.state.members.get(&node);
     let present = view.state.services.get(service);
     if member.is_some_and(|m| m.off.is_some()) {
-        words.push_str(", is off");
+        text.push_str(", is off");
     }
-    if let Some(why) = view.broken_volume(service, node) {
-        words.push_str(&format!(", {why}"));
+    if let Some(broken) = view.broken_volume(service, node) {
+        text.push_str(&format!(", {broken}"));
     }
     if let Some(blocked) = view.blocked_port(service, node) {
-        words.push_str(&format!(", port {} is not open ({})", blocked.port, blocked.why));
+        text.push_str(&format!(", port {} is not open ({})", blocked.port, blocked.why));
     }
     if let Some(until) = present.and_then(|s| s.avoid.get(&node)).filter(|u| is_avoided(view.now, **u)) {
-        words.push_str(&format!(
+        text.push_str(&format!(
             ", {service} kept crashing there: avoided for another {}",
             rounded_duration(until - view.now.unix_ms)
         ));
     }
     if present.is_some_and(|s| s.active == Some(node)) {
-        words.push_str(", runs it now");
+        text.push_str(", runs it now");
     }
-    words
+
+    text
 }
 
-/// Why the other radiators can't run it, each reason once: "bureau, salon: image is being built; cave: not in sync for
-/// mail".
-pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String {
+/// Describes why the radiators other than `except` can't run a service, with each reason once: "bureau, salon: image
+/// is being built; cave: not in sync for mail".
+pub(super) fn obstacles(ranks: &[RankedRadiator], except: Option<NodeId>) -> String {
     let mut reasons: Vec<(&str, Vec<String>)> = Vec::new();
     let is_hindered = |r: &RankedRadiator| r.rank.as_ref().is_none_or(|rank| rank.port_blocked);
-    for ranked in ranks.iter().filter(|r| is_hindered(r) && Some(r.node) != but) {
+    for ranked in ranks.iter().filter(|r| is_hindered(r) && Some(r.node) != except) {
         let name = ranked.name.to_string();
         let words = ranked.words.as_str();
         match reasons.iter_mut().find(|(known, _)| *known == words) {
@@ -71,31 +73,33 @@ pub(super) fn obstacles(ranks: &[RankedRadiator], but: Option<NodeId>) -> String
             None => reasons.push((words, vec![name])),
         }
     }
+
     let text: Vec<String> =
         reasons.iter().map(|(words, names)| format!("{}: {words}", names.join(", "))).collect();
-    match text.is_empty() {
-        true if ranks.iter().any(|ranked| Some(ranked.node) != but) => {
-            "no other radiator is known to be better".into()
-        }
-        true => "there is no other radiator".into(),
-        false => text.join("; "),
+    if !text.is_empty() {
+        text.join("; ")
+    } else if ranks.iter().any(|ranked| Some(ranked.node) != except) {
+        "no other radiator is known to be better".into()
+    } else {
+        "there is no other radiator".into()
     }
 }
 
-/// Why a service runs nowhere. If no radiator with the latest data is reachable, it names them.
+/// Explains why a service runs nowhere. If no radiator with the latest data is reachable, the reason names them.
 pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec<RankedRadiator>) -> Reason {
-    // The active keeps its rank although it could not start the service now.
+    // The active keeps its rank although it could not start the service now, so its obstacle is looked up here.
     let with_obstacle = |ranked: &RankedRadiator| {
-        let spec = view.spec.services.get(service).filter(|_| ranked.rank.is_some());
-        match spec.and_then(|spec| feasible(view, service, spec, ranked.node).err()) {
-            Some(obstacle) => {
-                RankedRadiator { rank: None, words: obstacle.hindrance.to_string(), ..ranked.clone() }
-            }
-            None => ranked.clone(),
+        if let Some(spec) = view.spec.services.get(service)
+            && ranked.rank.is_some()
+            && let Err(obstacle) = feasible(view, service, spec, ranked.node)
+        {
+            RankedRadiator { rank: None, words: obstacle.hindrance.to_string(), ..ranked.clone() }
+        } else {
+            ranked.clone()
         }
     };
     let unable: Vec<RankedRadiator> = ranks.iter().map(with_obstacle).collect();
-    let mut why = obstacles(&unable, None);
+    let mut text = obstacles(&unable, None);
 
     let mut data_remedy = None;
     for (name, volume) in view.state.volumes_of(service) {
@@ -104,14 +108,14 @@ pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec
         }
         let holders = Vec::from_iter(volume.in_sync.iter().map(|node| view.name(*node)));
         let verb = if holders.len() == 1 { "alone has" } else { "have" };
-        why.push_str(&format!("; {} {verb} the latest data of {name}", holders.join(", ")));
+        text.push_str(&format!("; {} {verb} the latest data of {name}", holders.join(", ")));
         data_remedy.get_or_insert_with(|| {
             format!("Bring {} back, or see `thermidor volume promote`", holders.join(" or "))
         });
     }
 
     let nearest = nearest_remedy(view, service, &ranks);
-    let passes = data_remedy.is_none() && nearest == Some(Remedy::Wait);
+    let is_transient = data_remedy.is_none() && nearest == Some(Remedy::Wait);
     let remedy = match (data_remedy, nearest) {
         (Some(remedy), _) => remedy,
         (None, Some(remedy)) => remedy.describe(service),
@@ -120,16 +124,17 @@ pub(super) fn why_not_running(view: &View<'_>, service: &ServiceName, ranks: Vec
         }
         (None, None) => String::new(),
     };
+
     Reason {
-        sentence: format!("{service} is down: {why}"),
+        sentence: format!("{service} is down: {text}"),
         ranks,
-        obstacles: Some(why),
+        obstacles: Some(text),
         remedy: Some(remedy),
-        passes,
+        passes: is_transient,
     }
 }
 
-/// What a person can do for a service that no radiator can run. The radiators that have its data are nearest to it.
+/// What a person can do for a service that no radiator can run. Remedies for radiators with its data come first.
 fn nearest_remedy(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiator]) -> Option<Remedy> {
     let spec = view.spec.services.get(service)?;
     let holders = view.state.members_with_data(service);
@@ -137,6 +142,7 @@ fn nearest_remedy(view: &View<'_>, service: &ServiceName, ranks: &[RankedRadiato
         let obstacle = feasible(view, service, spec, ranked.node).err()?;
         Some((!holders.contains(&ranked.node), obstacle.remedy))
     };
+
     // The radiator with an app's disk may never return, and then waiting does not help.
     let for_folder = Some((false, Remedy::Provide { has_folders: true }));
     let lacks_folder = ranks.iter().any(|ranked| obstacle(ranked) == for_folder);

@@ -7,34 +7,36 @@ use thermidor_model::failure::FailureKind;
 use thermidor_model::host_needs::accept_hint;
 use thermidor_model::placement::Hindrance;
 use thermidor_model::spec::ServiceSpec;
-use thermidor_model::telemetry::Readiness;
+use thermidor_model::state::Member;
+use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::{NodeId, RadiatorName, ServiceName};
 
-/// Starts a guard that does not run, on its radiator.
+/// The command that starts a radiator's guard.
 pub const START_GUARD: &str = "systemctl start thermidor-guard";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+/// What keeps a service from starting on a radiator.
 pub(super) struct Obstacle {
     pub hindrance: Hindrance,
     /// Whether waiting may be enough.
-    pub passing: bool,
+    pub is_transient: bool,
     pub remedy: Remedy,
 }
 
-/// What helps against an obstacle. If several radiators have one, the first of these is the nearest way out.
+/// What helps against an obstacle. If several radiators have obstacles, the earliest variant is the nearest way out.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Remedy {
     StartGuard(RadiatorName),
     Wait,
-    /// Its image or its settings.
+    /// Correct the service's image or its settings.
     Correct(FailureKind),
-    /// A radiator's report about a folder under `host:`.
+    /// Wait for a radiator's report about a folder under `host:`.
     Report,
-    /// A device or a path of the radiator.
+    /// Provide a device or a path that the radiator lacks.
     Provide {
         has_folders: bool,
     },
-    /// A replica that is unusable.
+    /// Use another replica, because this one is unusable.
     Replica,
     Room,
     SwitchOn(RadiatorName),
@@ -76,11 +78,11 @@ impl Remedy {
 }
 
 fn lasting_obstacle<T>(hindrance: Hindrance, remedy: Remedy) -> Result<T, Obstacle> {
-    Err(Obstacle { hindrance, passing: false, remedy })
+    Err(Obstacle { hindrance, is_transient: false, remedy })
 }
 
-fn passing_obstacle<T>(hindrance: Hindrance) -> Result<T, Obstacle> {
-    Err(Obstacle { hindrance, passing: true, remedy: Remedy::Wait })
+fn transient_obstacle<T>(hindrance: Hindrance) -> Result<T, Obstacle> {
+    Err(Obstacle { hindrance, is_transient: true, remedy: Remedy::Wait })
 }
 
 /// Whether the service could be started on a radiator at once. Whether it *should* is for the rank to decide: a service
@@ -91,6 +93,34 @@ pub(super) fn feasible(
     spec: &ServiceSpec,
     node: NodeId,
 ) -> Result<(), Obstacle> {
+    let member = available_member(view, spec, node)?;
+
+    if let Some(error) = view.lack(service, node) {
+        let has_folders = view.state.host_folders_of(service).values().any(Option::is_some);
+        return lasting_obstacle(
+            Hindrance::Lacks { error: error.to_owned() },
+            Remedy::Provide { has_folders },
+        );
+    }
+    if let Some(hindrance) = awaited_report(view, service, spec) {
+        return Err(Obstacle { hindrance, is_transient: true, remedy: Remedy::Report });
+    }
+
+    check_volumes(view, service, node)?;
+
+    let report = match view.report(node) {
+        Some(report) if view.is_reachable(node) => report,
+        _ => return transient_obstacle(Hindrance::NoReport),
+    };
+    if view.lacks_guard(node) {
+        let remedy = Remedy::StartGuard(member.name.clone());
+        return Err(Obstacle { hindrance: Hindrance::NoGuard, is_transient: true, remedy });
+    }
+    check_report(view, service, spec, node, report)
+}
+
+/// Returns the member, unless home.yaml excludes it or it is going away.
+fn available_member<'a>(view: &View<'a>, spec: &ServiceSpec, node: NodeId) -> Result<&'a Member, Obstacle> {
     let Some(member) = view.state.members.get(&node) else {
         return lasting_obstacle(Hindrance::Left, Remedy::Allow);
     };
@@ -103,29 +133,29 @@ pub(super) fn feasible(
     if view.is_shutting_down(node) {
         return lasting_obstacle(Hindrance::ShuttingDown, Remedy::Wait);
     }
-    if let Some(error) = view.lack(service, node) {
-        let has_folders = view.state.host_folders_of(service).values().any(Option::is_some);
-        return lasting_obstacle(
-            Hindrance::Lacks { error: error.to_owned() },
-            Remedy::Provide { has_folders },
-        );
-    }
-    if let Some(hindrance) = awaited_report(view, service, spec) {
-        return Err(Obstacle { hindrance, passing: true, remedy: Remedy::Report });
-    }
+    Ok(member)
+}
+
+/// Checks that no other service uses the service's volumes, and that the radiator has all of them in sync.
+fn check_volumes(view: &View<'_>, service: &ServiceName, node: NodeId) -> Result<(), Obstacle> {
     let mut volumes = view.state.volumes_of(service);
     if let Some((name, volume)) = volumes.find(|(_, v)| v.service != *service && v.active.is_some()) {
-        return passing_obstacle(Hindrance::VolumeInUse { volume: name.clone(), by: volume.service.clone() });
+        return transient_obstacle(Hindrance::VolumeInUse {
+            volume: name.clone(),
+            by: volume.service.clone(),
+        });
     }
-    let small = view.state.volumes_of(service).find_map(|(name, v)| {
+
+    let too_small = view.state.volumes_of(service).find_map(|(name, v)| {
         let room = why_too_small(view, name, v, node)?;
         Some(Hindrance::DiskTooSmall { volume: name.clone(), room })
     });
-    if let Some(hindrance) = small {
+    if let Some(hindrance) = too_small {
         return lasting_obstacle(hindrance, Remedy::Room);
     }
+
     if let Some((name, _)) = view.state.volumes_of(service).find(|(_, v)| !v.replicas.contains_key(&node)) {
-        return passing_obstacle(Hindrance::NoReplica { volume: name.clone() });
+        return transient_obstacle(Hindrance::NoReplica { volume: name.clone() });
     }
     let behind: Vec<_> = view
         .state
@@ -134,39 +164,46 @@ pub(super) fn feasible(
         .map(|(name, _)| name.clone())
         .collect();
     if !behind.is_empty() {
-        return passing_obstacle(Hindrance::Behind { volumes: behind });
+        return transient_obstacle(Hindrance::Behind { volumes: behind });
     }
-    let Some(report) = view.report(node).filter(|_| view.is_reachable(node)) else {
-        return passing_obstacle(Hindrance::NoReport);
-    };
-    if view.lacks_guard(node) {
-        let remedy = Remedy::StartGuard(member.name.clone());
-        return Err(Obstacle { hindrance: Hindrance::NoGuard, passing: true, remedy });
-    }
+    Ok(())
+}
+
+/// Checks what a radiator reports about the service's replicas and image, and about its free memory.
+fn check_report(
+    view: &View<'_>,
+    service: &ServiceName,
+    spec: &ServiceSpec,
+    node: NodeId,
+    report: &Report,
+) -> Result<(), Obstacle> {
     if let Some(broken) = view.broken_volume(service, node) {
         return lasting_obstacle(Hindrance::BrokenVolume(broken), Remedy::Replica);
     }
+
     // A replica that is declared but has not been reported yet may have no image, or one that is not its own.
     let unready = view.state.volumes_of(service).find(|(name, _)| !report.replicas.contains_key(*name));
     if let Some((name, _)) = unready {
-        return passing_obstacle(Hindrance::VolumeNotReady { volume: name.clone() });
+        return transient_obstacle(Hindrance::VolumeNotReady { volume: name.clone() });
     }
+
     match report.images.get(service) {
         Some(Readiness::Ready) => {}
-        Some(Readiness::Preparing(what)) => {
-            return passing_obstacle(Hindrance::ImagePreparing { step: what.clone() });
+        Some(Readiness::Preparing(step)) => {
+            return transient_obstacle(Hindrance::ImagePreparing { step: step.clone() });
         }
-        Some(Readiness::Failed(why)) => {
+        Some(Readiness::Failed(failure)) => {
             return lasting_obstacle(
-                Hindrance::ImageFailed { error: why.text.clone() },
-                Remedy::Correct(why.kind.clone()),
+                Hindrance::ImageFailed { error: failure.text.clone() },
+                Remedy::Correct(failure.kind.clone()),
             );
         }
-        None => return passing_obstacle(Hindrance::ImageNotReady),
+        None => return transient_obstacle(Hindrance::ImageNotReady),
     }
+
     match spec.memory_max_bytes {
         Some(wanted) if report.memory_free_bytes < wanted && !report.instances.contains_key(service) => {
-            passing_obstacle(Hindrance::Memory {
+            transient_obstacle(Hindrance::Memory {
                 service: service.clone(),
                 free_mib: report.memory_free_bytes >> 20,
                 wanted_mib: wanted >> 20,
@@ -176,7 +213,7 @@ pub(super) fn feasible(
     }
 }
 
-/// The same for a move that a person asks for. The service would not stay where one of its ports is not open.
+/// Like [`feasible`], for a move that a person requests. The service would not stay where a port is not open.
 pub(super) fn feasible_on_request(
     view: &View<'_>,
     service: &ServiceName,
@@ -186,5 +223,5 @@ pub(super) fn feasible_on_request(
     feasible(view, service, spec, node)?;
     let Some(blocked) = view.blocked_port(service, node) else { return Ok(()) };
     let hindrance = blocked.hindrance(&view.name(node));
-    Err(Obstacle { hindrance, passing: !view.has_lasted(blocked), remedy: Remedy::Wait })
+    Err(Obstacle { hindrance, is_transient: !view.has_lasted(blocked), remedy: Remedy::Wait })
 }

@@ -10,13 +10,13 @@ use thermidor_model::state::{Phase, Service};
 use thermidor_model::telemetry::LeaseState;
 use thermidor_model::{Command, NodeId, ServiceName, State};
 
-/// How long a new leader keeps an address without a holder for the principal service, which may be starting, ms.
+/// How long a new leader keeps an address without a holder for the principal service, which may be starting.
 const IDLE_WAIT_MS: u64 = 10_000;
 
-/// How long the principal service must have run in one place before the address follows it, ms.
+/// How long the principal service must have run on one radiator before the address follows it.
 const SETTLED_MS: u64 = 5_000;
 
-/// The principal service while it moves, and the radiator to which it takes the address along.
+/// Returns the principal service while it moves, and the radiator to which it takes the address along.
 pub fn moves_with_address(state: &State) -> Option<(&ServiceName, NodeId)> {
     let spec = state.spec().filter(|spec| spec.address.is_some())?;
     let name = spec.principal()?;
@@ -34,7 +34,8 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     if view.observed.address_lease == LeaseState::Paused {
         return;
     }
-    let ended = view.observed.address_lease == LeaseState::Ended;
+
+    let has_lease_ended = view.observed.address_lease == LeaseState::Ended;
     let destination = moves_with_address(view.state).map(|(_, to)| to);
     let wanted = wanted_holder(view, next_active(view, actions).or(destination));
     let is_unfit = |holder: NodeId| {
@@ -42,22 +43,28 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
             || wanted.is_some_and(|w| blocked_services(view, w) < blocked_services(view, holder))
     };
     let must_release = address.holder.is_some_and(is_unfit) && !is_any_service_moving(view, actions);
+
     // A holder that is silent for a moment, as under a new leader, may be the one on which all ports are open.
     let follows_service = wanted.is_some_and(|w| {
         destination.or_else(|| settled_radiator(view)) == wanted
             && (blocked_services(view, w).1 == 0 || address.holder.is_some_and(|h| view.is_reachable(h)))
     });
+
     let mut hold = |to: Option<NodeId>| {
         actions.push(Action::Propose(Command::HoldAddress { epoch_was: address.epoch, to }));
     };
     match address.holder {
-        None if ended && wanted.is_some() => hold(wanted),
+        None if has_lease_ended && wanted.is_some() => hold(wanted),
         // The same holder gets it again only after it released this epoch: until then it may still ask for that lease.
-        Some(holder) if ended && wanted.is_some_and(|w| w != holder || view.observed.address_given_back) => {
+        Some(holder)
+            if has_lease_ended && wanted.is_some_and(|w| w != holder || view.observed.address_given_back) =>
+        {
             hold(wanted);
         }
         Some(holder)
-            if !ended && wanted.is_some_and(|w| w != holder) && (must_release || follows_service) =>
+            if !has_lease_ended
+                && wanted.is_some_and(|w| w != holder)
+                && (must_release || follows_service) =>
         {
             hold(None);
         }
@@ -69,7 +76,8 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
 fn settled_radiator(view: &View<'_>) -> Option<NodeId> {
     let (name, service) = view.principal().and_then(|name| view.state.services.get_key_value(name))?;
     let steady = service.phase == Phase::Run && !within(view.now, service.since_ms, SETTLED_MS);
-    service.active.filter(|node| steady && is_running_on(view, name, *node))
+    let active = service.active?;
+    (steady && is_running_on(view, name, active)).then_some(active)
 }
 
 fn is_running_on(view: &View<'_>, service: &ServiceName, node: NodeId) -> bool {
@@ -79,9 +87,9 @@ fn is_running_on(view: &View<'_>, service: &ServiceName, node: NodeId) -> bool {
 /// Whether a service is moving: the address's holder has parked its clients, and would turn them away if it lost the
 /// address. A service that does not start is waited for as long as clients are parked.
 fn is_any_service_moving(view: &View<'_>, actions: &[Action]) -> bool {
-    let begins =
+    let begins_move =
         |action: &Action| matches!(action, Action::Propose(Command::Activate { .. } | Command::Stop { .. }));
-    let on_its_way = |(name, service): (&ServiceName, &Service)| match service.active {
+    let is_under_way = |(name, service): (&ServiceName, &Service)| match service.active {
         _ if matches!(service.phase, Phase::Stop { .. }) => true,
         Some(active) => {
             !is_running_on(view, name, active)
@@ -89,15 +97,15 @@ fn is_any_service_moving(view: &View<'_>, actions: &[Action]) -> bool {
         }
         None => false,
     };
-    actions.iter().any(begins) || view.state.services.iter().any(on_its_way)
+    actions.iter().any(begins_move) || view.state.services.iter().any(is_under_way)
 }
 
 fn is_off(view: &View<'_>, node: NodeId) -> bool {
     view.is_shutting_down(node) || view.state.members.get(&node).is_some_and(|m| m.off.is_some())
 }
 
-/// Which services' clients would not get in through a radiator: whether those of the principal service, and of how many.
-/// The holder loses nothing by a port that is blocked for a moment.
+/// Returns whether the principal service's port is blocked on a radiator, and for how many services that is so.
+/// For the holder, a port that is blocked only for a moment does not count.
 fn blocked_services(view: &View<'_>, node: NodeId) -> (bool, usize) {
     let holds = view.state.address.holder == Some(node);
     let is_blocked = |name: &ServiceName| {
@@ -132,19 +140,22 @@ fn next_active(view: &View<'_>, actions: &[Action]) -> Option<NodeId> {
 fn wanted_holder(view: &View<'_>, next: Option<NodeId>) -> Option<NodeId> {
     let services = &view.state.services;
     let fewest = fewest_blocked(view);
-    let answers =
+    let is_responsive =
         |node: &NodeId| view.is_reachable(*node) && view.answered_just_now(*node) && !view.lacks_guard(*node);
-    let able = |node: &NodeId| answers(node) && fewest.is_none_or(|few| blocked_services(view, *node) <= few);
+    let can_hold =
+        |node: &NodeId| is_responsive(node) && fewest.is_none_or(|few| blocked_services(view, *node) <= few);
+
     let principal = next.or_else(|| view.principal().and_then(|name| services.get(name)?.active));
     let holder = view.state.address.holder.filter(|h| !is_off(view, *h));
-    let patient = view.observed.leading_ms < IDLE_WAIT_MS
+    let awaits_principal = view.observed.leading_ms < IDLE_WAIT_MS
         && view.state.address.holder.is_none()
-        && !principal.is_some_and(|node| answers(&node));
+        && !principal.is_some_and(|node| is_responsive(&node));
     let staying = view.radiators().map(|(id, _)| id).filter(|id| !view.is_shutting_down(*id));
-    let any = || staying.filter(able).min_by_key(|id| (is_off(view, *id), *id));
+    let any = || staying.filter(can_hold).min_by_key(|id| (is_off(view, *id), *id));
+
     principal
-        .filter(able)
-        .or(holder.filter(able))
-        .or_else(|| services.values().filter_map(|s| s.active).find(able))
-        .or_else(|| if patient { None } else { any() })
+        .filter(can_hold)
+        .or(holder.filter(can_hold))
+        .or_else(|| services.values().filter_map(|s| s.active).find(can_hold))
+        .or_else(|| if awaits_principal { None } else { any() })
 }

@@ -9,9 +9,9 @@ use thermidor_model::placement::Gain;
 use thermidor_model::state::Service;
 use thermidor_model::{NodeId, ServiceName};
 
-/// A heat move waits so long for the reports of all radiators after a change of leader, ms. A radiator that has not
+/// How long a heat move waits for the reports of all radiators after a change of leader. A radiator that has not
 /// reported by then is away.
-const HEAT_WAIT_MS: u64 = 30_000;
+const REPORTS_TIMEOUT_MS: u64 = 30_000;
 
 /// Sun and schedules make rooms too warm in turn on most days of spring and autumn. A service with little heat does not
 /// follow them more often than this, which keeps its downtime below a minute a year.
@@ -22,19 +22,19 @@ pub(super) const REST_DAYS: u64 = 14;
 pub(super) enum Restraint {
     NoGain,
     SmallGain,
-    /// A person has switched off the heat of this radiator, which is one of the two.
+    /// A person has switched off the heat of this radiator, which is the move's source or target.
     HeatOff(NodeId),
-    /// Its heat is of use where it is, and the other radiator makes its own.
+    /// The service's heat is of use where it is, and the other radiator makes its own.
     HeatedAnyway,
-    /// Its heat is small, the other room makes its own, and heat has moved it within [`REST_DAYS`].
+    /// The service gives little heat, the other room makes its own, and heat has moved it within [`REST_DAYS`].
     Resting,
     MissingReports,
     MinimumStay,
-    /// Heat has moved it so many times in 24 hours.
+    /// Heat has moved the service this many times in 24 hours.
     MovedToday(usize),
 }
 
-/// What keeps a service on its active, although it would gain so much on another radiator.
+/// What keeps a service on its active, although a move to `to` would gain `gain_w`.
 pub(super) fn restraint(
     view: &View<'_>,
     (name, service): (&ServiceName, &Service),
@@ -42,7 +42,7 @@ pub(super) fn restraint(
     gain_w: f64,
 ) -> Option<Restraint> {
     let policy = &view.spec.placement;
-    let today = || service.moved_ms.iter().filter(|at| within(view.now, **at, DAY_MS)).count();
+
     if gain_w.round() <= 0.0 {
         Some(Restraint::NoGain)
     } else if gain_w < policy.move_gain_w {
@@ -53,12 +53,13 @@ pub(super) fn restraint(
         Some(Restraint::HeatedAnyway)
     } else if makes_heat(view, to) && is_resting(view, (name, service), to) {
         Some(Restraint::Resting)
-    } else if view.observed.leading_ms < HEAT_WAIT_MS && !view.all_have_reported() {
+    } else if view.observed.leading_ms < REPORTS_TIMEOUT_MS && !view.all_have_reported() {
         Some(Restraint::MissingReports)
     } else if within(view.now, service.since_ms, policy.minimum_stay_s * 1000) {
         Some(Restraint::MinimumStay)
     } else {
-        Some(today()).filter(|today| *today >= policy.moves_per_day as usize).map(Restraint::MovedToday)
+        let moves_today = service.moved_ms.iter().filter(|at| within(view.now, **at, DAY_MS)).count();
+        (moves_today >= policy.moves_per_day as usize).then_some(Restraint::MovedToday(moves_today))
     }
 }
 
@@ -72,7 +73,8 @@ pub(super) fn gain(view: &View<'_>, service: &ServiceName, node: NodeId, gain_w:
     }
 }
 
-/// Airing a room must not move mail. A tank that is too hot still gets rid of its services.
+/// Whether a person has switched a radiator's heat off. Airing a room must not move mail, but a tank that is too hot
+/// still gets rid of its services.
 fn has_heat_off(view: &View<'_>, node: NodeId) -> bool {
     view.heat(node)
         .is_some_and(|heat| heat.heat_off && !(view.heats_water(node) && heat.activity == Activity::TooHot))
@@ -90,7 +92,8 @@ fn is_within_limit(view: &View<'_>, service: &ServiceName, node: NodeId) -> bool
         || allowed_w(view, service, node).is_none_or(|w| w > 0.0 && w >= view.heat_w(service, node))
 }
 
-/// A move to or from a tank, out of a limit, or after a target that a person has set never waits for days.
+/// Whether a service with little heat has moved within [`REST_DAYS`]. A move to or from a tank, out of a limit, or
+/// after a target that a person has set never waits for days.
 fn is_resting(view: &View<'_>, (name, service): (&ServiceName, &Service), to: NodeId) -> bool {
     let Some(here) = service.active else { return false };
     let is_plain_room = |node| {
@@ -98,6 +101,7 @@ fn is_resting(view: &View<'_>, (name, service): (&ServiceName, &Service), to: No
         !view.heats_water(node)
             && member.is_some_and(|m| !view.state.overrides.targets_c.contains_key(&m.name))
     };
+
     service.moved_ms.last().is_some_and(|at| within(view.now, *at, REST_DAYS * DAY_MS))
         && (view.yields(name, here) || view.heat_w(name, here) < view.spec.placement.move_gain_w)
         && [here, to].into_iter().all(is_plain_room)
@@ -106,10 +110,11 @@ fn is_resting(view: &View<'_>, (name, service): (&ServiceName, &Service), to: No
 
 /// Whether a service's heat is wanted on its radiator, and within the limit there.
 fn is_of_use(view: &View<'_>, service: &ServiceName, node: NodeId) -> bool {
-    let is_wanted = match view.heats_water(node) {
-        // The next bath takes what it stores.
-        true => view.heat(node).is_none_or(|heat| heat.activity != Activity::TooHot),
-        false => worth_on(view, service, node).is_some_and(|w| w > 0.0),
+    let is_wanted = if view.heats_water(node) {
+        // The next bath takes the heat that the tank stores.
+        view.heat(node).is_none_or(|heat| heat.activity != Activity::TooHot)
+    } else {
+        worth_on(view, service, node).is_some_and(|w| w > 0.0)
     };
     is_wanted && is_within_limit(view, service, node)
 }
@@ -127,10 +132,12 @@ pub(super) fn is_due(view: &View<'_>) -> bool {
         if let Some(voter) = super::only_voter::place_of(view, name) {
             return voter != active;
         }
-        // The usual case, which needs no comparison.
+
+        // This is the usual case, and it needs no comparison.
         if is_of_use(view, name, active) && view.radiators().all(|(to, _)| makes_heat(view, to)) {
             return false;
         }
+
         let Some(here_w) = worth_on(view, name, active) else { return false };
         let is_free = |to| {
             worth_on(view, name, to)

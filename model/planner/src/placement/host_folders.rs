@@ -19,8 +19,9 @@ fn survey<'a>(view: &View<'a>, app: &ServiceName, spec: &ServiceSpec, path: &str
     let reported = |node| view.report(node)?.host_folders.get(app)?.get(path);
     let allowed = view.radiators().filter(|(_, member)| view.forbidden(spec, member).is_none());
     let allowed: Vec<NodeId> = allowed.map(|(node, _)| node).collect();
-    let looks = allowed.iter().filter_map(|node| reported(*node)?.as_ref());
-    let best = looks.max_by_key(|look| look.evidence());
+    let summaries = allowed.iter().filter_map(|node| reported(*node)?.as_ref());
+    let best = summaries.max_by_key(|summary| summary.evidence());
+
     // A radiator that is away may have the disk. But an app that is in service and gets a new folder is not kept down.
     let active = view.state.active_radiator(app);
     let needs_all =
@@ -38,9 +39,11 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     for (app, spec) in view.spec.services.iter().filter(|(_, spec)| spec.app.is_some()) {
         for path in unknown_folders(view, app) {
             let FolderSurvey { best, awaited } = survey(view, app, spec, path);
-            let Some(best) = best.filter(|_| awaited.is_empty() && view.enough_reports(app)) else {
+            let Some(best) = best else { continue };
+            if !awaited.is_empty() || !view.enough_reports(app) {
                 continue;
-            };
+            }
+
             actions.push(Action::Propose(Command::NoteHostFolder {
                 app: app.clone(),
                 path: path.to_owned(),
@@ -52,7 +55,7 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     }
 }
 
-/// Whose report an app waits for.
+/// Returns a hindrance that names the radiators for whose reports an app still waits, if there are any.
 pub(super) fn awaited_report(view: &View<'_>, app: &ServiceName, spec: &ServiceSpec) -> Option<Hindrance> {
     spec.app.as_ref()?;
     unknown_folders(view, app).find_map(|path| {

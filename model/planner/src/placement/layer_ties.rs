@@ -1,5 +1,5 @@
-//! Keeps a service with the data that its containers have outside its volumes. Only heat gives way to that: a failure or a
-//! command still moves the service.
+//! Keeps a service with the data that its containers have outside its volumes. Only moves for heat are held back: a
+//! failure or a command still moves the service.
 
 use super::view::View;
 use thermidor_model::layer::LayerTie;
@@ -10,8 +10,8 @@ pub(super) fn tie_to<'a>(view: &View<'a>, service: &ServiceName, node: NodeId) -
     view.report(node)?.layer_ties.get(service)
 }
 
-/// Where a service that runs nowhere should start again, whichever room wants heat: on the radiator that has last run it, if
-/// it or an app of its group is tied to that.
+/// Where a service that runs nowhere should start again, whichever room wants heat: on the radiator that last ran it,
+/// if the service or an app of its group is tied there.
 pub(super) fn restart_place(view: &View<'_>, service: &ServiceName) -> Option<NodeId> {
     if view.state.active_radiator(service).is_some() {
         return None;
@@ -20,10 +20,11 @@ pub(super) fn restart_place(view: &View<'_>, service: &ServiceName) -> Option<No
     apps.find_map(|app| last_radiator(view, app).filter(|node| tie_to(view, app, *node).is_some()))
 }
 
-/// Just after an upgrade only the reports know it, and once a container was replaced only the state does.
+/// The radiator that last ran a service. Just after an upgrade only the reports know it, and once a container was
+/// replaced only the state does.
 fn last_radiator(view: &View<'_>, service: &ServiceName) -> Option<NodeId> {
     let reports = view.observed.reports.iter();
     let reported = reports.filter_map(|(node, report)| Some((report.instances.get(service)?.epoch, *node)));
-    let noted = view.state.last_runs.get(service).map(|last| (last.since_epoch, last.radiator));
-    reported.chain(noted).filter(|(epoch, _)| *epoch > 0).max().map(|(_, node)| node)
+    let recorded = view.state.last_runs.get(service).map(|last| (last.since_epoch, last.radiator));
+    reported.chain(recorded).filter(|(epoch, _)| *epoch > 0).max().map(|(_, node)| node)
 }

@@ -46,8 +46,9 @@ use time::DAY_MS;
 use view::View;
 
 #[derive(Debug, Clone, Default, PartialEq)]
+/// What the leader should do now, and the reason for each service.
 pub struct Plan {
-    /// In the order in which to carry them out.
+    /// The actions, in the order in which to carry them out.
     pub actions: Vec<Action>,
     pub reasons: BTreeMap<ServiceName, Reason>,
 }
@@ -81,15 +82,18 @@ pub struct RankedRadiator {
     pub words: String,
 }
 
+/// Decides what the leader should do now.
 pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
     let mut plan = Plan::default();
-    members(state, observed, now, &mut plan.actions);
+    reconcile_members(state, observed, now, &mut plan.actions);
+
     let Some(spec) = state.spec() else { return plan };
     let view = View::new(state, observed, now, spec);
     if state.superseded_by().is_some() {
         service::stand_down(&view, &mut plan);
         return plan;
     }
+
     service::reconcile(&view, &mut plan);
     host_folders::reconcile(&view, &mut plan.actions);
     replicas::reconcile(&view, &mut plan.actions);
@@ -97,16 +101,19 @@ pub fn plan(state: &State, observed: &Observed, now: Now) -> Plan {
     plan
 }
 
-/// If this is false, [`plan`] moves no service for heat. It takes a small part of a plan's time.
+/// A quick check that takes a small part of a plan's time. If it returns false, [`plan`] moves no service for heat.
 pub(crate) fn may_move_for_heat(state: &State, observed: &Observed, now: Now) -> bool {
     state.spec().is_some_and(|spec| heat_move::is_due(&View::new(state, observed, now, spec)))
 }
 
 /// Warnings about radiators whose disks are too small for replicas that the home lacks.
 pub fn small_disks(state: &State, observed: &Observed, now: Now) -> Vec<thermidor_model::Problem> {
+    let Some(spec) = state.spec() else { return Vec::new() };
     // A home that stands down creates no replicas.
-    let spec = state.spec().filter(|_| state.superseded_by().is_none());
-    spec.map_or_else(Vec::new, |spec| replicas::small_disks(&View::new(state, observed, now, spec)))
+    if state.superseded_by().is_some() {
+        return Vec::new();
+    }
+    replicas::small_disks(&View::new(state, observed, now, spec))
 }
 
 /// Something for the leader to do.
@@ -119,17 +126,20 @@ pub enum Action {
     TransferLeader(NodeId),
 }
 
-/// Turns radiators on whose `off --until` has passed; makes the members voters that `voters` chooses.
-fn members(state: &State, observed: &Observed, now: Now, actions: &mut Vec<Action>) {
+/// Turns on the radiators whose `off --until` has passed, and changes the voters to those that `voters` chooses.
+fn reconcile_members(state: &State, observed: &Observed, now: Now, actions: &mut Vec<Action>) {
     for (node, member) in &state.members {
         if member.off.and_then(|off| off.until_ms).is_some_and(|until| until <= now.unix_ms) {
             actions.push(Action::Propose(Command::On { node: *node }));
         }
     }
+
     let wanted = voters::voters(state, observed, &state.timing);
     if wanted == observed.voters || wanted.is_empty() {
         return;
     }
+
+    // A leader that is to lose its vote first hands over to a voter that stays, if one is reachable.
     let heir = wanted
         .intersection(&observed.voters)
         .filter(|n| **n != observed.leader)

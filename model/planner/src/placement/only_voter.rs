@@ -11,7 +11,7 @@ pub(crate) fn main_radiator(state: &State) -> Option<NodeId> {
     service.active.or(location(service))
 }
 
-/// The radiator on which a service belongs for that reason. Services that exist for their heat belong anywhere.
+/// The only voter's radiator, if the service should follow the vote. Services that exist for their heat need not.
 pub(super) fn place_of(view: &View<'_>, service: &ServiceName) -> Option<NodeId> {
     let main = view.followed?;
     let spec = view.spec.services.get(service)?;
@@ -19,5 +19,6 @@ pub(super) fn place_of(view: &View<'_>, service: &ServiceName) -> Option<NodeId>
         || view.group_of(service).contains(&main)
         || spec.heat == HeatClass::Elastic
         || spec.recipe == Some(RecipeSpec::Jobs);
-    location(view.state.services.get(main)?).filter(|node| !is_free && view.is_reachable(*node))
+    let node = location(view.state.services.get(main)?)?;
+    (!is_free && view.is_reachable(node)).then_some(node)
 }

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use thermidor_model::spec::{Heats, ServiceSpec};
 use thermidor_model::{NodeId, RadiatorName, ServiceName};
 
-/// When nobody wants heat, differences in excess heat below this step don't count, W.
+/// When nobody wants heat, differences in excess heat below this step don't count.
 const TOO_WARM_STEP_W: i64 = 10;
 
 /// A radiator's rank for a service; the lowest is the best. The order of the fields is their priority.
@@ -43,32 +43,33 @@ pub struct Rank {
     pub name: RadiatorName,
 }
 
-/// What a service's heat is worth on a radiator, W: the demand that other services leave, at most the radiator's power.
-/// Negative where it is too warm already, but never for water, which stores heat. `None`: the demand is unknown.
+/// What a service's heat is worth on a radiator: the demand that other services leave, at most the radiator's power.
+/// It is negative where it is too warm already, but never for water, which stores heat. Returns `None` if the demand
+/// is unknown.
 pub fn worth_w(demand_w: Option<f64>, others_w: f64, power_w: f64, heats: Heats) -> Option<f64> {
-    let left = demand_w? - others_w;
+    let unmet_w = demand_w? - others_w;
     let floor = if matches!(heats, Heats::Water { .. }) { 0.0 } else { f64::MIN };
-    Some(left.min(power_w).max(floor))
+    Some(unmet_w.min(power_w).max(floor))
 }
 
-/// Heat that other services already give on a radiator, W. Filler and elastic services yield to a steady one.
+/// The heat that other services already give on a radiator. Filler and elastic services yield to a steady one.
 fn others_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> f64 {
     let load = view.load(node);
-    // The heat of its group would move with it.
+    // The heat of the service's group would move with it.
     let group = view.group_load(service, node);
     let elastic_w = load.elastic_w - group.map_or(0.0, |group| group.elastic_w);
     let yielding_w = if elastic_w > 0.0 && !view.yields(service, node) { elastic_w } else { 0.0 };
     load.heat_w - yielding_w - group.map_or_else(|| view.heat_w(service, node), |group| group.heat_w)
 }
 
-/// What a radiator's limit leaves for a service, W; `None`: it may take its full power now.
+/// The power that a radiator's limit leaves for a service. Returns `None` if the radiator may take its full power now.
 pub(super) fn allowed_w(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
     let limit_w = view.heat(node)?.limit_w;
     let spec = view.declared(node)?;
     (limit_w < spec.power_w).then(|| (limit_w - spec.heating.idle_w - others_w(view, service, node)).max(0.0))
 }
 
-/// A service's worth on a radiator if that had no limit, W.
+/// The worth that a service would have on a radiator without the radiator's limit.
 pub(super) fn unlimited_worth_on(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
     let spec = view.declared(node)?;
     worth_w(view.wanted_w(node), others_w(view, service, node), spec.power_w, spec.heats)
@@ -90,13 +91,15 @@ fn rounded_watts(watts: f64) -> i64 {
 pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, node: NodeId) -> Option<Rank> {
     let member = view.state.members.get(&node)?;
     let present = view.state.services.get(service)?;
+
     let summer = view.is_summer;
     let worth = worth_on(view, service, node);
-    let left = view.wanted_w(node).map_or(0.0, |w| w - others_w(view, service, node));
-    let left = limited_w(view, service, node, left);
+    let unmet_w = view.wanted_w(node).map_or(0.0, |w| w - others_w(view, service, node));
+    let unmet_w = limited_w(view, service, node, unmet_w);
     let too_warm = rounded_watts((-worth.unwrap_or(0.0)).max(0.0));
     let avoided = present.avoid.get(&node).is_some_and(|until| is_avoided(view.now, *until));
     let awake = view.load(node).services > usize::from(present.active == Some(node));
+
     Some(Rank {
         must_leave: member.off.is_some()
             || view.is_shutting_down(node)
@@ -107,7 +110,7 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
         leaves_data: layer_ties::restart_place(view, service).is_some_and(|place| place != node),
         lacks_vote: only_voter::place_of(view, service).is_some_and(|voter| voter != node),
         covered_w: Reverse(rounded_watts(worth.unwrap_or(0.0).max(0.0))),
-        wanted_w: Reverse(rounded_watts(left.max(0.0))),
+        wanted_w: Reverse(rounded_watts(unmet_w.max(0.0))),
         heats_air: summer && !view.heats_water(node),
         too_warm_w: if summer { too_warm / TOO_WARM_STEP_W } else { too_warm },
         wakes: summer && !awake,
@@ -125,7 +128,10 @@ pub(super) fn ranks(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec) 
         .map(|(node, member)| {
             let obstacle = feasible(view, service, spec, node).err();
             let may_stay = active == Some(node) && !view.lacks_guard(node);
-            let rank = rank(view, service, spec, node).filter(|_| obstacle.is_none() || may_stay);
+            let rank = match rank(view, service, spec, node) {
+                Some(rank) if obstacle.is_none() || may_stay => Some(rank),
+                _ => None,
+            };
             let words = match (&rank, obstacle) {
                 (None, Some(obstacle)) => obstacle.hindrance.to_string(),
                 _ => explanation::rank_text(view, service, node),
@@ -133,6 +139,7 @@ pub(super) fn ranks(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec) 
             RankedRadiator { node, name: member.name.clone(), rank, words }
         })
         .collect();
+
     ranks.sort_by(|a, b| (a.rank.is_none(), &a.rank, &a.name).cmp(&(b.rank.is_none(), &b.rank, &b.name)));
     ranks
 }

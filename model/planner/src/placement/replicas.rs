@@ -19,7 +19,7 @@ use thermidor_model::{Problem, ProblemCode};
 /// A new replica needs free space for the volume and this fraction (1/16) more.
 const ROOM_BESIDE_SHARE: u64 = 16;
 
-/// A new replica needs room for this many files: its image, and what lies beside it.
+/// A new replica needs room for this many files: its image, and the files beside it.
 const FILES_MIN: u64 = 16;
 
 /// Decides about every declared volume's replicas. A volume whose service gets a new active in this plan waits for the
@@ -32,16 +32,25 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
             _ => None,
         })
         .collect();
-    let mut filled = BTreeSet::new();
+
+    let mut disks_with_new_replica = BTreeSet::new();
     for (name, volume) in view.state.volumes.iter().filter(|(_, v)| !activated.contains(&v.service)) {
         let Some(declared) = DeclaredVolume::of(view, name, volume) else { continue };
         // A shared folder that can't be reached is tried again: there is no replica to create again.
         let broken = if volume.driver.is_folder() { None } else { declared.remove_broken() };
         let command = broken.or_else(|| declared.add_missing()).or_else(|| declared.remove_surplus());
+
         // How much space a new replica will take is known only in the next plan, so a disk gets one at a time.
-        let waits = matches!(&command, Some(Command::AddReplica { node, .. })
-            if view.report(*node).is_some_and(|r| r.disk_free_bytes.is_some()) && !filled.insert(*node));
-        actions.extend(command.filter(|_| !waits).map(Action::Propose));
+        let must_wait = match &command {
+            Some(Command::AddReplica { node, .. }) => {
+                let reports_free_space = view.report(*node).is_some_and(|r| r.disk_free_bytes.is_some());
+                reports_free_space && !disks_with_new_replica.insert(*node)
+            }
+            _ => false,
+        };
+        if !must_wait && let Some(command) = command {
+            actions.push(Action::Propose(command));
+        }
     }
 }
 
@@ -56,6 +65,7 @@ pub fn replica_id(state: &State, volume: &VolumeName, node: NodeId, set_version:
     for number in [state.generation, node, set_version, state.next_event] {
         hasher.update(&number.to_le_bytes());
     }
+
     let mut id = [0; 8];
     hasher.finalize_xof().fill(&mut id);
     ReplicaId(u64::from_le_bytes(id))
@@ -69,8 +79,9 @@ pub(super) fn small_disks(view: &View<'_>) -> Vec<Problem> {
         if !declared.lacks_replicas() || !declared.candidates(false).is_empty() {
             continue;
         }
+
         let small = view.radiators().filter(|(id, _)| declared.may_hold(*id)).filter_map(|(id, member)| {
-            let why = why_too_small(view, name, volume, id)?;
+            let shortage = why_too_small(view, name, volume, id)?;
             let radiator = &member.name;
             let has_spare = view.state.spare_images.iter().any(|i| i.node == id && i.volume == *name);
             let room = if has_spare {
@@ -78,7 +89,7 @@ pub(super) fn small_disks(view: &View<'_>) -> Vec<Problem> {
             } else {
                 "Make room there".into()
             };
-            let text = format!("{radiator}'s disk is too small for another replica of {name}: {why}");
+            let text = format!("{radiator}'s disk is too small for another replica of {name}: {shortage}");
             let hint = format!("{room}, or lower `replicas` of {name} in home.yaml");
             Some(Problem::new(ProblemCode::DiskTooSmall, text).advise(". ", hint))
         });
@@ -102,6 +113,7 @@ pub(super) fn why_too_small(
     if report.disk_free_files.is_some_and(|files| files < FILES_MIN) {
         return Some(NoRoom::Files);
     }
+
     let reusable = report.reusable_bytes.get(name).copied().unwrap_or(0);
     let free = report.disk_free_bytes?.saturating_add(reusable).saturating_sub(view.load(node).awaited_bytes);
     let used = view.used_bytes(name, volume);
@@ -115,8 +127,9 @@ pub(super) fn why_too_small(
 }
 
 /// Within this time every radiator has sent a new report.
-const REPORTED_AGAIN_MS: u64 = 3_000;
+const REPORT_DELAY_MAX_MS: u64 = 3_000;
 
+/// A volume that home.yaml declares, with the spec of its service.
 struct DeclaredVolume<'a> {
     view: &'a View<'a>,
     name: &'a VolumeName,
@@ -125,10 +138,12 @@ struct DeclaredVolume<'a> {
 }
 
 impl<'a> DeclaredVolume<'a> {
-    /// `None`: home.yaml does not declare the volume.
+    /// Returns `None` if home.yaml does not declare the volume.
     fn of(view: &'a View<'a>, name: &'a VolumeName, volume: &'a Volume) -> Option<Self> {
-        let spec =
-            view.spec.services.get(&volume.service).filter(|_| view.spec.volumes.contains_key(name))?;
+        let spec = view.spec.services.get(&volume.service)?;
+        if !view.spec.volumes.contains_key(name) {
+            return None;
+        }
         Some(Self { view, name, volume, spec })
     }
 }
@@ -149,11 +164,11 @@ impl DeclaredVolume<'_> {
     /// Whether another in-sync replica is reachable, well and known to be current. No replica is dropped otherwise: after
     /// a power cut, the other disk may be the older one.
     fn has_current_copy_besides(&self, node: NodeId) -> bool {
-        // Without an entry in the report, its process has not looked at the disk yet.
+        // Without an entry in the report, the replica's process has not checked the disk yet.
         let proved =
             |n| self.view.report(n).and_then(|r| r.replicas.get(self.name)).is_some_and(|r| !r.unproved);
-        let well = |n| self.view.is_reachable(n) && !self.failed_on(n) && proved(n);
-        self.volume.in_sync.iter().any(|n| *n != node && well(*n))
+        let is_healthy = |n| self.view.is_reachable(n) && !self.failed_on(n) && proved(n);
+        self.volume.in_sync.iter().any(|n| *n != node && is_healthy(*n))
     }
 
     /// A failed replica leaves the in-sync set, then the volume; `add_missing` then creates a new one.
@@ -164,6 +179,7 @@ impl DeclaredVolume<'_> {
             let broken = dispensable && self.failed_on(**n) && self.has_current_copy_besides(**n);
             broken && !self.left_set_just_now(**n) && !self.is_worth_waiting_for(**n)
         })?;
+
         Some(if volume.in_sync.contains(&node) {
             Command::DropFromSet {
                 volume: self.name.clone(),
@@ -189,7 +205,7 @@ impl DeclaredVolume<'_> {
     /// Outside of the set, a full disk or an old image is no reason to delete the replica.
     fn left_set_just_now(&self, node: NodeId) -> bool {
         let known_ms = self.view.observed.known.set_ms(self.name, self.volume);
-        !self.volume.in_sync.contains(&node) && known_ms < REPORTED_AGAIN_MS
+        !self.volume.in_sync.contains(&node) && known_ms < REPORT_DELAY_MAX_MS
     }
 
     fn remove(&self, node: NodeId) -> Command {
@@ -201,7 +217,7 @@ impl DeclaredVolume<'_> {
         member.is_some_and(|m| self.view.forbidden(self.spec, m).is_none())
     }
 
-    /// Whether a person has asked for all of its data to be replaced by a backup.
+    /// Whether a person has asked for all of the volume's data to be replaced by a backup.
     fn awaits_whole_restore(&self) -> bool {
         let restore = self.view.state.restores.get(&self.volume.service);
         restore.is_some_and(|it| it.wish.path.is_none() && matches!(it.stage, RestoreStage::Filling { .. }))
@@ -214,18 +230,21 @@ impl DeclaredVolume<'_> {
         {
             return true;
         }
-        // Its image stays, because it may have later writes. But it can't become a replica that counts.
-        let stays = self.volume.passed_over.get(&node);
-        if stays.is_some_and(|other| other.is_later || self.failed_on(node)) {
+
+        // The image of a replica that was passed over stays, because it may have later writes. But it can't become a
+        // replica that counts.
+        let passed_over = self.volume.passed_over.get(&node);
+        if passed_over.is_some_and(|other| other.is_later || self.failed_on(node)) {
             return false;
         }
+
         let view = self.view;
         let is_active = self.volume.active == Some(node);
         // A new leader has not had reports from all radiators yet, so it counts those that are missing.
-        let fresh = view.observed.leading_ms < view.state.timing.forget_after_ms;
+        let is_new_leader = view.observed.leading_ms < view.state.timing.forget_after_ms;
         let is_there = is_active
             || view.silence_ms(node) <= view.state.timing.forget_after_ms.max(1)
-            || (fresh && !view.observed.silent_ms.contains_key(&node));
+            || (is_new_leader && !view.observed.silent_ms.contains_key(&node));
         // A folder stays where it is. A replica on a radiator that the service must leave needs a successor first.
         is_there && (self.is_allowed(node) || (is_active && self.volume.driver.is_folder()))
     }
@@ -249,11 +268,12 @@ impl DeclaredVolume<'_> {
         if !self.lacks_replicas() {
             return None;
         }
-        let first = volume.replicas.is_empty() && volume.epoch == 0;
-        if first && !view.enough_reports(self.service()) {
+        let is_first = volume.replicas.is_empty() && volume.epoch == 0;
+        if is_first && !view.enough_reports(self.service()) {
             return None;
         }
-        let node = self.candidates(first).into_iter().next()?;
+
+        let node = self.candidates(is_first).into_iter().next()?;
         let id = replica_id(view.state, self.name, node, volume.set_version);
         Some(Command::AddReplica { volume: self.name.clone(), set_was: volume.set_version, node, id })
     }
@@ -261,7 +281,7 @@ impl DeclaredVolume<'_> {
     /// Radiators that could take a replica, the best first. The first replica is in sync automatically, so the service
     /// starts there: it goes where the service is wanted most, and where its other volumes are. Further replicas go to
     /// radiators that are on: one to a tank, for the summer, the others to those with the fewest replicas.
-    fn candidates(&self, first: bool) -> Vec<NodeId> {
+    fn candidates(&self, is_first: bool) -> Vec<NodeId> {
         let view = self.view;
         let mut able: Vec<NodeId> = view
             .radiators()
@@ -275,46 +295,58 @@ impl DeclaredVolume<'_> {
             })
             .map(|(id, _)| id)
             .collect();
+
         let siblings = self.radiators_with_other_volumes();
-        let held = |n: NodeId| view.state.volumes.values().filter(|v| v.replicas.contains_key(&n)).count();
-        let is_off = |n: NodeId| view.state.members.get(&n).is_some_and(|m| m.off.is_some());
-        let alone = |n: NodeId| siblings.as_ref().is_some_and(|s| !s.contains(&n));
-        if first {
-            let unready = |n: NodeId| self.never_ready(n);
-            // A running service gets the volume where it runs. If its volumes were on different radiators, none could
-            // run it.
-            let active = view.state.active_radiator(self.service());
-            let elsewhere = |n: NodeId| active.is_some_and(|a| a != n);
-            able.retain(|n| !alone(*n) && self.meets_needs(*n));
-            able.sort_by_cached_key(|n| {
-                (
-                    elsewhere(*n),
-                    unready(*n),
-                    self.nearness_to_group(*n),
-                    rank(view, self.service(), self.spec, *n),
-                )
-            });
+        let lacks_siblings = |n: NodeId| siblings.as_ref().is_some_and(|s| !s.contains(&n));
+        if is_first {
+            able.retain(|n| !lacks_siblings(*n) && self.meets_needs(*n));
+            self.sort_for_first_replica(&mut able);
         } else {
-            let is_tank = |n: NodeId| view.heats_water(n) && view.heat(n).is_some();
-            let lacks_tank = !self.volume.replicas.keys().any(|n| is_tank(*n));
-            let lacks = |n: NodeId| view.lack(self.service(), n).is_some();
-            able.sort_by_key(|n| {
-                (
-                    is_off(*n),
-                    alone(*n),
-                    lacks(*n),
-                    self.nearness_to_group(*n),
-                    !(lacks_tank && is_tank(*n)),
-                    held(*n),
-                    *n,
-                )
-            });
+            self.sort_for_further_replica(&mut able, lacks_siblings);
         }
         able
     }
 
-    /// First where the app's group is active, then where it has the most replicas: it can only move as one to a radiator
-    /// that has them all.
+    fn sort_for_first_replica(&self, candidates: &mut [NodeId]) {
+        // A running service gets the volume where it runs. If its volumes were on different radiators, none could
+        // run it.
+        let active = self.view.state.active_radiator(self.service());
+        let elsewhere = |n: NodeId| active.is_some_and(|a| a != n);
+
+        candidates.sort_by_cached_key(|n| {
+            (
+                elsewhere(*n),
+                self.never_ready(*n),
+                self.nearness_to_group(*n),
+                rank(self.view, self.service(), self.spec, *n),
+            )
+        });
+    }
+
+    fn sort_for_further_replica(&self, candidates: &mut [NodeId], lacks_siblings: impl Fn(NodeId) -> bool) {
+        let view = self.view;
+        let replica_count =
+            |n: NodeId| view.state.volumes.values().filter(|v| v.replicas.contains_key(&n)).count();
+        let is_off = |n: NodeId| view.state.members.get(&n).is_some_and(|m| m.off.is_some());
+        let is_tank = |n: NodeId| view.heats_water(n) && view.heat(n).is_some();
+        let lacks_tank = !self.volume.replicas.keys().any(|n| is_tank(*n));
+        let lacks_needs = |n: NodeId| view.lack(self.service(), n).is_some();
+
+        candidates.sort_by_key(|n| {
+            (
+                is_off(*n),
+                lacks_siblings(*n),
+                lacks_needs(*n),
+                self.nearness_to_group(*n),
+                !(lacks_tank && is_tank(*n)),
+                replica_count(*n),
+                *n,
+            )
+        });
+    }
+
+    /// A sort key that prefers the radiator where the app's group is active, then the one with most of its replicas. A
+    /// group can only move as one to a radiator that has them all.
     fn nearness_to_group(&self, node: NodeId) -> Reverse<(usize, usize)> {
         let view = self.view;
         let volumes =
@@ -333,25 +365,28 @@ impl DeclaredVolume<'_> {
     /// Whether the service can't run on a radiator for a lasting reason other than this volume.
     fn never_ready(&self, node: NodeId) -> bool {
         let report = self.view.report(node);
-        let failed = report.and_then(|r| r.images.get(self.service()));
-        matches!(failed, Some(Readiness::Failed(_)))
-            || feasible(self.view, self.service(), self.spec, node).is_err_and(|o| !o.passing)
+        let readiness = report.and_then(|r| r.images.get(self.service()));
+        matches!(readiness, Some(Readiness::Failed(_)))
+            || feasible(self.view, self.service(), self.spec, node).is_err_and(|o| !o.is_transient)
     }
 
-    /// Whether its last replica there was removed recently. Without this pause a disk that keeps failing would be
-    /// written all the time. Only removals since home.yaml was last applied count: a person who wants a replica again
-    /// need not wait, whether the home or an earlier home.yaml had removed it. Nor do removals from before the radiator
-    /// joined, since it may have another disk.
+    /// Whether the volume's last replica on a radiator was removed recently. Without this backoff a disk that keeps
+    /// failing would be written all the time.
+    ///
+    /// Only removals since home.yaml was last applied count: a person who wants a replica again need not wait, whether
+    /// the home or an earlier home.yaml had removed it. Nor do removals from before the radiator joined, since it may
+    /// have another disk.
     fn was_removed_recently(&self, node: NodeId) -> bool {
         let view = self.view;
         let removals = view.state.replica_removals(self.name, node);
         let mut today = removals.into_iter().rev().take_while(|at_ms| within(view.now, *at_ms, DAY_MS));
         let Some(last_ms) = today.next() else { return false };
-        let pause_ms = today.fold(REPLICA_RETRY_MS, |pause_ms, _| (pause_ms * 4).min(REPLICA_RETRY_MAX_MS));
-        within(view.now, last_ms, pause_ms)
+        let backoff_ms =
+            today.fold(REPLICA_RETRY_MS, |backoff_ms, _| (backoff_ms * 4).min(REPLICA_RETRY_MAX_MS));
+        within(view.now, last_ms, backoff_ms)
     }
 
-    /// Radiators that hold all other volumes of the service; `None` if it has no others with replicas.
+    /// The radiators that hold all other volumes of the service. Returns `None` if no other volume has replicas.
     fn radiators_with_other_volumes(&self) -> Option<BTreeSet<NodeId>> {
         let others = self.view.state.volumes_of(self.service());
         let mut sets = others
@@ -373,17 +408,20 @@ impl DeclaredVolume<'_> {
         if volume.replicas.keys().filter(|n| !passed_over(**n)).count() <= wanted {
             return None;
         }
-        let well = |n: NodeId| view.is_reachable(n) && !self.failed_on(n);
-        let rest = |n: NodeId| volume.in_sync.iter().filter(|m| **m != n && well(**m)).count();
+
+        let is_healthy = |n: NodeId| view.is_reachable(n) && !self.failed_on(n);
+        let others_in_sync =
+            |n: NodeId| volume.in_sync.iter().filter(|m| **m != n && is_healthy(**m)).count();
         // A replica that is being made to replace another one is not the one too many.
         let counted = self.counted();
         let is_needed = |n: &NodeId| counted.len() <= wanted && counted.contains(n);
+
         let node = volume
             .replicas
             .keys()
             .copied()
             .filter(|n| !is_needed(n))
-            .filter(|n| volume.active != Some(*n) && !passed_over(*n) && rest(*n) >= in_sync_wanted)
+            .filter(|n| volume.active != Some(*n) && !passed_over(*n) && others_in_sync(*n) >= in_sync_wanted)
             .max_by_key(|n| {
                 let away = view.state.is_powered_off(*n);
                 (!self.is_allowed(*n), !volume.in_sync.contains(n), away, *n)

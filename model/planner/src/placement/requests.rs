@@ -12,9 +12,9 @@ use thermidor_model::{NodeId, ServiceName, State};
 /// Why a service can't move to a radiator now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MoveObstacle {
-    /// It moves once its image is there.
+    /// The service moves once its image is there.
     Image(String),
-    /// The next reports may show that it is over.
+    /// The next reports may show that the obstacle is gone.
     Passing {
         why: String,
         hint: String,
@@ -25,8 +25,8 @@ pub enum MoveObstacle {
     },
 }
 
-/// What keeps a service from moving to a radiator. `None`: nothing, or something for which the home refuses the command
-/// itself, such as an unknown service.
+/// What keeps a service from moving to a radiator. Returns `None` if nothing does, or if the home refuses the command
+/// itself, as it does for an unknown service.
 pub fn move_obstacle(
     state: &State,
     observed: &Observed,
@@ -34,10 +34,15 @@ pub fn move_obstacle(
     service: &ServiceName,
     to: NodeId,
 ) -> Option<MoveObstacle> {
-    let view = View::new(state, observed, now, state.spec().filter(|_| state.superseded_by().is_none())?);
+    let home = state.spec()?;
+    if state.superseded_by().is_some() {
+        return None;
+    }
+    let view = View::new(state, observed, now, home);
     let spec = view.spec.services.get(service)?;
     let present = state.services.get(service)?;
     view.radiators().find(|(id, member)| *id == to && member.off.is_none())?;
+
     let lasting = |why: String, hint: String| Some(MoveObstacle::Lasting { why, hint });
     if state.overrides.stopped.contains(service) {
         return lasting(
@@ -48,28 +53,34 @@ pub fn move_obstacle(
     if present.active == Some(to) {
         return None;
     }
-    let explain = format!("`thermidor explain {service}` shows which radiators can run it");
+    let explain_hint = format!("`thermidor explain {service}` shows which radiators can run it");
     if present.active.is_some() && present.avoid.get(&to).is_some_and(|until| is_avoided(now, *until)) {
-        return lasting("it kept crashing there a short while ago".into(), explain);
+        return lasting("it kept crashing there a short while ago".into(), explain_hint);
     }
+
     let obstacle = feasible_on_request(&view, service, spec, to).err();
     let obstacle = obstacle.or_else(|| obstacle_of_group(&view, service, to))?;
     // Waiting does not bring a replica, and the home refuses such a move itself.
-    if obstacle.passing && state.volumes_of(service).any(|(_, volume)| !volume.replicas.contains_key(&to)) {
+    if obstacle.is_transient
+        && state.volumes_of(service).any(|(_, volume)| !volume.replicas.contains_key(&to))
+    {
         return None;
     }
+
     let why = obstacle.hindrance.to_string();
     let hint = match obstacle.remedy {
         Remedy::Allow => "change that in home.yaml, and run `thermidor apply home.yaml`".into(),
         Remedy::StartGuard(radiator) => format!("run `{}` on {radiator}", super::START_GUARD),
-        _ => explain,
+        _ => explain_hint,
     };
     let is_preparing = matches!(obstacle.hindrance, Hindrance::ImagePreparing { .. })
         && view.report(to).is_some_and(|report| report.engine_away_ms == 0);
-    Some(match obstacle.passing {
-        true if is_preparing => MoveObstacle::Image(why),
-        true => MoveObstacle::Passing { why, hint },
-        false => MoveObstacle::Lasting { why, hint },
+    Some(if !obstacle.is_transient {
+        MoveObstacle::Lasting { why, hint }
+    } else if is_preparing {
+        MoveObstacle::Image(why)
+    } else {
+        MoveObstacle::Passing { why, hint }
     })
 }
 
@@ -121,6 +132,7 @@ pub fn staying_services(
 ) -> Vec<(ServiceName, String)> {
     let Some(spec) = state.spec() else { return Vec::new() };
     let view = View::new(state, observed, now, spec);
+
     let why_staying = |name: &ServiceName| {
         why_confined(&view, name, node).map(|why| why.to_string()).or_else(|| {
             let holds_it = |other: &ServiceName| {
@@ -130,8 +142,9 @@ pub fn staying_services(
             Some(format!("it stays with {other}"))
         })
     };
-    let here = spec.services.keys().filter(|name| state.is_active_on(name, node));
-    here.filter_map(|name| Some((name.clone(), why_staying(name)?))).collect()
+
+    let active_here = spec.services.keys().filter(|name| state.is_active_on(name, node));
+    active_here.filter_map(|name| Some((name.clone(), why_staying(name)?))).collect()
 }
 
 /// What `off` warns of: services that have no other radiator to go to, and a heater that nothing will switch.
@@ -144,16 +157,17 @@ pub fn off_warnings(
 ) -> Vec<String> {
     let Some(spec) = state.spec() else { return Vec::new() };
     let here = state.name_of(node);
-    let words = |(name, why): (ServiceName, String)| {
+    let warning = |(name, why): (ServiceName, String)| {
         if power_off {
             format!("{name} stops until {here} is on again: {why}")
         } else {
             format!("{name} goes on running on {here}: {why}. `thermidor service stop {name}` stops it")
         }
     };
+
     let declared = state.members.get(&node).and_then(|member| spec.radiators.get(&member.name));
     let heater = (power_off && declared.is_some_and(|it| it.heating.element.is_some())).then(|| {
         format!("nothing switches the heater of {here} on while it has no power, not even against frost")
     });
-    staying_services(state, observed, now, node, power_off).into_iter().map(words).chain(heater).collect()
+    staying_services(state, observed, now, node, power_off).into_iter().map(warning).chain(heater).collect()
 }

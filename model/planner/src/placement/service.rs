@@ -16,11 +16,11 @@ use thermidor_model::placement::{
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Phase, Service};
-use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness};
+use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness, Report};
 use thermidor_model::{Command, NodeId, ServiceName};
 
-/// How long a member may be silent before its holds on apps end, ms.
-const HOLDER_SILENT_MAX_MS: u64 = 60_000;
+/// How long a member may be silent before its holds on apps end.
+const HOLDER_TIMEOUT_MS: u64 = 60_000;
 
 /// A service and what the decision about it depends on.
 pub(super) struct ServiceCase<'a> {
@@ -37,14 +37,14 @@ pub(super) type ServiceDecision = (Vec<Command>, String);
 /// What becomes of a service that nothing forces to leave.
 pub(super) enum FreeMove {
     To(NodeId, Gain),
-    /// With the explanation.
+    /// The service stays, with this explanation.
     Stay(String),
 }
 
 impl ServiceCase<'_> {
-    /// Radiators that could run it, the best first, without the given one.
-    pub fn others(&self, but: NodeId) -> impl Iterator<Item = &RankedRadiator> {
-        self.ranks.iter().filter(move |r| r.rank.is_some() && r.node != but)
+    /// The radiators other than `except` that could run the service, the best first.
+    pub fn others(&self, except: NodeId) -> impl Iterator<Item = &RankedRadiator> {
+        self.ranks.iter().filter(move |r| r.rank.is_some() && r.node != except)
     }
 
     /// Whether the service should leave this radiator as soon as another can run it.
@@ -87,7 +87,7 @@ impl ServiceCase<'_> {
         (vec![stop], sentence)
     }
 
-    /// A move that the service is forced to make.
+    /// Stops the service for a move that it is forced to make.
     pub fn leave(&self, from: NodeId, to: NodeId, because: Compulsion) -> ServiceDecision {
         self.stop(from, Some(to), StopReason::Forced(because))
     }
@@ -96,7 +96,7 @@ impl ServiceCase<'_> {
         (vec![], format!("{} stays on {}: {because}", self.name, self.view.name(node)))
     }
 
-    /// A move was requested to where the service already is.
+    /// Completes a request to move the service to where it already is.
     pub fn stay_as_requested(&self, node: NodeId) -> ServiceDecision {
         let done = Command::ForgetWish { service: self.name.clone(), to: node, why: None };
         (vec![done], format!("{} stays on {}, as requested", self.name, self.view.name(node)))
@@ -109,12 +109,21 @@ impl ServiceCase<'_> {
     }
 }
 
+impl Reason {
+    /// A reason that names no obstacles and no remedy.
+    fn plain(sentence: String, ranks: Vec<RankedRadiator>) -> Self {
+        Self { sentence, ranks, obstacles: None, remedy: None, passes: false }
+    }
+}
+
 pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
     release_abandoned(view, plan);
+
     // A service that waits for its radiator's next boot may do so for months.
     let is_moving = |s: &Service| s.moving.is_some_and(|m| s.active.is_some() || m.to != Some(m.from));
     let mut moving = view.state.services.values().any(is_moving);
     let sites = together::sites(view, &mut moving);
+
     for (name, service) in &view.state.services {
         let Some(spec) = view.spec.services.get(name) else {
             end_removed(view, name, service, plan);
@@ -124,6 +133,7 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
             stop_as_requested(view, name, service, plan);
             continue;
         }
+
         let case = ServiceCase { view, name, service, spec, ranks: ranks(view, name, spec) };
         let usual = match sites.get(name) {
             Some(site) => together::decide(&case, site),
@@ -131,17 +141,19 @@ pub(super) fn reconcile(view: &View<'_>, plan: &mut Plan) {
         };
         let (commands, sentence) = shutdown::amend(&case, usual);
         moving |= commands.iter().any(|c| matches!(c, Command::Stop { .. }));
+
         let reason = if sentence.is_empty() {
             explanation::why_not_running(view, name, case.ranks)
         } else {
-            Reason { sentence, ranks: case.ranks, obstacles: None, remedy: None, passes: false }
+            Reason::plain(sentence, case.ranks)
         };
         plan.actions.extend(commands.into_iter().map(Action::Propose));
         plan.reasons.insert(name.clone(), reason);
     }
 }
 
-/// `moving`: something else moves, so this does not move for heat.
+/// Decides for a service without regard to its group. If `moving`, another service moves, so this one does not move
+/// for heat.
 pub(super) fn decide_alone(case: &ServiceCase<'_>, moving: bool) -> ServiceDecision {
     match (case.service.active, case.view.observed.leases.get(case.name).copied().unwrap_or_default()) {
         (None, _) => decide_start(case),
@@ -151,12 +163,13 @@ pub(super) fn decide_alone(case: &ServiceCase<'_>, moving: bool) -> ServiceDecis
     }
 }
 
+/// Ends the holds on apps whose holders have been silent for too long.
 fn release_abandoned(view: &View<'_>, plan: &mut Plan) {
     if view.observed.is_in_grace {
         return;
     }
     for (id, hold) in &view.state.overrides.holds {
-        if silence_ms(view.observed, hold.holder).min(view.observed.leading_ms) >= HOLDER_SILENT_MAX_MS {
+        if silence_ms(view.observed, hold.holder).min(view.observed.leading_ms) >= HOLDER_TIMEOUT_MS {
             plan.actions.push(Action::Propose(Command::ReleaseApp { id: *id }));
         }
     }
@@ -180,10 +193,8 @@ fn stop_as_requested(view: &View<'_>, name: &ServiceName, service: &Service, pla
             sentence
         }
     };
-    plan.reasons.insert(
-        name.clone(),
-        Reason { sentence, ranks: vec![], obstacles: None, remedy: None, passes: false },
-    );
+
+    plan.reasons.insert(name.clone(), Reason::plain(sentence, vec![]));
 }
 
 /// The radiator of a service that is no longer declared stops it. If that radiator or its guard is gone, the leader
@@ -192,10 +203,7 @@ fn end_removed(view: &View<'_>, name: &ServiceName, service: &Service, plan: &mu
     let Some(active) = service.active else { return };
     record_stop_if_gone(view, name, service, active, plan);
     let sentence = format!("{name} was removed from home.yaml and is stopping on {}", view.name(active));
-    plan.reasons.insert(
-        name.clone(),
-        Reason { sentence, ranks: vec![], obstacles: None, remedy: None, passes: false },
-    );
+    plan.reasons.insert(name.clone(), Reason::plain(sentence, vec![]));
 }
 
 fn record_stop_if_gone(
@@ -224,11 +232,9 @@ pub(super) fn stand_down(view: &View<'_>, plan: &mut Plan) {
             }
             None => format!("{name} is stopped: a newer copy of this home exists"),
         };
-        plan.reasons.insert(
-            name.clone(),
-            Reason { sentence, ranks: vec![], obstacles: None, remedy: None, passes: false },
-        );
+        plan.reasons.insert(name.clone(), Reason::plain(sentence, vec![]));
     }
+
     let address = &view.state.address;
     if address.holder.is_some() {
         let nobody = Command::HoldAddress { epoch_was: address.epoch, to: None };
@@ -240,26 +246,29 @@ pub(super) fn stand_down(view: &View<'_>, plan: &mut Plan) {
 /// radiator.
 fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
     let name = case.name;
-    let mut forgotten = vec![];
-    if let Some(wish) = case.service.wish {
-        match feasible(case.view, name, case.spec, wish) {
-            Ok(()) => return case.activate(wish, ActivationReason::Planned, StartReason::Requested),
-            Err(obstacle) => (forgotten, _) = case.cancel_request(wish, obstacle.hindrance),
+    let mut cancellations = vec![];
+    if let Some(requested) = case.service.wish {
+        match feasible(case.view, name, case.spec, requested) {
+            Ok(()) => return case.activate(requested, ActivationReason::Planned, StartReason::Requested),
+            Err(obstacle) => (cancellations, _) = case.cancel_request(requested, obstacle.hindrance),
         }
     }
+
     let stopped_on = case.service.moving.and_then(|m| m.to.filter(|to| *to == m.from));
-    let tied_to = layer_ties::restart_place(case.view, name).filter(|_| case.service.moving.is_none());
+    let restart_place = layer_ties::restart_place(case.view, name);
+    let tied_to = if case.service.moving.is_none() { restart_place } else { None };
     if let Some(node) = stopped_on.or(tied_to).filter(|node| failover::is_getting_ready(case, *node)) {
-        return (forgotten, format!("{name} is starting on {}", case.view.name(node)));
+        return (cancellations, format!("{name} is starting on {}", case.view.name(node)));
     }
-    let going =
+
+    let destination =
         case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
     let start = |to: NodeId, why: ActivationReason| {
         // Only heat that is wanted speaks for a radiator. Without that it is chosen for other reasons.
         let wanted_w = worth_on(case.view, name, to).map(f64::round).filter(|w| *w > 0.0).map(|w| w as u32);
         case.activate(to, why, StartReason::Placed { wanted_w })
     };
-    let (mut commands, sentence) = match (going, case.ranks.first().filter(|r| r.rank.is_some())) {
+    let (mut commands, sentence) = match (destination, case.ranks.first().filter(|r| r.rank.is_some())) {
         (Some(to), _) => start(to, why_moving(case)),
         (None, Some(_)) if case.service.epoch == 0 && !case.view.enough_reports(name) => {
             (vec![], format!("{name} waits for all radiators to report before its first start"))
@@ -268,19 +277,19 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
         (None, Some(best)) => start(best.node, ActivationReason::Start),
         (None, None) => (vec![], String::new()),
     };
-    commands.splice(0..0, forgotten);
+    commands.splice(0..0, cancellations);
     (commands, sentence)
 }
 
 /// Why the service moves, decided again after its stop: if it could no longer stay on the old radiator, this is not a
 /// heat move, whatever the stop recorded.
 fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
-    let left = case
+    let source = case
         .service
         .moving
         .filter(|m| m.why == ActivationReason::Heat && m.to != Some(m.from))
         .map(|m| m.from);
-    match left.and_then(|from| rank(case.view, case.name, case.spec, from)) {
+    match source.and_then(|from| rank(case.view, case.name, case.spec, from)) {
         Some(rank) if !rank.must_leave && !rank.port_blocked && !rank.lacks_vote => ActivationReason::Heat,
         _ => ActivationReason::Planned,
     }
@@ -288,12 +297,14 @@ fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
 
 /// The lease may be valid: the service stays, or is stopped for a move.
 fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> ServiceDecision {
-    let (name, here) = (case.name, case.view.name(active));
+    let name = case.name;
+    let here = case.view.name(active);
     if let Phase::Stop { next } = case.service.phase {
         let next = next.filter(|n| *n != active);
         let then = next.map_or(String::new(), |n| format!(", then it moves to {}", case.view.name(n)));
         return (vec![], format!("{name} is stopping on {here}{then}"));
     }
+
     let Some(report) = case.view.report(active) else {
         return case
             .stay(active, "the daemon there does not report, but the service may still run there".into());
@@ -301,64 +312,19 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     if let Some(decided) = volume_change::decide(case, active) {
         return decided;
     }
-    // Its other parts may go on running without the device.
-    if let Some(lack) = case.view.lack(name, active)
-        && let Some(to) = case.better_than(active)
-    {
-        return case.leave(active, to, Compulsion::Lacks { error: lack.to_owned() });
-    }
-    let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
-    // It makes no heat, and a move runs it again unless it has completed. So it makes only the moves that it has to.
-    if instance.is_some_and(|i| i.stays_ended(case.spec, case.service.epoch)) && !case.must_leave(active) {
-        return requested_move(case, active).unwrap_or_else(|| {
-            let why = match case.spec.app {
-                Some(_) => "its parts have ended, and none is to start again",
-                None => "it has ended, and is not started again (`restart: no`)",
-            };
-            case.stay(active, why.into())
-        });
-    }
-    if let Some(i) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true))
-        // A new version that crashes goes back instead.
-        && !case.view.state.is_between_versions(name)
-        && !case.view.state.is_held(name)
-    {
-        return move_after_crashes(case, active, &i.detail);
-    }
-    // Without a report about its container it may still run.
-    if report.instances.get(name).is_some_and(|i| !i.running)
-        && let Some(Readiness::Failed(why)) = report.images.get(name)
-        && let Some(to) = case.better_than(active)
-    {
-        return case.leave(active, to, Compulsion::NotStarting { error: why.text.clone() });
-    }
-    // It may still serve, but nothing there would start it again.
-    if instance.is_some()
-        && report.engine_away_ms >= ENGINE_AWAY_MAX_MS
-        && let Some(to) = case.better_than(active)
-    {
-        return case.leave(active, to, Compulsion::EngineAway);
+    if let Some(decided) = decide_from_report(case, active, report) {
+        return decided;
     }
     if let Some(decided) = requested_move(case, active) {
         return decided;
     }
     if case.must_leave(active) {
-        let now = format!("{here} {}", explanation::rank_text(case.view, name, active));
-        return match (case.better_than(active), why_ending_for_power_off(case, active)) {
-            (Some(to), _) => case.leave(active, to, Compulsion::Unwelcome(why_must_leave(case, active))),
-            (None, Some(why)) => case.stop(active, None, StopReason::PoweredOff(why)),
-            (None, None) => case.stay(
-                active,
-                format!(
-                    "{now}, but no other radiator is suitable ({})",
-                    explanation::obstacles(&case.ranks, Some(active))
-                ),
-            ),
-        };
+        return leave_unwelcome_radiator(case, active);
     }
+
     // A move would interrupt the copy, and the project that is imported still has the ports.
-    if let Some(words) = case.view.state.awaited_data_text(name) {
-        return case.stay(active, format!("it {words}"));
+    if let Some(awaited) = case.view.state.awaited_data_text(name) {
+        return case.stay(active, format!("it {awaited}"));
     }
     if case.view.state.is_held(name) {
         return case.stay(active, "a command is using its volume".into());
@@ -369,26 +335,103 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     })
 }
 
+/// Decides for a service that has ended, crashes, or lacks something on its active. Returns `None` if the active's
+/// report calls for no decision.
+fn decide_from_report(case: &ServiceCase<'_>, active: NodeId, report: &Report) -> Option<ServiceDecision> {
+    let name = case.name;
+
+    // The app leaves even if its other parts go on running without the device.
+    if let Some(lack) = case.view.lack(name, active)
+        && let Some(to) = case.better_than(active)
+    {
+        return Some(case.leave(active, to, Compulsion::Lacks { error: lack.to_owned() }));
+    }
+
+    // A service that has ended makes no heat, and a move runs it again unless it has completed. So it makes only the
+    // moves that it has to.
+    let instance = report.instances.get(name).filter(|i| i.epoch == case.service.epoch);
+    if instance.is_some_and(|i| i.stays_ended(case.spec, case.service.epoch)) && !case.must_leave(active) {
+        if let Some(decided) = requested_move(case, active) {
+            return Some(decided);
+        }
+        let reason = match case.spec.app {
+            Some(_) => "its parts have ended, and none is to start again",
+            None => "it has ended, and is not started again (`restart: no`)",
+        };
+        return Some(case.stay(active, reason.into()));
+    }
+
+    if let Some(crashing) = instance.filter(|i| i.ended_count >= CRASHES_MAX && i.healthy != Some(true))
+// A new version that crashes goes back instead.
+&& !case.view.state.is_between_versions(name)
+&& !case.view.state.is_held(name)
+    {
+        return Some(move_after_crashes(case, active, &crashing.detail));
+    }
+
+    // Without a report about its container the service may still run.
+    if report.instances.get(name).is_some_and(|i| !i.running)
+        && let Some(Readiness::Failed(failure)) = report.images.get(name)
+        && let Some(to) = case.better_than(active)
+    {
+        return Some(case.leave(active, to, Compulsion::NotStarting { error: failure.text.clone() }));
+    }
+
+    // The service may still serve, but nothing there would start it again.
+    if instance.is_some()
+        && report.engine_away_ms >= ENGINE_AWAY_MAX_MS
+        && let Some(to) = case.better_than(active)
+    {
+        return Some(case.leave(active, to, Compulsion::EngineAway));
+    }
+
+    None
+}
+
+/// The service should not stay on its active: it moves if it can, and stops if it is confined to a radiator that a
+/// person has powered off.
+fn leave_unwelcome_radiator(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecision {
+    let here = case.view.name(active);
+    let now = format!("{here} {}", explanation::rank_text(case.view, case.name, active));
+
+    match (case.better_than(active), why_ending_for_power_off(case, active)) {
+        (Some(to), _) => case.leave(active, to, Compulsion::Unwelcome(why_must_leave(case, active))),
+        (None, Some(confinement)) => case.stop(active, None, StopReason::PoweredOff(confinement)),
+        (None, None) => {
+            let obstacles = explanation::obstacles(&case.ranks, Some(active));
+            case.stay(active, format!("{now}, but no other radiator is suitable ({obstacles})"))
+        }
+    }
+}
+
 /// One of the service's ports has not been open here for a while: moves it to a radiator on which all are.
 fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
-    let (view, name, here) = (case.view, case.name, case.view.name(active));
-    let why = view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.hindrance(&here);
+    let view = case.view;
+    let name = case.name;
+    let here = view.name(active);
+    let hindrance =
+        view.blocked_port(name, active).filter(|blocked| view.has_lasted(blocked))?.hindrance(&here);
+
     let Some(to) = case.others(active).find(|r| case.is_suitable(r.node)) else {
-        return Some(case.stay(active, format!("{why}; no other radiator is better")));
+        return Some(case.stay(active, format!("{hindrance}; no other radiator is better")));
     };
     if view.state.is_restoring(name) {
-        return Some(case.stay(active, format!("{why}; it leaves once its data is restored")));
+        return Some(case.stay(active, format!("{hindrance}; it leaves once its data is restored")));
     }
-    // It may just have failed over from the radiator that looks better.
+
+    // The service may just have failed over from the radiator that looks better.
     if within(view.now, case.service.since_ms, PORT_BLOCKED_MAX_MS) {
-        return Some(case.stay(active, format!("{why}; it has only just started, and leaves in a moment")));
+        return Some(
+            case.stay(active, format!("{hindrance}; it has only just started, and leaves in a moment")),
+        );
     }
-    Some(case.leave(active, to.node, Compulsion::Hindered(why)))
+    Some(case.leave(active, to.node, Compulsion::Hindered(hindrance)))
 }
 
 /// Why the service can run nowhere else, if a person waits to pull its radiator's plug.
 fn why_ending_for_power_off(case: &ServiceCase<'_>, active: NodeId) -> Option<Confinement> {
-    requests::why_confined(case.view, case.name, active).filter(|_| case.view.state.is_powered_off(active))
+    let confinement = requests::why_confined(case.view, case.name, active)?;
+    case.view.state.is_powered_off(active).then_some(confinement)
 }
 
 fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> Unwelcome {
@@ -418,6 +461,7 @@ fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> S
             format!("it keeps crashing ({detail}), and no other radiator is suitable ({why})"),
         );
     };
+
     let avoid = Command::Avoid {
         service: name.clone(),
         epoch_was: case.service.epoch,
@@ -431,30 +475,33 @@ fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> S
 /// A move that a person asked for: carried out, postponed while the obstacle may pass, or given up.
 fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let name = case.name;
-    let wish = case.service.wish?;
-    let to = case.view.name(wish);
-    if wish == active {
-        return Some(case.stay_as_requested(wish));
+    let requested = case.service.wish?;
+    let to = case.view.name(requested);
+    if requested == active {
+        return Some(case.stay_as_requested(requested));
     }
-    Some(match feasible_on_request(case.view, name, case.spec, wish) {
-        Ok(()) if case.must_leave(wish) => {
-            case.cancel_request(wish, Hindrance::Unwelcome { radiator: to, why: why_must_leave(case, wish) })
-        }
-        Ok(()) => case.stop(active, Some(wish), StopReason::Requested),
-        Err(obstacle) if obstacle.passing => (
+
+    Some(match feasible_on_request(case.view, name, case.spec, requested) {
+        Ok(()) if case.must_leave(requested) => case.cancel_request(
+            requested,
+            Hindrance::Unwelcome { radiator: to, why: why_must_leave(case, requested) },
+        ),
+        Ok(()) => case.stop(active, Some(requested), StopReason::Requested),
+        Err(obstacle) if obstacle.is_transient => (
             vec![],
             format!("{name} will move to {to} as requested, but has to wait: {}", obstacle.hindrance),
         ),
-        Err(obstacle) => case.cancel_request(wish, obstacle.hindrance),
+        Err(obstacle) => case.cancel_request(requested, obstacle.hindrance),
     })
 }
 
-/// A move by command lasts for the minimum stay, as it does against heat.
+/// Moves a service to the only voter. A move by command lasts for the minimum stay, as it does against heat.
 fn follow_the_vote(case: &ServiceCase<'_>, active: NodeId, voter: NodeId, moving: bool) -> FreeMove {
-    let why = Gain::OnlyVote { radiator: case.view.name(voter) };
+    let gain = Gain::OnlyVote { radiator: case.view.name(voter) };
     let stay_ms = case.view.spec.placement.minimum_stay_s * 1000;
-    let but = if active == voter {
-        return FreeMove::Stay(format!("{why}, so elsewhere it would depend on two machines"));
+
+    let objection = if active == voter {
+        return FreeMove::Stay(format!("{gain}, so elsewhere it would depend on two machines"));
     } else if !case.others(active).any(|it| it.node == voter) || !case.is_suitable(voter) {
         format!("it is not suitable ({})", explanation::obstacles(&case.ranks, Some(active)))
     } else if case.service.avoid.contains_key(&voter) {
@@ -464,14 +511,16 @@ fn follow_the_vote(case: &ServiceCase<'_>, active: NodeId, voter: NodeId, moving
     } else if moving {
         "another service is moving".into()
     } else {
-        return FreeMove::To(voter, why);
+        return FreeMove::To(voter, gain);
     };
-    FreeMove::Stay(format!("{why}, but {but}"))
+    FreeMove::Stay(format!("{gain}, but {objection}"))
 }
 
 /// Nothing forces the service to leave: it moves only if the gain in heat is worth a move.
 pub(super) fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> FreeMove {
-    let (view, name, policy) = (case.view, case.name, &case.view.spec.placement);
+    let view = case.view;
+    let name = case.name;
+
     if view.state.is_restoring(name) {
         // After a move the restore would read again all that it has fetched.
         return FreeMove::Stay("its data is being restored".into());
@@ -488,11 +537,13 @@ pub(super) fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool
     if let Some(app) = case.spec.app.as_deref()
         && let Some(tie) = tie(app)
     {
-        let member = view.state.members.get(&active).filter(|_| app.uses_host_network());
-        let at =
-            member.map(|member| format!(" and is reached at {}", member.address.ip())).unwrap_or_default();
+        let at = match view.state.members.get(&active) {
+            Some(member) if app.uses_host_network() => format!(" and is reached at {}", member.address.ip()),
+            _ => String::new(),
+        };
         return FreeMove::Stay(format!("it {tie}{at}, so it moves only after a failure or by command"));
     }
+
     let is_without_heat = explanation::is_without_heat(view, active);
     if let Some(tie) = layer_ties::tie_to(view, name, active) {
         let effect = if is_without_heat { "" } else { ", so heat does not move it" };
@@ -504,14 +555,25 @@ pub(super) fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool
     if is_without_heat {
         return FreeMove::Stay("nothing calls for a move".into());
     }
+
+    move_to_best_worth(case, active, moving)
+}
+
+/// Compares the service's worth on its active with that on the best other radiator, and moves unless it is restrained.
+fn move_to_best_worth(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> FreeMove {
+    let view = case.view;
+    let name = case.name;
+    let policy = &view.spec.placement;
+
     let Some(here_w) = worth_on(view, name, active) else {
         return FreeMove::Stay(format!(
             "no sensor says whether {} wants heat, so heat does not move it",
             view.name(active)
         ));
     };
-    let known = |r: &&RankedRadiator| worth_on(view, name, r.node).is_some();
-    let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(known);
+
+    let has_known_worth = |r: &&RankedRadiator| worth_on(view, name, r.node).is_some();
+    let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(has_known_worth);
     let Some(best) = best else {
         let why = explanation::obstacles(&case.ranks, Some(active));
         return FreeMove::Stay(format!(
@@ -520,9 +582,10 @@ pub(super) fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool
             explanation::heat_text(view, name, active)
         ));
     };
+
     let gain_w = worth_on(view, name, best.node).unwrap_or(here_w) - here_w;
-    let more = gain(view, name, best.node, gain_w);
-    let but = match restraint(view, (name, case.service), best.node, gain_w) {
+    let advantage = gain(view, name, best.node, gain_w);
+    let objection = match restraint(view, (name, case.service), best.node, gain_w) {
         Some(Restraint::NoGain) => {
             let heat = explanation::heat_text(view, name, active);
             return FreeMove::Stay(format!("{} {heat}, and no other radiator is better", view.name(active)));
@@ -547,7 +610,7 @@ pub(super) fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool
             format!("heat has moved it {times} in 24 hours (`moves_per_day`)")
         }
         None if moving => "another service is moving".into(),
-        None => return FreeMove::To(best.node, more),
+        None => return FreeMove::To(best.node, advantage),
     };
-    FreeMove::Stay(format!("{more}, but {but}"))
+    FreeMove::Stay(format!("{advantage}, but {objection}"))
 }

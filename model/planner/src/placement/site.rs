@@ -14,14 +14,16 @@ fn has_lost_lease(view: &View<'_>, app: &ServiceName, node: NodeId) -> bool {
     view.state.services[app].active == Some(node) && view.observed.leases.get(app) == Some(&LeaseState::Ended)
 }
 
-/// What keeps an app from running on a radiator. It is `passing` unless the group should look for another one.
+/// What keeps an app from running on a radiator. The obstacle is transient unless the group should look for another
+/// radiator.
 pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Option<Obstacle> {
     let spec = view.spec.services.get(app)?;
     let service = view.state.services.get(app)?;
-    let lasting = |hindrance| Some(Obstacle { hindrance, passing: false, remedy: Remedy::Replica });
+    let lasting = |hindrance| Some(Obstacle { hindrance, is_transient: false, remedy: Remedy::Replica });
+
     // The project that is imported still has the ports.
     let check = if view.state.awaits_data(app) { feasible } else { feasible_on_request };
-    let Err(mut found) = check(view, app, spec, node) else {
+    let Err(mut obstacle) = check(view, app, spec, node) else {
         let since = |span_ms| within(view.now, service.since_ms, span_ms);
         let is_unsteady =
             service.phase == Phase::Run && since(REPEATED_LOSS_MS) && !since(view.start_grace_ms());
@@ -31,21 +33,25 @@ pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Opti
             None
         };
     };
+
     let elsewhere = view.state.volumes_of(app).find(|(_, volume)| {
         !volume.replicas.contains_key(&node) && volume.replicas.len() >= volume.replicas_wanted as usize
     });
-    if let Some((name, _)) = elsewhere.filter(|_| found.passing) {
+    if let Some((name, _)) = elsewhere
+        && obstacle.is_transient
+    {
         return lasting(Hindrance::ReplicasElsewhere { volume: name.clone() });
     }
+
     // A new image that can't be had does not stop the old one.
     let report = view.report(node).filter(|report| report.engine_away_ms < ENGINE_AWAY_MAX_MS);
-    found.passing |= matches!(found.remedy, Remedy::Correct(_))
+    obstacle.is_transient |= matches!(obstacle.remedy, Remedy::Correct(_))
         && report.and_then(|report| report.instances.get(app)).is_some_and(|instance| instance.running);
-    Some(found)
+    Some(obstacle)
 }
 
 pub(super) fn can_stay(view: &View<'_>, app: &ServiceName, node: NodeId) -> bool {
-    obstacle(view, app, node).is_none_or(|obstacle| obstacle.passing)
+    obstacle(view, app, node).is_none_or(|obstacle| obstacle.is_transient)
 }
 
 pub(super) fn folders_of<'a>(
@@ -55,14 +61,14 @@ pub(super) fn folders_of<'a>(
     view.state.declared_app(app).into_iter().flat_map(|app| app.shared_folders())
 }
 
-/// How many apps pass a test together with their folders, and whether the radiator is on.
+/// Returns how many apps satisfy `can_run` together with their folders, and whether the radiator is on.
 fn score(
     view: &View<'_>,
     group: &[&ServiceName],
     node: NodeId,
-    passes: impl Fn(&ServiceName) -> bool,
+    can_run: impl Fn(&ServiceName) -> bool,
 ) -> (usize, bool) {
-    let able = group.iter().filter(|app| passes(app) && folders_of(view, app).all(&passes));
+    let able = group.iter().filter(|app| can_run(app) && folders_of(view, app).all(&can_run));
     (able.count(), view.state.members.get(&node).is_some_and(|member| member.off.is_none()))
 }
 
@@ -73,35 +79,47 @@ pub(super) fn present(view: &View<'_>, group: &[&ServiceName]) -> Option<NodeId>
             && group.iter().any(|app| has_lost_lease(view, app, node));
         let there =
             || group.iter().map(|app| &view.state.services[*app]).filter(|it| location(it) == Some(node));
-        let since_ms = there().map(|service| service.since_ms).min().filter(|_| !has_failed)?;
+        let since_ms = there().map(|service| service.since_ms).min()?;
+        if has_failed {
+            return None;
+        }
         Some((Reverse(there().count()), since_ms, node))
     });
     occupied.min().map(|(.., node)| node)
 }
 
-/// The best radiator, if it is better than the present one. What passes counts for the present one only: so an image that
-/// arrives elsewhere first moves nothing, and every move raises the score.
+/// The best radiator, if it is better than the present one. Transient obstacles are ignored only on the present one,
+/// so an image that arrives elsewhere first moves nothing, and every move raises the score.
 pub(super) fn better(view: &View<'_>, group: &[&ServiceName], present: Option<NodeId>) -> Option<NodeId> {
-    let least = present.map_or((0, true), |node| score(view, group, node, |app| can_stay(view, app, node)));
-    let first = *group.first().filter(|_| least < (group.len(), true))?;
+    let score_to_beat =
+        present.map_or((0, true), |node| score(view, group, node, |app| can_stay(view, app, node)));
+    let first = *group.first()?;
+    if score_to_beat >= (group.len(), true) {
+        return None;
+    }
+
     let scored = view.radiators().filter_map(|(node, _)| {
         let score = score(view, group, node, |app| obstacle(view, app, node).is_none());
         let rank = rank(view, first, &view.spec.services[first], node);
-        // One that has not answered just now may be the one that has failed.
-        (score > least && score.0 > 0 && view.answered_just_now(node)).then_some((Reverse(score), rank, node))
+        // A radiator that has not answered just now may be the one that has failed.
+        (score > score_to_beat && score.0 > 0 && view.answered_just_now(node)).then_some((
+            Reverse(score),
+            rank,
+            node,
+        ))
     });
     scored.min().map(|(.., node)| node)
 }
 
-/// What keeps the apps beside this one from coming along. One that can't run where it is holds nobody back.
+/// What keeps the other apps of the group from coming along. An app that can't run where it is holds nobody back.
 pub(super) fn obstacle_of_group(view: &View<'_>, app: &ServiceName, to: NodeId) -> Option<Obstacle> {
     let obstacles = view.group_of(app).iter().filter(|other| **other != app).filter_map(|other| {
-        let found = obstacle(view, other, to)?;
+        let cause = obstacle(view, other, to)?;
         view.state.services[*other].active.filter(|node| can_stay(view, other, *node))?;
         Some(Obstacle {
-            hindrance: Hindrance::Companion { app: (*other).clone(), hindrance: Box::new(found.hindrance) },
-            ..found
+            hindrance: Hindrance::Companion { app: (*other).clone(), hindrance: Box::new(cause.hindrance) },
+            ..cause
         })
     });
-    obstacles.min_by_key(|obstacle| obstacle.passing)
+    obstacles.min_by_key(|obstacle| obstacle.is_transient)
 }

@@ -19,17 +19,18 @@ pub(super) struct Site {
     node: NodeId,
     /// Why the group goes there, unless it just stays.
     cause: Option<GroupCause>,
-    /// The same in words, or why it stays.
-    why: String,
+    /// The cause as text, or why the group stays.
+    explanation: String,
 }
 
 impl Site {
     fn because(node: NodeId, cause: GroupCause) -> Self {
-        Self { node, why: cause.to_string(), cause: Some(cause) }
+        Self { node, explanation: cause.to_string(), cause: Some(cause) }
     }
 }
 
-/// The site of each app in a group. `moving`: whether anything moves, which keeps others from moving for heat.
+/// Returns the site of each app in a group. `moving` says whether anything moves, which keeps other groups from
+/// moving for heat; it is set when a group is to move.
 pub(super) fn sites<'a>(view: &View<'a>, moving: &mut bool) -> BTreeMap<&'a ServiceName, Site> {
     let mut all = BTreeMap::new();
     for group in &view.groups {
@@ -45,50 +46,49 @@ pub(super) fn sites<'a>(view: &View<'a>, moving: &mut bool) -> BTreeMap<&'a Serv
     all
 }
 
-/// A command on a stopped app must not move the apps that run. Folders that no other app uses follow it.
+/// The apps that decide a group's site. A command on a stopped app must not move the apps that run. Folders that no
+/// other app uses follow it.
 fn counted_for_site<'a>(view: &View<'_>, group: &[&'a ServiceName]) -> Vec<&'a ServiceName> {
     let mut started = group.to_vec();
     started.retain(|app| !view.state.overrides.stopped.contains(*app));
     if started.iter().all(|app| view.state.is_shared_folder(app)) { group.to_vec() } else { started }
 }
 
-/// What is in the way of a person's `move`, and whether it may pass.
-fn wish_obstacle(view: &View<'_>, app: &ServiceName, to: NodeId) -> Option<(Hindrance, bool)> {
+/// What is in the way of a person's `move`, and whether that is transient.
+fn request_obstacle(view: &View<'_>, app: &ServiceName, to: NodeId) -> Option<(Hindrance, bool)> {
     if view.state.members.get(&to).is_some_and(|member| member.off.is_some()) {
         return Some((Hindrance::Off, false));
     }
     let own = feasible_on_request(view, app, &view.spec.services[app], to).err();
-    own.or_else(|| obstacle_of_group(view, app, to)).map(|found| (found.hindrance, found.passing))
+    own.or_else(|| obstacle_of_group(view, app, to)).map(|blocker| (blocker.hindrance, blocker.is_transient))
 }
 
 fn requested(view: &View<'_>, group: &[&ServiceName]) -> Option<Site> {
     group.iter().find_map(|app| {
-        let node = view.state.services[*app].wish.filter(|to| wish_obstacle(view, app, *to).is_none())?;
+        let node = view.state.services[*app].wish.filter(|to| request_obstacle(view, app, *to).is_none())?;
         Some(Site::because(node, GroupCause::Requested { app: (*app).clone() }))
     })
 }
 
 fn forced(view: &View<'_>, group: &[&ServiceName], present: Option<NodeId>) -> Option<Site> {
     let node = site::better(view, group, present)?;
-    let cause = present.map_or(GroupCause::MostCanRun, |from| {
-        let here = view.name(from);
-        let unable = group.iter().find_map(|app| {
-            let found = obstacle(view, app, from).filter(|it| !it.passing && can_stay(view, app, node))?;
-            Some(GroupCause::Unable {
-                app: (*app).clone(),
-                radiator: here.clone(),
-                hindrance: found.hindrance,
-            })
-        });
-        unable.unwrap_or(GroupCause::Off { radiator: here })
+    let Some(from) = present else { return Some(Site::because(node, GroupCause::MostCanRun)) };
+
+    let here = view.name(from);
+    let unable = group.iter().find_map(|app| {
+        let blocker = obstacle(view, app, from).filter(|it| !it.is_transient && can_stay(view, app, node))?;
+        Some(GroupCause::Unable { app: (*app).clone(), radiator: here.clone(), hindrance: blocker.hindrance })
     });
+    let cause = unable.unwrap_or(GroupCause::Off { radiator: here });
     Some(Site::because(node, cause))
 }
 
 /// Why an app keeps its group from moving for heat.
 fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String> {
-    let (state, service) = (view.state, &view.state.services[app]);
+    let state = view.state;
+    let service = &state.services[app];
     let instance = view.report(here).and_then(|report| report.instances.get(app));
+
     let why = if service.moving.is_some() || service.wish.is_some() {
         "is to move"
     } else if service.active? != here {
@@ -106,24 +106,27 @@ fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String>
     Some(why.into())
 }
 
-/// The first app decides as if it were alone, among the radiators that can take all.
+/// Chooses a site for heat. The first app decides as if it were alone, among the radiators that can take all.
 fn for_heat(view: &View<'_>, group: &[&ServiceName], here: NodeId, moving: bool) -> Site {
     let restrained = group.iter().find_map(|app| Some(format!("{app} {}", restraint(view, app, here)?)));
     let first = group.iter().find(|app| view.state.services[**app].active == Some(here));
-    let Some(&name) = first.filter(|_| restrained.is_none()) else {
-        return Site { node: here, cause: None, why: restrained.unwrap_or_default() };
+    let (Some(&name), None) = (first, &restrained) else {
+        return Site { node: here, cause: None, explanation: restrained.unwrap_or_default() };
     };
+
     let spec = &view.spec.services[name];
     let mut ranks = ranks(view, name, spec);
     for ranked in ranks.iter_mut().filter(|it| it.node != here && it.rank.is_some()) {
-        if let Some(found) = obstacle_of_group(view, name, ranked.node) {
-            (ranked.rank, ranked.words) = (None, found.hindrance.to_string());
+        if let Some(blocker) = obstacle_of_group(view, name, ranked.node) {
+            ranked.rank = None;
+            ranked.words = blocker.hindrance.to_string();
         }
     }
+
     let case = ServiceCase { view, name, service: &view.state.services[name], spec, ranks };
     match move_for_heat(&case, here, moving) {
         FreeMove::To(to, gain) => Site::because(to, GroupCause::Gain(gain)),
-        FreeMove::Stay(why) => Site { node: here, cause: None, why },
+        FreeMove::Stay(explanation) => Site { node: here, cause: None, explanation },
     }
 }
 
@@ -131,14 +134,16 @@ fn companions(case: &ServiceCase<'_>) -> Vec<ServiceName> {
     case.view.group_of(case.name).iter().copied().filter(|app| *app != case.name).cloned().collect()
 }
 
-/// Decides for an app of a group. One that can't be at the site is placed on its own, where its replicas can catch up, and
-/// follows later.
+/// Decides for an app of a group. An app that can't be at the site is placed on its own, where its replicas can catch
+/// up, and follows later.
 pub(super) fn decide(case: &ServiceCase<'_>, site: &Site) -> ServiceDecision {
     let view = case.view;
     let name = case.name;
-    // It can do without the others' network, but not without its folder.
+
+    // An app can do without the others' network, but not without its folder.
     let stray_folder = folders_of(view, name).find(|folder| !can_stay(view, folder, site.node));
     let to = stray_folder.and_then(|folder| location(view.state.services.get(folder)?)).unwrap_or(site.node);
+
     let has_lease = view.observed.leases.get(name).is_none_or(|lease| *lease == LeaseState::MayBeHeld);
     let running = case
         .service
@@ -146,7 +151,9 @@ pub(super) fn decide(case: &ServiceCase<'_>, site: &Site) -> ServiceDecision {
         .filter(|node| has_lease && case.service.phase == Phase::Run && view.report(*node).is_some());
     match running {
         Some(active) if view.state.is_to_change_volumes(name) => decide_towards(case, active),
-        Some(active) => answer_wish(case, active).unwrap_or_else(|| decide_running(case, active, to, site)),
+        Some(active) => {
+            handle_move_request(case, active).unwrap_or_else(|| decide_running(case, active, to, site))
+        }
         None => decide_towards(case, to),
     }
 }
@@ -160,14 +167,15 @@ fn decide_towards(case: &ServiceCase<'_>, to: NodeId) -> ServiceDecision {
     decide_alone(&ServiceCase { ranks, ..*case }, true)
 }
 
-/// `None`: there is no wish, or the site follows it.
-fn answer_wish(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
+/// Ends a request that is already fulfilled, or can't be. Returns `None` if there is no request, if the site follows
+/// it, or if its obstacle is transient.
+fn handle_move_request(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let name = case.name;
     let wish = case.service.wish?;
     if wish == active {
         return Some(case.stay_as_requested(wish));
     }
-    let (why, _) = wish_obstacle(case.view, name, wish).filter(|(_, passes)| !passes)?;
+    let (why, _) = request_obstacle(case.view, name, wish).filter(|(_, is_transient)| !is_transient)?;
     Some(case.cancel_request(wish, why))
 }
 
@@ -179,32 +187,38 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Sit
     let companions = companions(case);
     let others = companions_text(&companions);
     let is_well_here = can_stay(view, name, active);
+
     if active == to && is_well_here {
         let waits = view.state.awaited_data_text(name).or_else(|| view.state.awaited_folder_text(name));
         let wish = case.service.wish.and_then(|wish| {
             Some(format!(
                 "will move to {} as requested, but has to wait: {}",
                 view.name(wish),
-                wish_obstacle(view, name, wish)?.0
+                request_obstacle(view, name, wish)?.0
             ))
         });
-        let why = wish.or(waits).map_or_else(|| site.why.clone(), |words| format!("it {words}"));
+        let why = match wish.or(waits) {
+            Some(text) => format!("it {text}"),
+            None => site.explanation.clone(),
+        };
         return (vec![], format!("{name} stays on {here} with {others}: {why}"));
     }
+
     if active != to && !view.answered_just_now(active) {
         return (
             vec![],
             format!("{name} follows {others} to {there} once {here} answers or its lease has ended"),
         );
     }
-    // Its port may be taken on both radiators.
+
+    // The app's port may be taken on both radiators.
     let follows_anyway = active != to && !is_well_here && case.feasible(to);
-    let Some(found) = obstacle(view, name, to).filter(|_| !follows_anyway) else {
+    let (Some(blocker), false) = (obstacle(view, name, to), follows_anyway) else {
         return case.stop(active, Some(to), StopReason::Together { companions, cause: site.cause.clone() });
     };
     match decide_alone(case, true) {
         (commands, _) if commands.is_empty() && active != to => {
-            case.stay(active, format!("it can't follow {others} to {there} ({})", found.hindrance))
+            case.stay(active, format!("it can't follow {others} to {there} ({})", blocker.hindrance))
         }
         decided => decided,
     }

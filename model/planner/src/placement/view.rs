@@ -1,4 +1,4 @@
-//! What the planner asks about the state and the reports.
+//! The planner's queries about the state and the reports.
 
 use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
 use crate::voters::is_about_to_arm;
@@ -11,6 +11,7 @@ use thermidor_model::state::{Member, Service, Volume};
 use thermidor_model::telemetry::{BlockedPort, Observed, Readiness, ReplicaState, Report};
 use thermidor_model::{NodeId, ProblemCode, ServiceName, State, VolumeName};
 
+/// The inputs of one plan, and the sums that are derived from them.
 pub(super) struct View<'a> {
     pub state: &'a State,
     pub observed: &'a Observed,
@@ -32,11 +33,11 @@ pub(super) struct View<'a> {
 pub(super) struct Load {
     /// How many services are active there.
     pub services: usize,
-    /// The heat that they give, W.
+    /// The heat that these services give.
     pub heat_w: f64,
-    /// The part of it that yields to a steady service, W.
+    /// The part of that heat which yields to a steady service.
     pub elastic_w: f64,
-    /// Space that its unfinished replicas still need, bytes.
+    /// The space that the radiator's unfinished replicas still need.
     pub awaited_bytes: u64,
 }
 
@@ -46,13 +47,13 @@ pub(super) fn within(now: Now, since: UnixMs, span_ms: u64) -> bool {
     now.unix_ms.checked_sub(since).is_some_and(|passed| passed < span_ms)
 }
 
-/// Whether a service avoids a radiator until then. A time further away than any such wait was written by a clock that was
-/// ahead.
+/// Whether a service still avoids a radiator that it was to avoid until `until`. A time further away than any such
+/// wait was written by a clock that was ahead.
 pub(super) fn is_avoided(now: Now, until: UnixMs) -> bool {
-    until.checked_sub(now.unix_ms).is_some_and(|left| left > 0 && left <= AVOID_MS)
+    until.checked_sub(now.unix_ms).is_some_and(|remaining_ms| remaining_ms > 0 && remaining_ms <= AVOID_MS)
 }
 
-/// Milliseconds since a member last answered. If it never answered this leader: longer than the leader has led.
+/// Milliseconds since a member last answered. If it never answered this leader, that is longer than the leader has led.
 pub(crate) fn silence_ms(observed: &Observed, node: NodeId) -> u64 {
     if node == observed.leader {
         return 0;
@@ -72,8 +73,8 @@ impl<'a> View<'a> {
         let numbered = groups.iter().enumerate();
         let group_numbers =
             numbered.flat_map(|(number, group)| group.iter().map(move |app| (*app, number))).collect();
+
         let followed = followed(state, observed);
-        let (loads, group_loads) = Default::default();
         let view = Self {
             state,
             observed,
@@ -81,11 +82,13 @@ impl<'a> View<'a> {
             spec,
             is_summer: false,
             followed,
-            loads,
+            loads: BTreeMap::new(),
             groups,
             group_numbers,
-            group_loads,
+            group_loads: BTreeMap::new(),
         };
+
+        // The remaining fields are computed with the view's own queries.
         Self {
             is_summer: view.nobody_wants_heat(),
             loads: view.sum_loads(),
@@ -94,12 +97,12 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The app with those that belong on its radiator; empty if there are none.
+    /// The app and the others that belong on its radiator. The slice is empty if the app is in no group.
     pub fn group_of(&self, app: &ServiceName) -> &[&'a ServiceName] {
         self.group_numbers.get(app).map_or(&[], |number| &self.groups[*number])
     }
 
-    /// What an app's group adds to a radiator's load; `None`: none of it is active there.
+    /// What an app's group adds to a radiator's load. Returns `None` if no app of the group is active there.
     pub fn group_load(&self, app: &ServiceName, node: NodeId) -> Option<Load> {
         self.group_loads.get(&(*self.group_numbers.get(app)?, node)).copied()
     }
@@ -135,6 +138,7 @@ impl<'a> View<'a> {
             let Some(node) = service.active else { continue };
             self.add_load(loads.entry(node).or_default(), name, node);
         }
+
         for (name, volume) in self.state.volumes.iter().filter(|(_, v)| !v.driver.is_folder()) {
             let used = self.used_bytes(name, volume);
             for node in volume.replicas.keys() {
@@ -150,7 +154,7 @@ impl<'a> View<'a> {
         self.loads.get(&node).copied().unwrap_or_default()
     }
 
-    /// The heat that a service gives on a radiator, W; 0 unless it is active there.
+    /// The heat that a service gives on a radiator, which is 0 unless it is active there.
     pub fn heat_w(&self, service: &ServiceName, node: NodeId) -> f64 {
         let is_active = self.state.is_active_on(service, node);
         let reported = self.report(node).and_then(|report| report.service_w.get(service));
@@ -163,12 +167,12 @@ impl<'a> View<'a> {
             && self.heat(node).is_some()
     }
 
-    /// How a radiator heats; `None` until its thermostat has decided.
+    /// How a radiator heats. Returns `None` until its thermostat has decided.
     pub fn heat(&self, node: NodeId) -> Option<&'a HeatReport> {
         self.report(node)?.heat.as_ref()
     }
 
-    /// The heat that a radiator wants, W: the mean of the next hours if it reports that, else its demand now.
+    /// The heat that a radiator wants: the mean of the next hours if it reports that, else its demand now.
     pub fn wanted_w(&self, node: NodeId) -> Option<f64> {
         let report = self.report(node)?;
         let outlook_w = report.heat.as_ref().and_then(|heat| heat.outlook_w);
@@ -214,7 +218,7 @@ impl<'a> View<'a> {
         self.silence_ms(node) <= self.state.timing.lease_ms / 2
     }
 
-    /// How long a new active may take to ask for its lease, ms. On slow machines that is as long as a lease.
+    /// How long a new active may take to ask for its lease. On slow machines that is as long as a lease.
     pub fn start_grace_ms(&self) -> u64 {
         super::START_GRACE_MS.max(self.state.timing.lease_ms)
     }
@@ -278,15 +282,17 @@ impl<'a> View<'a> {
     pub fn broken_volume(&self, service: &ServiceName, node: NodeId) -> Option<BrokenVolume> {
         let report = self.report(node)?;
         self.state.volumes_of(service).find_map(|(name, _)| match report.replicas.get(name)?.state {
-            ReplicaState::Failed(ref why) => Some(BrokenVolume { volume: name.clone(), error: why.clone() }),
+            ReplicaState::Failed(ref error) => {
+                Some(BrokenVolume { volume: name.clone(), error: error.clone() })
+            }
             _ => None,
         })
     }
 
-    /// Which devices or paths of an app a radiator lacks, in words.
+    /// The text that says which devices or paths of an app a radiator lacks.
     pub fn lack(&self, service: &ServiceName, node: NodeId) -> Option<&'a str> {
         match self.report(node)?.images.get(service)? {
-            Readiness::Failed(why) if why.is_lack() => Some(&why.text),
+            Readiness::Failed(failure) if failure.is_lack() => Some(&failure.text),
             _ => None,
         }
     }
@@ -296,7 +302,7 @@ impl<'a> View<'a> {
         self.report(node)?.blocked_ports.get(service)
     }
 
-    /// Whether a port has been blocked for so long that what is there already should leave.
+    /// Whether a port has been blocked for so long that the service or address that is already there should leave.
     pub fn has_lasted(&self, blocked: &BlockedPort) -> bool {
         blocked.blocked_ms >= PORT_BLOCKED_MAX_MS * u64::from(self.state.timing.slowness())
     }
@@ -332,7 +338,7 @@ fn followed<'a>(state: &'a State, observed: &Observed) -> Option<&'a ServiceName
     let expected = powered.filter(|(node, _)| silence_ms(observed, **node) <= state.timing.forget_after_ms);
     let stays_alone =
         observed.voters.len() == 1 && expected.count() <= 2 && !is_about_to_arm(state, observed);
-    stays_alone.then(|| main_service(state))?
+    if stays_alone { main_service(state) } else { None }
 }
 
 pub(super) fn has_shutdown_lasted(state: &State, observed: &Observed, node: NodeId, span_ms: u64) -> bool {

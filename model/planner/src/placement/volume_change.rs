@@ -8,34 +8,32 @@ use std::collections::BTreeSet;
 use thermidor_model::placement::StopReason;
 use thermidor_model::{NodeId, ServiceName};
 
-/// Decides for a service whose volumes are to change; `None`: it has those that home.yaml gives it.
+/// Decides for a service whose volumes are to change. Returns `None` if it has those that home.yaml gives it.
 pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let view = case.view;
     let name = case.name;
     if !view.state.is_to_change_volumes(name) {
         return None;
     }
+
     let here = view.name(active);
-    let good = |node: &NodeId| !case.must_leave(*node);
+    let is_welcome = |node: &NodeId| !case.must_leave(*node);
     let stays = could_restart_here(case, active).then_some(active);
-    let wish = case.service.wish.filter(|to| case.feasible(*to)).filter(good);
-    let to = wish.or(stays.filter(good)).or_else(|| case.better_than(active)).or(stays);
-    Some(match to.or_else(|| case.others(active).next().map(|r| r.node)) {
-        Some(to) => case.stop(active, Some(to), StopReason::VolumesChanged),
-        None => {
-            let obstacle = feasible(view, name, case.spec, active).err();
-            if view.report(active).is_some_and(|report| report.awaited_images.contains(name)) {
-                return Some(
-                    case.stay(active, "it keeps its old volumes until its new image is there".into()),
-                );
-            }
-            let why = obstacle.map_or_else(|| "they are not ready".into(), |o| o.hindrance.to_string());
-            case.stay(
-                active,
-                format!("no radiator has all the volumes that home.yaml gives it ({here}: {why})"),
-            )
-        }
-    })
+    let wish = case.service.wish.filter(|to| case.feasible(*to)).filter(is_welcome);
+    let to = wish.or(stays.filter(is_welcome)).or_else(|| case.better_than(active)).or(stays);
+    if let Some(to) = to.or_else(|| case.others(active).next().map(|r| r.node)) {
+        return Some(case.stop(active, Some(to), StopReason::VolumesChanged));
+    }
+
+    // No radiator can start the service with its new volumes yet.
+    let obstacle = feasible(view, name, case.spec, active).err();
+    if view.report(active).is_some_and(|report| report.awaited_images.contains(name)) {
+        return Some(case.stay(active, "it keeps its old volumes until its new image is there".into()));
+    }
+    let why = obstacle.map_or_else(|| "they are not ready".into(), |o| o.hindrance.to_string());
+    Some(
+        case.stay(active, format!("no radiator has all the volumes that home.yaml gives it ({here}: {why})")),
+    )
 }
 
 /// Whether the service could start again where it is, with its new volumes.
@@ -45,6 +43,7 @@ fn could_restart_here(case: &ServiceCase<'_>, active: NodeId) -> bool {
         view.state.members.get(&active).is_some_and(|member| view.forbidden(case.spec, member).is_none())
             && !view.state.is_powered_off(active);
     let Some(report) = view.report(active) else { return false };
+
     let is_ready = view
         .state
         .volumes_of(case.name)
@@ -65,14 +64,14 @@ fn other_users<'a>(
 
 /// Whether services exchange volumes in a circle: each waits for the next, so all of them have to stop first.
 fn is_circular(view: &View<'_>, name: &ServiceName) -> bool {
-    let mut met = BTreeSet::new();
-    let mut ahead: Vec<&ServiceName> = other_users(view, name).collect();
-    while let Some(other) = ahead.pop() {
+    let mut visited = BTreeSet::new();
+    let mut pending: Vec<&ServiceName> = other_users(view, name).collect();
+    while let Some(other) = pending.pop() {
         if other == name {
             return true;
         }
-        if met.insert(other) {
-            ahead.extend(other_users(view, other));
+        if visited.insert(other) {
+            pending.extend(other_users(view, other));
         }
     }
     false

@@ -6,10 +6,11 @@ use std::ops::RangeInclusive;
 
 pub(super) const SEPARATORS: &[u8] = b",;\t";
 
-/// A header is among so many first rows.
+/// The header is searched for among this many rows at the start.
 const PREAMBLE_MAX: usize = 200;
 
-/// With one kind of line end, by which lines are counted, and without the byte order marks of files that were joined.
+/// Returns the text with one kind of line end, by which lines are counted, and without the byte order marks of files
+/// that were joined.
 pub(super) fn normalized(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n").replace('\u{feff}', "")
 }
@@ -41,7 +42,7 @@ pub(super) struct Table {
 }
 
 impl Table {
-    /// The table below the first row that is a header with one of the separators.
+    /// Finds the table below the first row that is a header with one of the separators.
     pub fn find(
         text: &str,
         separators: &[u8],
@@ -100,7 +101,7 @@ impl TableRow {
         self.fields.get(column).unwrap_or_default()
     }
 
-    /// The number in a column; `what` names it, with its unit.
+    /// Parses the number in a column. `what` names the quantity and its unit, for errors.
     pub fn number(
         &self,
         column: usize,
@@ -112,6 +113,7 @@ impl TableRow {
         if field.is_empty() {
             return Err(TableError::NoValue { line, what });
         }
+
         field.replace(',', ".").parse().ok().filter(|number| range.contains(number)).ok_or_else(|| {
             let (least, most) = range.into_inner();
             TableError::OutOfRange { line, what, least, most, field: field.to_owned() }

@@ -4,7 +4,7 @@ use super::columns::{SEPARATORS, Table, TableRow, normalized};
 use super::error::TableError;
 use super::weather::YEAR_HOURS;
 
-/// The hot water that the household draws in each quarter of an hour of a year, litres.
+/// The litres of hot water that the household draws in each quarter of an hour of a year.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Draws(Vec<f64>);
 

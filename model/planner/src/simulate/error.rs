@@ -2,7 +2,7 @@
 
 use thermidor_model::{Problem, ProblemCode, Refusal};
 
-/// Why no home could be declared like that.
+/// Why the simulated home could not be declared.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", self.problem())]
 pub enum SimulationError {

@@ -11,7 +11,7 @@ use thermidor_model::telemetry::{LeaseState, Observed, Report};
 use thermidor_model::timing::Timing;
 use thermidor_model::{Command, Outcome, Proposal, State};
 
-/// What is not decided after so many plans in a row waits for the next reports.
+/// Whatever is not decided after this many plans in a row waits for the next reports.
 const PLANS_MAX: usize = 64;
 
 pub(super) struct SimulatedLeader {
@@ -27,17 +27,18 @@ impl SimulatedLeader {
         let observed =
             Observed { leader: 1, voters: [1].into(), leading_ms: 3_600_000, ..Observed::default() };
         let mut leader = Self { state: State::default(), observed, is_settled: false };
+
         for (number, name) in (1..).zip(spec.radiators.keys().cloned()) {
             let address = (std::net::Ipv4Addr::from(number), 7470).into();
             if number == 1 {
-                let found = Command::Found {
+                let found_home = Command::Found {
                     home: spec.home.clone(),
                     radiator: name,
                     address,
                     authority_pem: String::new(),
                     timing: Timing::default(),
                 };
-                leader.apply(at_ms, found)?;
+                leader.apply(at_ms, found_home)?;
             } else {
                 let token_hash = name.to_string();
                 leader.apply(
@@ -47,6 +48,7 @@ impl SimulatedLeader {
                 leader.apply(at_ms, Command::Join { token_hash, name, address, role: Role::Radiator })?;
             }
         }
+
         let declare = Command::Declare {
             revision_was: 0,
             text: String::new(),
@@ -63,19 +65,20 @@ impl SimulatedLeader {
     pub fn apply(&mut self, at_ms: UnixMs, command: Command) -> Result<(), SimulationError> {
         self.is_settled = false;
         match self.state.apply(&Proposal { at_ms, command }) {
-            // As in a real home, the next plan proposes it again.
-            Outcome::Refused(why) if why.is_stale() => Ok(()),
+            // As in a real home, the next plan proposes the command again.
+            Outcome::Refused(refusal) if refusal.is_stale() => Ok(()),
             Outcome::Refused(refusal) => Err(SimulationError::Refused(refusal)),
             _ => Ok(()),
         }
     }
 
-    /// Plans until nothing is left to do; returns whether it has planned at all.
+    /// Plans until nothing is left to do. Returns whether it has planned at all.
     pub fn decide(&mut self, now: Now) -> Result<bool, SimulationError> {
         let waits_for_a_time = self.state.members.values().any(|member| member.off.is_some());
         if self.is_settled && !waits_for_a_time && !may_move_for_heat(&self.state, &self.observed, now) {
             return Ok(false);
         }
+
         for _ in 0..PLANS_MAX {
             self.is_settled = true;
             for action in plan(&self.state, &self.observed, now).actions {
@@ -86,9 +89,10 @@ impl SimulatedLeader {
                     Action::TransferLeader(to) => self.observed.leader = to,
                 }
             }
-            for command in self.answers() {
+            for command in self.radiator_proposals() {
                 self.apply(now.unix_ms, command)?;
             }
+
             if self.is_settled {
                 break;
             }
@@ -98,11 +102,14 @@ impl SimulatedLeader {
     }
 
     /// What the radiators propose once they have followed the state.
-    fn answers(&self) -> Vec<Command> {
+    fn radiator_proposals(&self) -> Vec<Command> {
         let resynced =
             self.state.volumes.iter().filter_map(|(name, v)| replica_change(name, v, |_| true, |_| false));
         let stopped = self.state.services.iter().filter_map(|(name, service)| {
-            let node = service.active.filter(|_| service.phase != Phase::Run)?;
+            let node = service.active?;
+            if service.phase == Phase::Run {
+                return None;
+            }
             Some(Command::Stopped { service: name.clone(), epoch_was: service.epoch, node })
         });
         resynced.chain(stopped).collect()
@@ -124,6 +131,7 @@ impl SimulatedLeader {
             observed.reports.insert(node, report);
             observed.silent_ms.insert(node, 0);
         }
+
         let lease = |is_active| if is_active { LeaseState::MayBeHeld } else { LeaseState::Ended };
         observed.leases =
             state.services.iter().map(|(name, s)| (name.clone(), lease(s.active.is_some()))).collect();

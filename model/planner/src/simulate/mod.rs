@@ -20,7 +20,7 @@ pub use scenario::{Assumptions, Heating, Scenario};
 pub use totals::{HeatTotals, HomeTotals, RadiatorHour, RadiatorTotals, ServiceTotals};
 pub use weather::{WeatherYear, YEAR_HOURS, date_text, first_hour_of};
 
-/// The same scenario always gives the same totals.
+/// Simulates a scenario. The same scenario always gives the same totals.
 pub fn simulate(scenario: &Scenario<'_>, heating: Heating) -> Result<HomeTotals, SimulationError> {
     let mut run = run::SimulationRun::new(*scenario, heating)?;
     run.advance(scenario.hours().len())?;

@@ -10,6 +10,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
     let declared = state.spec().into_iter().flat_map(|spec| spec.services.keys());
     let actives = state.services.iter().filter(|(_, service)| service.active == Some(node));
     let replicas = state.volumes.iter().filter(|(_, volume)| volume.replicas.contains_key(&node));
+
     let instance = |service: &Service| Instance {
         epoch: service.epoch,
         running: true,
@@ -28,6 +29,7 @@ pub(crate) fn healthy_report(state: &State, node: NodeId) -> Report {
         torn: false,
         disk_full: false,
     };
+
     Report {
         node,
         memory_free_bytes: u64::MAX,
@@ -49,6 +51,7 @@ pub(crate) fn replica_change(
     volume.active.filter(|active| is_alive(*active))?;
     let epoch = volume.epoch;
     let set_was = volume.set_version;
+
     if let Some(&node) = volume.in_sync.iter().find(|n| !is_alive(**n)) {
         return Some(Command::DropFromSet {
             volume: name.clone(),
@@ -58,6 +61,7 @@ pub(crate) fn replica_change(
             passed_over_at: None,
         });
     }
+
     let is_behind = |n: NodeId| !volume.in_sync.contains(&n) && is_alive(n) && !is_broken(n);
     let (&node, &id) = volume.replicas.iter().find(|(n, _)| is_behind(**n))?;
     Some(Command::JoinSet { volume: name.clone(), epoch, set_was, node, id })

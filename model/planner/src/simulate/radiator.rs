@@ -12,7 +12,7 @@ use thermidor_model::telemetry::Report;
 use thermidor_model::{NodeId, RadiatorName, ServiceName, State};
 use thermidor_regulator::{Memory, Regulator, SurplusTurn, surplus_share};
 
-/// One step of the whole home.
+/// The conditions of one step, which all radiators of the home share.
 pub(super) struct SharedStep<'a> {
     pub now: Now,
     pub seconds: f64,
@@ -27,7 +27,7 @@ struct Workload {
     off: bool,
     override_c: Option<f64>,
     steady_w: f64,
-    /// The first of its fillers that never runs out of work. The others get none.
+    /// The first of the radiator's fillers that never runs out of work. The others get no power.
     filler: Option<FillerSpec>,
 }
 
@@ -77,21 +77,24 @@ impl SimulatedRadiator {
         }
     }
 
-    /// Runs what the state places on this member.
+    /// Takes on the workload that the state places on this member.
     pub fn follow(&mut self, state: &State, node: NodeId, service_w: f64) {
         let Some((home, member)) = state.spec().zip(state.members.get(&node)) else { return };
         let runs = |name: &ServiceName| state.is_active_on(name, node);
         let of_class = |class| home.services.iter().filter(move |(name, s)| s.heat == class && runs(name));
+
         let listed = &home.heating.filler;
         let elastic = of_class(HeatClass::Elastic).map(|(name, _)| FillerSpec::Service(name.clone()));
         let available =
             listed.iter().filter(|filler| !matches!(filler, FillerSpec::Service(name) if !runs(name)));
         let steady_w = self.spec.heating.idle_w + service_w * of_class(HeatClass::Steady).count() as f64;
+
         // No recipe has endless work: YaCy rests once its sites are crawled.
         let has_work = |filler: &FillerSpec| match filler {
             FillerSpec::Service(name) => home.services.get(name).is_some_and(|s| s.recipe.is_none()),
             _ => true,
         };
+
         self.workload = Workload {
             off: member.off.is_some(),
             override_c: state.overrides.targets_c.get(&member.name).copied(),
@@ -103,10 +106,11 @@ impl SimulatedRadiator {
         };
     }
 
-    /// `export_w` is what the house's meter shows.
+    /// Lets the regulator decide, and heats the room or tank for one step. `export_w` is what the house's meter shows.
     pub fn step(&mut self, step: &SharedStep<'_>, export_w: Option<f64>, house_is_full: bool) {
         let own_w = self.given_w.total() - self.given_w.services;
         self.surplus_w = surplus_share(self.surplus_w, export_w, own_w, step.seconds, self.turn);
+
         let Workload { off, override_c, steady_w, ref filler } = self.workload;
         let reachable_w = if filler.is_some() { self.spec.power_w } else { steady_w };
         self.decision = self.regulator.step(&Inputs {
@@ -135,28 +139,31 @@ impl SimulatedRadiator {
             prices: step.prices,
             surplus_w: self.surplus_w,
         });
+
+        // The filler takes the power that the steady load leaves.
         let filler_w = (self.decision.computer_w.min(reachable_w) - steady_w).max(0.0);
         let is_plain = *filler == Some(FillerSpec::Load);
-        let element = self.spec.heating.element.as_ref().filter(|_| self.decision.element_on);
+        let element = if self.decision.element_on { self.spec.heating.element.as_ref() } else { None };
         self.given_w = ByClass {
             services: steady_w,
             useful_work: if is_plain { 0.0 } else { filler_w },
             plain_load: if is_plain { filler_w } else { 0.0 },
             element: element.map_or(0.0, |element| element.power_w),
         };
+
         let is_heated = self.decision.demand_w.is_some_and(|watts| watts > 0.0);
         self.space.step(self.given_w.total(), is_heated, step.outdoor_c, step.sun_w_per_m2, step.seconds);
     }
 
-    pub fn draw(&mut self, litres: f64, counts: bool) {
+    pub fn draw(&mut self, litres: f64, is_counted: bool) {
         let too_cold_l = self.space.draw(litres, WARM_WATER_C);
-        if counts {
+        if is_counted {
             self.totals.heat.drawn_l += litres;
             self.totals.heat.too_cold_l += too_cold_l;
         }
     }
 
-    /// Puts its measurements into its report.
+    /// Puts the radiator's measurements into its report.
     pub fn report(&self, report: &mut Report, home: &HomeSpec, service_w: f64) {
         let Decision { demand_w, outlook_w, limit_w, activity, .. } = self.decision;
         report.demand_w = demand_w;
@@ -177,22 +184,27 @@ impl SimulatedRadiator {
         let totals = &mut self.totals;
         add_by_class(&mut totals.heat.kwh, &self.given_w, hours / 1000.0);
         add_by_class(&mut self.hour_w, &self.given_w, hours);
+
         let seconds = step.seconds;
         let given = self.given_w;
         let demand_w = self.decision.demand_w;
         let judged = EnergySample { seconds, given, demand_w, ..EnergySample::default() }.tallies().total();
         totals.heat.wanted_kwh += judged.wanted_kwh;
         totals.heat.wasted_kwh += judged.wasted_kwh;
+
         totals.lowest_c = totals.lowest_c.min(temperature_c);
         totals.highest_c = totals.highest_c.max(temperature_c);
         let comfort = self.spec.comfort.as_ref();
         let target_c = comfort.map(|comfort| comfort.target_at(step.now.minute_of_week()));
-        if let Some((comfort, target_c)) = comfort.zip(target_c).filter(|_| !totals.is_tank) {
+        if let Some((comfort, target_c)) = comfort.zip(target_c)
+            && !totals.is_tank
+        {
             let highest_c =
                 comfort.schedule.iter().map(|span| span.target_c).fold(comfort.target_c, f64::max);
             totals.heat.under_kh += (target_c - temperature_c).max(0.0) * hours;
             totals.heat.over_kh += (temperature_c - highest_c).max(0.0) * hours;
         }
+
         if ends_an_hour {
             totals.hours.push(RadiatorHour {
                 temperature_c,

@@ -16,7 +16,7 @@ pub(super) const DATA_CENTRE_FACTOR: f64 = 1.5;
 /// What a roof gives of its peak power for each W/m² of sun.
 const ROOF_SHARE_PER_SUN: f64 = 0.85 / 1000.0;
 
-/// What the rest of the house takes from the roof first, W.
+/// The power that the rest of the house takes from the roof first.
 const HOUSE_W: f64 = 300.0;
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -29,7 +29,7 @@ pub struct Assumptions {
     pub server_eur_per_month: f64,
     /// Peak power of solar panels.
     pub roof_kw: f64,
-    /// Unless home.yaml has fixed prices.
+    /// The price of power, unless home.yaml has fixed prices.
     pub price_eur_per_kwh: f64,
     pub co2_g_per_kwh: f64,
 }
@@ -50,7 +50,7 @@ impl Assumptions {
         }
     }
 
-    /// The roof's power that the rest of the house leaves, W; negative while the house buys.
+    /// The roof's power that the rest of the house leaves. It is negative while the house buys.
     pub(super) fn spare_w(&self, sun_w_per_m2: f64) -> f64 {
         self.roof_kw * 1000.0 * ROOF_SHARE_PER_SUN * sun_w_per_m2 - HOUSE_W
     }
@@ -60,9 +60,9 @@ impl Assumptions {
 pub struct Scenario<'a> {
     pub spec: &'a HomeSpec,
     pub weather: &'a WeatherYear,
-    /// Shared among the tanks by their size; `None`: each has the same draws every day.
+    /// The hot water, which the tanks share by their size. If `None`, each tank has the same draws every day.
     pub draws: Option<&'a Draws>,
-    /// 1 to 12; `None`: the year.
+    /// The month from 1 to 12, or `None` for the whole year.
     pub month: Option<u8>,
     pub assumptions: Assumptions,
 }
@@ -86,9 +86,10 @@ impl<'a> Scenario<'a> {
 
     /// The hours of the year that count.
     pub fn hours(&self) -> Range<usize> {
-        self.month
-            .map(usize::from)
-            .map_or(0..YEAR_HOURS, |month| first_hour_of(month)..first_hour_of(month + 1))
+        match self.month.map(usize::from) {
+            Some(month) => first_hour_of(month)..first_hour_of(month + 1),
+            None => 0..YEAR_HOURS,
+        }
     }
 
     /// Whether power costs less at some times than at others.
@@ -110,8 +111,11 @@ impl<'a> Scenario<'a> {
         let mut spec = HomeSpec { formerly: None, time_zone: None, address: None, ..self.spec.clone() };
         for service in spec.services.values_mut() {
             service.build = None;
-            service.app.iter_mut().flat_map(|app| app.parts.values_mut()).for_each(|part| part.build = None);
+            for part in service.app.iter_mut().flat_map(|app| app.parts.values_mut()) {
+                part.build = None;
+            }
         }
+
         if heating == Heating::ElectricHeaters {
             spec.services.clear();
             spec.volumes.clear();
@@ -119,7 +123,9 @@ impl<'a> Scenario<'a> {
             for radiator in spec.radiators.values_mut() {
                 let heating = &mut radiator.heating;
                 radiator.power_w += heating.element.take().map_or(0.0, |element| element.power_w);
-                (heating.idle_w, heating.limit_w, heating.quiet) = (0.0, None, Vec::new());
+                heating.idle_w = 0.0;
+                heating.limit_w = None;
+                heating.quiet = Vec::new();
             }
         }
         spec

@@ -7,20 +7,22 @@ use thermidor_regulator::simulation::{Room, Tank};
 const USUAL_ROOM: RoomSpec =
     RoomSpec { loss_w_per_k: 18.0, capacity_kj_per_k: 2400.0, sun_m2: 0.6, gains_w: 40.0, year_kwh: None };
 
-/// The loss of a tank of 200 l, W/K; that of others goes with their surface.
+/// The loss of a tank of 200 l. The loss of other tanks is in proportion to their surface.
 const USUAL_TANK_W_PER_K: f64 = 2.0;
+
 const AROUND_TANK_C: f64 = 15.0;
 const COLD_WATER_C: f64 = 10.0;
 
 /// The minutes of the day at which water is drawn, with the share of the tank.
 const DAILY_DRAWS: [(u16, f64); 5] = [(420, 0.125), (450, 0.125), (750, 0.05), (1140, 0.1), (1290, 0.1)];
 
-/// Above this people shade a room, and air it while it is cooler outdoors, °C; unless they heat it.
+/// Above this temperature people shade a room that they do not heat, and air it while it is cooler outdoors.
 const AIRED_ABOVE_C: f64 = 25.0;
-/// An aired room loses so many times its usual heat.
-const AIRED_LOSS: f64 = 4.0;
 
-/// The start without a target, °C.
+/// An aired room loses this many times its usual heat.
+const AIRED_LOSS_FACTOR: f64 = 4.0;
+
+/// The initial temperature of a room or tank without a target.
 const START_C: f64 = 15.0;
 
 /// What is known or assumed about a radiator's room or tank.
@@ -32,6 +34,7 @@ pub(super) fn room_of(spec: &RadiatorSpec) -> RoomSpec {
         gains_w: 0.0,
         year_kwh: None,
     };
+
     match (spec.heating.room, &spec.sensor, spec.heats) {
         (Some(room), ..) => room,
         (_, Some(SensorSpec::Simulated { loss_w_per_k, capacity_kj_per_k, .. }), _) => {
@@ -72,7 +75,7 @@ impl HeatedSpace {
         }
     }
 
-    /// What its sensor measures, °C.
+    /// The temperature that the radiator's sensor measures.
     pub fn temperature_c(&self) -> f64 {
         match self {
             Self::Air(room, _) => room.temperature_c,
@@ -85,7 +88,7 @@ impl HeatedSpace {
             Self::Air(room, spec) => {
                 let is_hot = !is_heated && room.temperature_c > AIRED_ABOVE_C;
                 let is_aired = is_hot && outdoor_c < room.temperature_c;
-                room.loss_w_per_k = spec.loss_w_per_k * if is_aired { AIRED_LOSS } else { 1.0 };
+                room.loss_w_per_k = spec.loss_w_per_k * if is_aired { AIRED_LOSS_FACTOR } else { 1.0 };
                 let sun_w = if is_hot { 0.0 } else { spec.sun_m2 * sun_w_per_m2 };
                 room.step(heat_w + spec.gains_w + sun_w, outdoor_c, seconds);
             }

@@ -37,12 +37,14 @@ fn the_power_that_is_paid_for_is_the_heat_that_the_rooms_lose_and_store() {
     let start_c: Vec<f64> = run.radiators.iter().map(|radiator| radiator.space.temperature_c()).collect();
     run.advance(72).unwrap();
     let totals = run.finish();
+
     for (radiator, start_c) in totals.radiators.values().zip(start_c) {
         let lost_kwh: f64 = radiator.hours.iter().map(|hour| 0.018 * hour.temperature_c).sum();
         let stored_kwh = (radiator.hours[71].temperature_c - start_c) * 2400.0 / 3600.0;
         let kwh = radiator.heat.kwh.total();
         assert!((kwh / (lost_kwh + stored_kwh) - 1.0).abs() < 0.002, "{kwh}: {lost_kwh} + {stored_kwh}");
     }
+
     let kwh = totals.heat.kwh;
     assert!((kwh.services - 0.72).abs() < 1e-6 && kwh.plain_load > 40.0, "{kwh:?}");
     assert!((totals.cost_eur - 0.2 * kwh.total()).abs() < 1e-6);
@@ -58,6 +60,7 @@ fn a_roof_pays_for_the_heat_and_a_rented_server_adds_its_rent() {
     let mut run = SimulationRun::new(scenario, Heating::ElectricHeaters).unwrap();
     run.advance(73).unwrap();
     let totals = run.finish();
+
     let kwh = totals.heat.kwh.element;
     assert!(kwh > 40.0 && (totals.own_kwh - kwh).abs() < 1e-6, "{kwh}");
     assert!((totals.cost_eur - (0.05 * kwh + 1.0)).abs() < 1e-6, "73 hours are a tenth of a month");
@@ -69,16 +72,20 @@ fn a_radiator_that_goes_off_gives_its_service_away_and_its_room_does_not_freeze(
     let spec = home("filler: [ load ]");
     let weather = weather(-2.0, 0.0);
     let mut run = SimulationRun::new(Scenario::new(&spec, &weather), Heating::AsDeclared).unwrap();
+
     let here = active(&run);
     let now_ms = run.now().unix_ms;
     let off = Off { until_ms: Some(now_ms + 96 * 3_600_000), power_off: false };
     run.leader.apply(now_ms, Command::Off { node: here as u64 + 1, off }).unwrap();
+
     run.advance(95).unwrap();
     assert_ne!(active(&run), here);
     assert!(run.radiators[here].space.temperature_c() < 9.0);
     assert_eq!(run.radiators[here].decision.activity, Activity::FrostProtection);
+
     run.advance(97).unwrap();
     assert!(run.radiators[here].space.temperature_c() > 16.5, "it is on again");
+
     let totals = run.finish();
     let radiator = totals.radiators.values().nth(here).unwrap();
     assert!(radiator.lowest_c > 6.5 && radiator.heat.under_kh > 500.0, "{}", radiator.lowest_c);
@@ -97,6 +104,7 @@ fn a_changed_target_moves_the_service_with_the_next_report() {
             let celsius = Some(if index == here { 8.0 } else { 24.0 });
             run.leader.apply(now_ms, Command::Target { radiator: name.clone(), celsius }).unwrap();
         }
+
         run.quarter().unwrap();
         run.quarter().unwrap();
         assert_ne!(active(&run), here, "{more}");
@@ -107,14 +115,17 @@ fn a_changed_target_moves_the_service_with_the_next_report() {
 fn the_plans_that_are_left_out_would_have_changed_nothing() {
     let spec = home("placement: { move_gain_w: 20 }");
     let weather = weather(16.5, 0.0);
-    let [sparing, every] = [false, true].map(|plans_always| {
+    let totals_of = |plans_always: bool| {
         let mut run = SimulationRun::new(Scenario::new(&spec, &weather), Heating::AsDeclared).unwrap();
         for _ in 0..3 * 96 {
             run.leader.is_settled &= !plans_always;
             run.quarter().unwrap();
         }
         run.finish()
-    });
+    };
+    let sparing = totals_of(false);
+    let every = totals_of(true);
+
     assert!(sparing.moves > 0);
     assert!(sparing == every, "{:?}, {:?}", sparing.services, every.services);
 }
@@ -129,12 +140,16 @@ fn yacy_is_credited_with_no_work_and_no_server_is_rented_for_it() {
              volumes: {{ index: {{ size: 10g }} }}\n{filler}"
         );
         let spec = parse(&text, "home.yaml", &Default::default(), &no_files).unwrap().0;
+
         let weather = weather(0.0, 0.0);
-        let [own, heaters] = [Heating::AsDeclared, Heating::ElectricHeaters].map(|heating| {
+        let totals_of = |heating| {
             let mut run = SimulationRun::new(Scenario::new(&spec, &weather), heating).unwrap();
             run.advance(24).unwrap();
             run.finish()
-        });
+        };
+        let own = totals_of(Heating::AsDeclared);
+        let heaters = totals_of(Heating::ElectricHeaters);
+
         assert_eq!((own.heat.kwh.useful_work, own.heat.kwh.plain_load > 0.0), (0.0, has_load));
         assert!((heaters.cost_eur - 0.2 * heaters.heat.kwh.total()).abs() < 1e-6);
     }

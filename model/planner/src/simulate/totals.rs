@@ -6,22 +6,22 @@ use std::collections::BTreeMap;
 use thermidor_model::heat::ByClass;
 use thermidor_model::{RadiatorName, ServiceName};
 
-/// Water below this is too cold, °C.
+/// Water below this temperature is too cold.
 pub(super) const WARM_WATER_C: f64 = 40.0;
 
 /// Sums of one radiator, or of all.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct HeatTotals {
     pub kwh: ByClass,
-    /// As [`thermidor_model::energy`] judges it.
+    /// The heat that was wanted, as [`thermidor_model::energy`] judges it.
     pub wanted_kwh: f64,
     pub wasted_kwh: f64,
-    /// Rooms below their target.
+    /// The kelvin-hours that rooms were below their target.
     pub under_kh: f64,
-    /// Rooms above the highest target of their day.
+    /// The kelvin-hours that rooms were above the highest target of their day.
     pub over_kh: f64,
     pub drawn_l: f64,
-    /// Drawn below 40 °C.
+    /// The water that was drawn below 40 °C.
     pub too_cold_l: f64,
 }
 
@@ -59,10 +59,10 @@ pub struct RadiatorTotals {
     pub capacity_kj_per_k: f64,
     pub lowest_c: f64,
     pub highest_c: f64,
-    /// Of a room.
+    /// The heat that the room needs. It is `None` for a tank, and with electric heaters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub need: Option<HeatNeed>,
-    /// For plots.
+    /// The values of each hour, for plots.
     #[serde(skip)]
     pub hours: Vec<RadiatorHour>,
 }
@@ -79,7 +79,7 @@ pub struct RadiatorHour {
 pub struct ServiceTotals {
     pub moves: u64,
     pub downtime_s: f64,
-    /// How long it ran on each radiator.
+    /// How long the service ran on each radiator.
     pub hours: BTreeMap<RadiatorName, f64>,
 }
 
@@ -90,17 +90,17 @@ pub struct HomeTotals {
     pub useful_share: f64,
     /// The part of all kWh that came from the roof.
     pub own_kwh: f64,
-    /// Power, and the rent of a server.
+    /// The cost of power, and of the rent of a server.
     pub cost_eur: f64,
     pub co2_kg: f64,
-    /// Of all services.
+    /// The moves of all services together.
     pub moves: u64,
     pub most_moves_in_a_day: u64,
-    /// Of the service with the most.
+    /// The downtime of the service that had the most.
     pub downtime_s: f64,
     pub radiators: BTreeMap<RadiatorName, RadiatorTotals>,
     pub services: BTreeMap<ServiceName, ServiceTotals>,
-    /// For each hour, for plots.
+    /// The outdoor temperature of each hour, for plots.
     #[serde(skip)]
     pub outdoor_c: Vec<f64>,
 }

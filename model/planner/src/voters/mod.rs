@@ -16,7 +16,7 @@ use thermidor_model::{NodeId, State};
 /// More voters would only make every commit wait for more disks.
 pub const VOTERS_MAX: usize = 5;
 
-/// A member that answered within this time is reachable, ms.
+/// A member that answered within this time is reachable.
 pub const REACHABLE_MS: u64 = 2_000;
 
 /// The members that should vote now. Of four members three vote: with a fourth vote the home could still lose only one,
@@ -32,15 +32,17 @@ pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<N
     let reachable = |n: &NodeId| is_reachable(observed, *n);
     let radiator = |n: &NodeId| state.is_radiator(*n);
     let able = able_members(state, observed, timing);
-    // The others may follow in a moment, and the home would then need one of them to start again.
+
+    // The others may shut down in a moment too, and the home would then need one of them to start again.
     if present.iter().any(|n| observed.shutdown_ms(*n).is_some() && !is_handing_over(state, observed, *n)) {
         return present.clone();
     }
+
     let steady = able.iter().copied().filter(|n| is_steady(observed, *n));
     let wanted: BTreeSet<NodeId> = match steady.clone().count() {
         5.. => steady.take(VOTERS_MAX).collect(),
         3.. => steady.take(3).collect(),
-        // The one that runs the services votes, so that losing the other costs nothing.
+        // The radiator that runs the services votes, so that losing the other costs nothing.
         _ => {
             let active = main_radiator(state);
             // A voter that leaves the home for good needs an heir, even one without the data.
@@ -53,6 +55,7 @@ pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<N
                 .collect()
         }
     };
+
     let majority_reachable = wanted.iter().filter(|n| reachable(n)).count() * 2 > wanted.len();
     if majority_reachable && wanted.iter().any(radiator) { wanted } else { present.clone() }
 }
@@ -60,9 +63,10 @@ pub fn voters(state: &State, observed: &Observed, timing: &Timing) -> BTreeSet<N
 /// The members that have a vote and may keep it, and then those that could get one.
 fn able_members(state: &State, observed: &Observed, timing: &Timing) -> Vec<NodeId> {
     let present = &observed.voters;
-    // Only its report tells a new leader that a radiator is not shutting down.
+    // A new leader knows only from a radiator's report that the radiator is not shutting down.
     let may_get_vote =
         |n: NodeId| stays(observed, n) && (!state.is_radiator(n) || observed.reports.contains_key(&n));
+
     let mut able: Vec<NodeId> = state.members.keys().copied().collect();
     able.retain(|n| !gives_up_vote(state, observed, *n) && !is_forgotten(observed, timing, *n));
     able.retain(|n| present.contains(n) || may_get_vote(*n));
@@ -78,7 +82,8 @@ fn is_steady(observed: &Observed, node: NodeId) -> bool {
     observed.voters.contains(&node) || !observed.on_probation.contains(&node)
 }
 
-/// A member that never answered this leader counts as silent for as long as it leads.
+/// Whether a member has been silent for too long. One that never answered this leader counts as silent for as long
+/// as the leader has led.
 fn is_forgotten(observed: &Observed, timing: &Timing, node: NodeId) -> bool {
     let silent_ms = observed.silent_ms.get(&node).copied().unwrap_or(observed.leading_ms);
     node != observed.leader && silent_ms > timing.forget_after_ms
@@ -114,17 +119,22 @@ pub fn warning(state: &State, observed: &Observed) -> Option<String> {
     if voters.len() - silent.len() > needed {
         return None;
     }
+
     Some(match (voters.len(), state.members.len(), silent.is_empty()) {
         (1, 1, _) => {
             "this home has one radiator, so there is no failover: add another with `thermidor invite`".into()
         }
         (1, _, _) => {
             let voter = voters.iter().next().map(|n| state.name_of(*n)).unwrap_or_default();
-            let remedy = match state.members.values().any(|member| member.role == Role::Witness) {
-                _ if state.tie_place().is_some() => "the tie-breaker is not armed",
-                _ if state.members.len() > 2 => "three members have to be on",
-                true => "add a second radiator (`thermidor invite`)",
-                false => "add a witness (`thermidor invite --witness`)",
+            let has_witness = state.members.values().any(|member| member.role == Role::Witness);
+            let remedy = if state.tie_place().is_some() {
+                "the tie-breaker is not armed"
+            } else if state.members.len() > 2 {
+                "three members have to be on"
+            } else if has_witness {
+                "add a second radiator (`thermidor invite`)"
+            } else {
+                "add a witness (`thermidor invite --witness`)"
             };
             format!("one more loss stops the home: {remedy}; only {voter} votes")
         }
@@ -140,9 +150,9 @@ mod simulation;
 /// would keep changing the voters. Times are the leader's `leading_ms`.
 #[derive(Debug, Clone, Default)]
 pub struct Probation {
-    /// When it first saw each member in the state. One that has just joined was never away.
+    /// When the leader first saw each member in the state. A member that has just joined was never away.
     known_ms: BTreeMap<NodeId, u64>,
-    /// When it last missed each member that is on probation.
+    /// When the leader last missed each member that is on probation.
     missed_ms: BTreeMap<NodeId, u64>,
 }
 
@@ -157,6 +167,7 @@ impl Probation {
                 self.missed_ms.insert(node, observed.leading_ms);
             }
         }
+
         self.missed_ms
             .retain(|_, missed_ms| observed.leading_ms < *missed_ms + state.timing.forget_after_ms / 5);
         self.missed_ms.keys().copied().collect()

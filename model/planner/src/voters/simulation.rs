@@ -21,11 +21,13 @@ use thermidor_model::tie_breaker::round_of;
 use thermidor_model::timing::Timing;
 use thermidor_model::{NodeId, State};
 
-const MS: u64 = 1_000_000;
+const NS_PER_MS: u64 = 1_000_000;
 const STEP_MS: u64 = 100;
-/// Long enough for a silent member to lose its vote, also under a new leader.
+
+/// The time between faults. It is long enough for a silent member to lose its vote, also under a new leader.
 const APART_MS: u64 = 8_000;
-/// Radiators, and whether there is a witness.
+
+/// The homes that are simulated: the number of radiators, and whether there is a witness.
 const HOMES: [(usize, bool); 7] =
     [(2, false), (2, true), (3, false), (3, true), (4, false), (4, true), (5, false)];
 
@@ -33,11 +35,12 @@ fn timing() -> Timing {
     Timing { forget_after_ms: 5_000, daemon_absent_max_ms: 6_000, ..Timing::default() }
 }
 
-fn right() -> LeaseScope {
+fn mail_scope() -> LeaseScope {
     LeaseScope::Service(mail())
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
+/// A rule that is switched off, to show that the simulation notices.
 enum Mutant {
     ShrinksWithoutOldMajority,
     KeepsThreeVoters,
@@ -55,7 +58,7 @@ enum Mutant {
 #[derive(Clone)]
 struct Entry {
     term: u64,
-    /// Two sets during a change.
+    /// The voters, of which there are two sets during a change.
     voters: Vec<BTreeSet<NodeId>>,
     state: State,
 }
@@ -85,20 +88,20 @@ impl Disk {
 struct Lead {
     since_ms: u64,
     ledger: GrantedLeases,
-    heard_ms: BTreeMap<NodeId, u64>,
+    answered_ms: BTreeMap<NodeId, u64>,
     probation: Probation,
 }
 
 struct Machine {
     disk: Disk,
-    /// `None` without power.
+    /// `None` while the machine has no power.
     guard: Option<Holder>,
     daemon_from_ms: u64,
     followed_ms: u64,
     /// Machines reach those on the same side.
     side: bool,
     lead: Option<Lead>,
-    /// Its disk hangs: a power cut loses the entries from this index on.
+    /// Set while the disk hangs: a power cut loses the entries from this index on.
     unflushed_from: Option<usize>,
     claimant: Claimant,
 }
@@ -120,6 +123,7 @@ impl World {
             join(&mut state, "witness", Role::Witness);
         }
         let log = vec![Rc::new(Entry { term: 0, voters: vec![[1].into()], state })];
+
         let machine = |&node| {
             let disk = Disk { term: 0, log: log.clone() };
             let guard = Some(Holder::new(node, timing(), 0));
@@ -135,6 +139,7 @@ impl World {
             };
             (node, machine)
         };
+
         let machines = log[0].state.members.keys().map(machine).collect();
         let mut world = Self { now_ms: 0, machines, committed: log, place: Place::default(), mutant };
         world.run(2_000).unwrap();
@@ -145,8 +150,8 @@ impl World {
         self.machines.get_mut(&node).unwrap()
     }
 
-    fn nodes(&self, is_it: impl Fn(&Machine) -> bool) -> BTreeSet<NodeId> {
-        self.machines.iter().filter(|(_, it)| is_it(it)).map(|(node, _)| *node).collect()
+    fn nodes(&self, predicate: impl Fn(&Machine) -> bool) -> BTreeSet<NodeId> {
+        self.machines.iter().filter(|(_, it)| predicate(it)).map(|(node, _)| *node).collect()
     }
 
     fn daemons_beside(&self, node: NodeId) -> BTreeSet<NodeId> {
@@ -156,8 +161,9 @@ impl World {
     }
 
     fn serving(&self) -> BTreeSet<NodeId> {
-        let holds =
-            |guard: &Holder| matches!(guard.status(&right(), self.now_ms * MS), LeaseStatus::Held { .. });
+        let holds = |guard: &Holder| {
+            matches!(guard.status(&mail_scope(), self.now_ms * NS_PER_MS), LeaseStatus::Held { .. })
+        };
         self.nodes(|it| it.guard.as_ref().is_some_and(holds))
     }
 
@@ -171,25 +177,29 @@ impl World {
         let machine = self.at(node);
         machine.disk.log.truncate(machine.unflushed_from.take().unwrap_or(usize::MAX));
         machine.claimant.restart(now_ms, mutant);
-        machine.guard = machine.guard.is_none().then(|| Holder::new(node, timing(), now_ms * MS));
-        (machine.lead, machine.followed_ms) = (None, now_ms);
+        machine.guard = machine.guard.is_none().then(|| Holder::new(node, timing(), now_ms * NS_PER_MS));
+        machine.lead = None;
+        machine.followed_ms = now_ms;
     }
 
     /// A planned restart, which takes longer than three leases.
     fn restart_daemon(&mut self, node: NodeId) -> Verdict {
         let extends = self.voters() == [node].into() && self.mutant != Some(Mutant::ExtendsNothing);
-        if let (true, Machine { disk, lead: Some(lead), .. }) = (extends, self.at(node)) {
+        if extends && let Machine { disk, lead: Some(lead), .. } = self.at(node) {
             let command = lead.ledger.begin_extension(&disk.last().state);
             disk.append(|entry| drop(done(&mut entry.state, command)));
             self.run(2 * STEP_MS)?;
         }
+
         let back_ms = self.now_ms + 3_000;
         let machine = self.at(node);
-        (machine.lead, machine.daemon_from_ms, machine.followed_ms) = (None, back_ms, back_ms);
+        machine.lead = None;
+        machine.daemon_from_ms = back_ms;
+        machine.followed_ms = back_ms;
         Ok(())
     }
 
-    fn stand(&mut self, node: NodeId, mut reached: BTreeSet<NodeId>) {
+    fn stand_for_election(&mut self, node: NodeId, mut reached: BTreeSet<NodeId>) {
         let now_ms = self.now_ms;
         let own = &self.machines[&node].disk;
         let length = |disk: &Disk| (disk.last().term, disk.log.len());
@@ -197,6 +207,7 @@ impl World {
             let other = &self.machines[other];
             other.followed_ms + timing().election_max_ms <= now_ms && length(&other.disk) <= length(own)
         });
+
         let votes = reached.iter().copied().chain(self.stand_in_of(node)).collect();
         // A voter whose removal is not committed may have the only log that can be elected.
         let is_voter = own.last().voters.iter().any(|it| it.contains(&node))
@@ -204,23 +215,27 @@ impl World {
         if !reached.contains(&node) || !own.has_quorum(&votes) || !is_voter {
             return;
         }
+
         let term = reached.iter().map(|it| self.machines[it].disk.term).max().unwrap() + 1;
         for other in reached {
             let other = self.at(other);
-            (other.disk.term, other.lead, other.followed_ms) = (term, None, now_ms);
+            other.disk.term = term;
+            other.lead = None;
+            other.followed_ms = now_ms;
         }
-        let ledger = GrantedLeases::begin(timing(), now_ms * MS, TermStart::Handed);
+
+        let ledger = GrantedLeases::begin(timing(), now_ms * NS_PER_MS, TermStart::Handed);
         let machine = self.at(node);
         machine.disk.append(|_| {});
         machine.lead = Some(Lead {
             since_ms: now_ms,
             ledger,
-            heard_ms: BTreeMap::new(),
+            answered_ms: BTreeMap::new(),
             probation: Probation::default(),
         });
     }
 
-    /// Replicates, commits, grants and plans. Returns whether it still leads.
+    /// Replicates, commits, grants and plans. Returns whether the node still leads.
     fn lead(
         &mut self,
         node: NodeId,
@@ -232,16 +247,20 @@ impl World {
         if reached.iter().any(|other| self.machines[other].disk.term > disk.term) {
             return Ok(false);
         }
+
         let has_quorum = disk.has_quorum(&self.confirming(node, reached));
         self.meet(&disk.last().state, reached);
         for &other in reached {
-            lead.heard_ms.insert(other, now_ms);
+            lead.answered_ms.insert(other, now_ms);
             if other != node {
                 self.at(other).unflushed_from = None;
             }
             let other = self.at(other);
-            (other.disk, other.lead, other.followed_ms) = (disk.clone(), None, now_ms);
+            other.disk = disk.clone();
+            other.lead = None;
+            other.followed_ms = now_ms;
         }
+
         let last = disk.last();
         if has_quorum {
             let kept = disk.log.get(self.committed.len() - 1);
@@ -251,6 +270,7 @@ impl World {
             self.committed = disk.log;
             self.grant(node, lead, &last.state);
         }
+
         if has_quorum || self.mutant == Some(Mutant::ShrinksWithoutOldMajority) {
             if !last.voters.iter().any(|it| it.contains(&node)) {
                 return Ok(false);
@@ -275,12 +295,13 @@ impl World {
     }
 
     fn grant(&mut self, node: NodeId, lead: &mut Lead, state: &State) {
-        let now_ns = self.now_ms * MS;
+        let now_ns = self.now_ms * NS_PER_MS;
         let side = self.machines[&node].side;
         let is_new = self.now_ms < lead.since_ms + 2_000;
         if !(is_new && self.mutant == Some(Mutant::IgnoresExtension)) {
             lead.ledger.observe(state, now_ns);
         }
+
         for guard in
             self.machines.values_mut().filter(|it| it.side == side).filter_map(|it| it.guard.as_mut())
         {
@@ -294,6 +315,7 @@ impl World {
         let now_ms = self.now_ms;
         let state = &last.state;
         let mutant = self.mutant;
+
         let radiators = reached.iter().copied().filter(|it| state.members[it].role == Role::Radiator);
         let report = |it: NodeId| Report {
             tie: self.machines[&it].claimant.report.clone(),
@@ -302,13 +324,14 @@ impl World {
         let mut observed = Observed {
             leader: node,
             reports: radiators.clone().map(|it| (it, report(it))).collect(),
-            silent_ms: lead.heard_ms.iter().map(|(it, at)| (*it, now_ms - at)).collect(),
+            silent_ms: lead.answered_ms.iter().map(|(it, at)| (*it, now_ms - at)).collect(),
             voters: last.voters[0].clone(),
             has_won_round: self.stand_in_of(node).is_some_and(|it| last.voters[0].contains(&it)),
             leading_ms: now_ms - lead.since_ms,
             ..Observed::default()
         };
         observed.on_probation = lead.probation.observe(state, &observed);
+
         let wanted = voters(state, &observed, &timing());
         let disk = &mut self.at(node).disk;
         assert_ne!(wanted.len(), 2);
@@ -327,11 +350,12 @@ impl World {
         } else if let Some(command) = tie_command(state, &observed, now_ms) {
             disk.append(|entry| drop(done(&mut entry.state, command)));
         }
-        if let Some(command) = lead.ledger.end_extension(now_ms * MS) {
+
+        if let Some(command) = lead.ledger.end_extension(now_ms * NS_PER_MS) {
             disk.append(|entry| drop(done(&mut entry.state, command)));
         }
         if let Some(to) = radiators.max()
-            && lead.ledger.stop_granting(right(), state.services["mail"].epoch, now_ms * MS)
+            && lead.ledger.stop_granting(mail_scope(), state.services["mail"].epoch, now_ms * NS_PER_MS)
         {
             self.activate(node, to);
         }
@@ -340,9 +364,11 @@ impl World {
     fn activate(&mut self, leader: NodeId, to: NodeId) {
         self.at(leader).disk.append(|entry| {
             let service = entry.state.services.get_mut("mail").unwrap();
-            (service.epoch, service.active) = (service.epoch + 1, Some(to));
+            service.epoch += 1;
+            service.active = Some(to);
             for volume in entry.state.volumes.values_mut() {
-                (volume.epoch, volume.active) = (volume.epoch + 1, Some(to));
+                volume.epoch += 1;
+                volume.active = Some(to);
             }
         });
     }
@@ -350,21 +376,23 @@ impl World {
     fn step(&mut self) -> Verdict {
         self.now_ms += STEP_MS;
         for node in self.nodes(|it| it.guard.is_some()) {
-            let now_ns = self.now_ms * MS;
+            let now_ns = self.now_ms * NS_PER_MS;
             let reached = self.daemons_beside(node);
             let guard = self.at(node).guard.as_mut().unwrap();
             let actions = guard.tick(now_ns, 0);
             obey(guard, actions);
+
             if !reached.contains(&node) {
                 continue;
             }
             guard.daemon_answered(now_ns);
             match self.at(node).lead.take() {
                 Some(mut lead) => self.at(node).lead = self.lead(node, &mut lead, &reached)?.then_some(lead),
-                None => self.stand(node, reached),
+                None => self.stand_for_election(node, reached),
             }
-            self.tend_round(node);
+            self.maintain_round(node);
         }
+
         if self.serving().len() > 1 { Err("two radiators have the lease") } else { Ok(()) }
     }
 
@@ -375,7 +403,7 @@ impl World {
     fn run_serving(&mut self, ms: u64, active: NodeId) -> Verdict {
         (0..ms / STEP_MS).try_for_each(|_| {
             self.step()?;
-            self.serving().contains(&active).then_some(()).ok_or("the service was interrupted")
+            if self.serving().contains(&active) { Ok(()) } else { Err("the service was interrupted") }
         })
     }
 
@@ -384,7 +412,7 @@ impl World {
         self.nodes(|it| it.guard.is_none()).into_iter().for_each(|node| self.toggle_power(node));
         self.run(APART_MS)?;
         let is_whole = self.serving().len() == 1 && self.voters().len() + 1 >= self.machines.len();
-        is_whole.then_some(()).ok_or("the home did not heal")
+        if is_whole { Ok(()) } else { Err("the home did not heal") }
     }
 }
 
@@ -396,7 +424,7 @@ fn obey(guard: &mut Holder, actions: Vec<HolderAction>) {
     }
 }
 
-/// One change at a time, far apart. Returns the numbers of voters that the home had.
+/// Simulates one change at a time, far apart. Returns the numbers of voters that the home had.
 fn calm_year(seed: u64, mutant: Option<Mutant>) -> Result<BTreeSet<usize>, &'static str> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut counts = BTreeSet::new();
@@ -416,14 +444,17 @@ fn calm_year(seed: u64, mutant: Option<Mutant>) -> Result<BTreeSet<usize>, &'sta
             world.run_serving(APART_MS, active)?;
         }
     }
-    world.heal().map(|()| counts)
+
+    world.heal()?;
+    Ok(counts)
 }
 
-/// Power cuts, partitions, flapping links and restarts at any time.
+/// Simulates power cuts, partitions, flapping links and restarts at any time.
 fn stormy_year(seed: u64, mutant: Option<Mutant>) -> Verdict {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut world = World::new(HOMES[seed as usize % HOMES.len()], mutant);
-    let april = world.at(1).disk.clone();
+    let old_disk = world.at(1).disk.clone();
+
     for _ in 0..60 {
         let node = rng.random_range(1..=world.machines.len() as NodeId);
         match rng.random_range(0..12) {
@@ -440,18 +471,19 @@ fn stormy_year(seed: u64, mutant: Option<Mutant>) -> Verdict {
                 world.heal()?;
                 // The only voter would refuse to lead, and ask for a person.
                 if world.at(node).lead.is_none() {
-                    world.at(node).disk = april.clone();
+                    world.at(node).disk = old_disk.clone();
                 }
             }
         }
         world.run([100, 200, 1_000, 5_100, 5_300][rng.random_range(0..5)])?;
     }
+
     world.heal()
 }
 
 #[test]
 fn a_service_runs_while_its_radiator_is_up_and_losses_are_far_apart() {
-    let year = |seed| calm_year(seed, None).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
+    let year = |seed| calm_year(seed, None).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     assert_eq!((0..35).flat_map(year).collect::<BTreeSet<_>>(), [1, 3, 5].into());
 }
 
@@ -468,6 +500,7 @@ fn the_years_detect_a_wrong_change_of_voters_and_a_missing_extension() {
             "{mutant:?}"
         );
     }
+
     let mutant = Some(Mutant::ShrinksWithoutOldMajority);
     assert!((0..70).any(|seed| stormy_year(seed, mutant) == Err("a committed entry is lost")));
 }
@@ -479,18 +512,20 @@ fn a_leader_waits_out_the_long_lease_of_a_radiator_that_it_cannot_reach() {
         world.toggle_power(3);
         world.run(APART_MS)?;
         world.restart_daemon(1)?;
-        // Its guard hangs with the long lease, which the other processes there still read.
+
+        // The radiator's guard hangs with the long lease, which the other processes there still read.
         let long = world.at(1).guard.clone().unwrap();
         for _ in 0..2 * APART_MS / STEP_MS {
             let mut hung = Holder::new(9, timing(), 0);
-            if let LeaseStatus::Held { epoch, until_ns } = long.status(&right(), 0) {
-                hung.resume(right(), epoch, until_ns);
+            if let LeaseStatus::Held { epoch, until_ns } = long.status(&mail_scope(), 0) {
+                hung.resume(mail_scope(), epoch, until_ns);
             }
             world.at(1).guard = Some(hung);
             world.step()?;
         }
         Ok(world.serving())
     };
+
     assert_eq!(cut_off(None), Ok([2].into()));
     assert_eq!(cut_off(Some(Mutant::IgnoresExtension)), Err("two radiators have the lease"));
 }
@@ -499,12 +534,14 @@ fn a_leader_waits_out_the_long_lease_of_a_radiator_that_it_cannot_reach() {
 #[test]
 fn a_disk_from_before_a_change_of_voters_revives_the_old_majority_while_the_only_voter_is_away() {
     let mut world = World::new((3, false), None);
-    let april = world.at(2).disk.clone();
+    let old_disk = world.at(2).disk.clone();
     world.toggle_power(3);
     world.run(APART_MS).unwrap();
+
     world.toggle_power(1);
     world.toggle_power(3);
     assert_eq!((world.run(APART_MS), world.serving().len()), (Ok(()), 0));
-    world.at(2).disk = april;
+
+    world.at(2).disk = old_disk;
     assert_eq!(world.run(APART_MS), Err("a committed entry is lost"));
 }

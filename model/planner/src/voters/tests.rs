@@ -23,7 +23,7 @@ fn home(radiators: usize, witness: bool) -> (State, Observed) {
     (state, observed)
 }
 
-fn ask(state: &State, observed: &Observed) -> Vec<NodeId> {
+fn wanted_voters(state: &State, observed: &Observed) -> Vec<NodeId> {
     voters(state, observed, &Timing::default()).into_iter().collect()
 }
 
@@ -32,7 +32,7 @@ fn no_home_has_two_voters() {
     for radiators in 1..=8 {
         for witness in [false, true] {
             let (state, observed) = home(radiators, witness);
-            let count = ask(&state, &observed).len();
+            let count = wanted_voters(&state, &observed).len();
             let members = radiators + usize::from(witness);
             let expected = [1, 1, 3, 3, 5, 5, 5, 5, 5][members - 1];
             assert_eq!(count, expected, "{radiators} radiators, witness: {witness}");
@@ -43,7 +43,8 @@ fn no_home_has_two_voters() {
 #[test]
 fn of_two_radiators_the_active_one_votes() {
     let (mut state, observed) = home(2, false);
-    assert_eq!(ask(&state, &observed), vec![1]);
+    assert_eq!(wanted_voters(&state, &observed), vec![1]);
+
     let service = thermidor_model::state::Service {
         epoch: 1,
         active: Some(2),
@@ -56,34 +57,39 @@ fn of_two_radiators_the_active_one_votes() {
         image_version: None,
     };
     state.services.insert(mail(), service);
-    assert_eq!(ask(&state, &observed), vec![2]);
+    assert_eq!(wanted_voters(&state, &observed), vec![2]);
+
     let mut silent = observed.clone();
     silent.silent_ms.insert(2, 3_000);
-    assert_eq!(ask(&state, &silent), vec![1], "who is not heard is not given the only vote");
-    let said = warning(&state, &observed).unwrap();
-    assert!(said.starts_with("one more loss stops the home: add a witness"), "{said}");
+    assert_eq!(wanted_voters(&state, &silent), vec![1], "who is not heard is not given the only vote");
+
+    let text = warning(&state, &observed).unwrap();
+    assert!(text.starts_with("one more loss stops the home: add a witness"), "{text}");
 }
 
 #[test]
 fn a_radiator_with_a_witness_votes_alone() {
     let (state, observed) = home(1, true);
-    assert_eq!(ask(&state, &observed), vec![1]);
+    assert_eq!(wanted_voters(&state, &observed), vec![1]);
 }
 
 #[test]
 fn long_silent_members_lose_their_vote() {
     let (state, mut observed) = home(4, false);
     observed.voters = [1, 2, 3].into();
-    assert_eq!(ask(&state, &observed), vec![1, 2, 3], "present voters stay");
+    assert_eq!(wanted_voters(&state, &observed), vec![1, 2, 3], "present voters stay");
     observed.silent_ms.insert(3, 500_000);
-    assert_eq!(ask(&state, &observed), vec![1, 2, 3], "not yet");
+    assert_eq!(wanted_voters(&state, &observed), vec![1, 2, 3], "not yet");
+
     observed.silent_ms.insert(3, 700_000);
-    assert_eq!(ask(&state, &observed), vec![1, 2, 4]);
+    assert_eq!(wanted_voters(&state, &observed), vec![1, 2, 4]);
+
     observed.voters = [1, 2, 4].into();
     observed.silent_ms.insert(4, 700_000);
-    assert_eq!(ask(&state, &observed), vec![1], "two are left");
+    assert_eq!(wanted_voters(&state, &observed), vec![1], "two are left");
+
     observed.silent_ms.insert(3, 0);
-    assert_eq!(ask(&state, &observed), vec![1, 2, 3], "who returned votes again");
+    assert_eq!(wanted_voters(&state, &observed), vec![1, 2, 3], "who returned votes again");
 }
 
 #[test]
@@ -96,7 +102,7 @@ fn a_member_that_was_away_for_long_votes_after_two_minutes_without_a_gap() {
         observed.leading_ms += passed_s * 1000;
         observed.silent_ms.insert(3, silent_ms);
         observed.on_probation = probation.observe(&state, &observed);
-        assert_eq!(ask(&state, &observed).len(), count, "after {passed_s} s");
+        assert_eq!(wanted_voters(&state, &observed).len(), count, "after {passed_s} s");
     }
 }
 
@@ -104,12 +110,13 @@ fn a_member_that_was_away_for_long_votes_after_two_minutes_without_a_gap() {
 fn voters_are_chosen_only_among_members_that_have_reported() {
     let (state, mut observed) = home(3, false);
     observed.reports.remove(&3);
-    assert_eq!(ask(&state, &observed), vec![1], "it may be shutting down");
+    assert_eq!(wanted_voters(&state, &observed), vec![1], "it may be shutting down");
     observed.silent_ms.remove(&3);
-    assert_eq!(ask(&state, &observed), vec![1]);
+    assert_eq!(wanted_voters(&state, &observed), vec![1]);
+
     observed.voters = [1, 2, 3].into();
     observed.silent_ms = [(2, 5_000), (3, 5_000)].into();
-    assert_eq!(ask(&state, &observed), vec![1, 2, 3], "as it is");
+    assert_eq!(wanted_voters(&state, &observed), vec![1, 2, 3], "as it is");
 }
 
 #[test]
@@ -117,9 +124,9 @@ fn a_radiator_that_is_powered_off_loses_its_vote() {
     let (mut state, mut observed) = home(3, true);
     observed.voters = [1, 2, 3].into();
     state.members.get_mut(&2).unwrap().off = Some(Off { until_ms: None, power_off: false });
-    assert_eq!(ask(&state, &observed), vec![1, 2, 3], "off alone keeps it");
+    assert_eq!(wanted_voters(&state, &observed), vec![1, 2, 3], "off alone keeps it");
     state.members.get_mut(&2).unwrap().off = Some(Off { until_ms: None, power_off: true });
-    assert_eq!(ask(&state, &observed), vec![1, 3, 4]);
+    assert_eq!(wanted_voters(&state, &observed), vec![1, 3, 4]);
 }
 
 #[test]
@@ -129,6 +136,7 @@ fn warnings_name_the_risk_for_the_quorum() {
     assert_eq!(warning(&state, &observed), None);
     observed.silent_ms.insert(2, 60_000);
     assert_eq!(warning(&state, &observed).unwrap(), "one more loss stops the home: bureau is unreachable");
+
     let (state, observed) = home(1, false);
     assert!(warning(&state, &observed).unwrap().starts_with("this home has one radiator"));
 }

@@ -30,11 +30,11 @@ pub fn tie_command(state: &State, observed: &Observed, nonce: u64) -> Option<Com
     (is_settled && have_probed).then_some(Command::OpenTieRound { preferred, other, nonce })
 }
 
-/// `None`: no tie-breaker is declared.
+/// Whether the tie-breaker is armed, or why not. Returns `None` if no tie-breaker is declared.
 pub fn tie_status(state: &State, observed: &Observed) -> Option<TieStatus> {
     state.spec()?.tie_breaker.as_ref()?;
-    if let Err(why) = able_pair(state, observed, &state.timing) {
-        return Some(TieStatus::Disarmed(why));
+    if let Err(reason) = able_pair(state, observed, &state.timing) {
+        return Some(TieStatus::Disarmed(reason));
     }
 
     let is_armed = usable_round(state, observed, &state.timing).is_some_and(|round| {
@@ -48,11 +48,13 @@ pub(crate) fn is_about_to_arm(state: &State, observed: &Observed) -> bool {
     matches!(tie_status(state, observed), Some(TieStatus::Disarmed(Unarmed::Arming | Unarmed::Upgrading)))
 }
 
-/// The voters that arm a round, keep it armed or disarm it. `None`: the usual rules decide.
+/// The voters that arm a round, keep it armed or disarm it. Returns `None` if the usual rules decide.
 pub(super) fn voters(state: &State, observed: &Observed, timing: &Timing) -> Option<BTreeSet<NodeId>> {
     if observed.has_stand_in() {
-        let heir = heir(state, observed, timing);
-        return Some(heir.map_or_else(|| observed.voters.clone(), |heir| BTreeSet::from([heir])));
+        return Some(match heir(state, observed, timing) {
+            Some(heir) => BTreeSet::from([heir]),
+            None => observed.voters.clone(),
+        });
     }
 
     let round = usable_round(state, observed, timing)?;
@@ -61,7 +63,7 @@ pub(super) fn voters(state: &State, observed: &Observed, timing: &Timing) -> Opt
     (has_one_voter && both_answer && are_both_ready(observed, round)).then(|| round.voters())
 }
 
-/// The radiator that gets the only vote when the stand-in leaves. `None`: the stand-in stays.
+/// The radiator that gets the only vote when the stand-in leaves. Returns `None` if the stand-in stays.
 fn heir(state: &State, observed: &Observed, timing: &Timing) -> Option<NodeId> {
     // Every majority contains the winner already.
     if observed.has_won_round && state.is_radiator(observed.leader) {
@@ -79,7 +81,8 @@ fn heir(state: &State, observed: &Observed, timing: &Timing) -> Option<NodeId> {
         return None;
     }
 
-    // Disarming needs both. If it began towards a radiator that has just died, no win would give the other a majority.
+    // Disarming needs both radiators. If it began towards one that has just died, no win would give the other a
+    // majority.
     let pair = observed.voters.iter().copied().filter(|voter| round_of(*voter).is_none());
     let is_one_leaving = pair.clone().any(|node| !state.is_radiator(node));
     if !is_one_leaving && !pair.clone().all(|node| answers_now(observed, timing, node)) {

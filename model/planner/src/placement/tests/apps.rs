@@ -38,14 +38,17 @@ fn a_held_app_has_a_radiator_and_keeps_it_until_its_holder_is_gone() {
     home.apply(Command::SetStopped { service: mail(), stopped: true });
     home.run(5_000);
     assert_eq!(home.active(), None);
+
     home.demand_w = [(SALON, 200.0), (BUREAU, 0.0), (CAVE, 0.0)].into();
     home.apply(Command::HoldApp { id: 7, hold: AppHold { app: mail(), holder: CAVE, parts: [].into() } });
     home.run(5_000);
     assert!(!home.state.may_start_part(&mail(), "hub"));
+
     home.demand_w = [(SALON, 0.0), (BUREAU, 250.0), (CAVE, 0.0)].into();
     home.now_ms += 3_600_000;
     home.run(5_000);
     assert_eq!(home.sentence(), "mail stays on salon: a command is using its volume");
+
     home.alive.remove(&CAVE);
     home.run(90_000);
     assert_eq!((home.state.is_held(&mail()), home.active()), (false, None));
@@ -74,6 +77,7 @@ fn an_app_follows_its_stick_and_is_replicated_to_the_radiators_without_it() {
     home.run(15_000);
     assert_eq!(home.active(), Some(BUREAU), "it may only be paused there");
     assert!(home.sentence().starts_with("mail is down"), "{}", home.sentence());
+
     plug_into(&mut home, Some(SALON));
     home.run(5_000);
     assert_eq!(home.active(), Some(SALON));
@@ -84,6 +88,7 @@ fn only_an_app_that_is_not_tied_to_its_radiator_moves_for_heat() {
     let on_host = PartSpec { network: PartNetwork::Host, ..PartSpec::default() };
     let mut privileged = PartSpec::default();
     privileged.options.privileged = true;
+
     for (part, tie) in [
         (privileged, Some("is privileged")),
         (with_device(STICK), Some("uses /dev/ttyUSB0")),

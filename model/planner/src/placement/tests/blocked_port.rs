@@ -26,6 +26,7 @@ fn neither_heat_nor_a_failover_chooses_a_radiator_whose_port_is_blocked() {
     home.run(1_000);
     assert_eq!(home.active(), Some(SALON));
     assert_eq!(home.words_for(BUREAU), "wants 250 W, port 25 is not open (exim4 uses it)");
+
     home.alive.remove(&SALON);
     home.observed.leader = BUREAU;
     home.run(3_000);
@@ -40,6 +41,7 @@ fn a_service_leaves_a_blocked_port_only_once_that_has_lasted() {
     home.run(PORT_BLOCKED_MAX_MS - 100);
     assert_eq!(epochs(&home), before);
     assert_eq!(home.commands(), vec![], "the ingress may be restarting");
+
     home.now_ms += 100;
     home.observe();
     let reason = "mail leaves salon for bureau: port 25 is not open on salon: exim4 uses it";
@@ -55,6 +57,7 @@ fn a_service_leaves_a_blocked_port_only_once_that_has_lasted() {
         )]
     );
     assert_eq!(home.sentence(), reason);
+
     home.run(3_000);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(BUREAU)));
     assert!(home.state.services[&mail()].moved_ms.is_empty(), "it was no move for heat");
@@ -67,13 +70,15 @@ fn with_the_port_blocked_everywhere_a_service_moves_only_if_it_must() {
     block(&mut home, &[SALON, BUREAU, CAVE]);
     home.demand_w.insert(BUREAU, 250.0);
     home.run(2 * PORT_BLOCKED_MAX_MS);
-    // Its daemon has restarted, and counts from the beginning.
+
+    // Bureau's daemon has restarted, and counts from the beginning.
     block(&mut home, &[BUREAU]);
     home.run(2 * PORT_BLOCKED_MAX_MS);
     assert_eq!(epochs(&home), before);
     let stays =
         "mail stays on salon: port 25 is not open on salon: exim4 uses it; no other radiator is better";
     assert_eq!(home.sentence(), stays);
+
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     home.run(3 * PORT_BLOCKED_MAX_MS);
     assert_eq!((home.active(), epochs(&home).0), (Some(BUREAU), before.0 + 1));
@@ -88,12 +93,15 @@ fn the_address_goes_to_an_open_port_if_the_service_cannot() {
     });
     home.run(5_000);
     assert_eq!(home.state.address.holder, Some(BUREAU));
+
     block(&mut home, &[BUREAU]);
     home.run(2 * PORT_BLOCKED_MAX_MS);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(SALON)));
+
     let settled = epochs(&home);
     home.run(2 * PORT_BLOCKED_MAX_MS);
     assert_eq!(epochs(&home), settled);
+
     home.blocked_since_ms.clear();
     home.run(3_000);
     assert_eq!(home.state.address.holder, Some(BUREAU));
@@ -105,6 +113,7 @@ fn a_move_to_a_blocked_port_waits_and_is_then_refused() {
     let obstacle = |home: &Home| move_obstacle(&home.state, &home.observed, home.now(), &mail(), BUREAU);
     block(&mut home, &[BUREAU]);
     assert!(matches!(obstacle(&home), Some(MoveObstacle::Passing { .. })));
+
     home.apply(Command::Wish { service: mail(), to: BUREAU });
     home.run(PORT_BLOCKED_MAX_MS + 1_000);
     assert_eq!((home.active(), home.state.services[&mail()].wish), (Some(SALON), None));
@@ -123,13 +132,14 @@ fn a_port_that_is_blocked_only_on_the_holder_moves_the_address_and_no_service() 
     home.demand_w = [(SALON, 100.0), (BUREAU, 5.0), (CAVE, 0.0)].into();
     home.run(15_000);
     assert_eq!(home.state.address.holder, Some(SALON));
+
     let services = home.state.services.clone();
     home.blocked_since_ms.insert((SALON, web), home.now_ms);
     home.run(3 * PORT_BLOCKED_MAX_MS);
     assert_eq!(home.state.address.holder, Some(BUREAU));
     assert_eq!(home.state.services, services);
 
-    // As under a new leader, to which the holder has not reported yet.
+    // A new leader has no report from the holder yet.
     home.observed.reports.remove(&BUREAU);
     let actions = plan(&home.state, &home.observed, home.now()).actions;
     assert!(
@@ -149,6 +159,7 @@ fn an_app_that_waits_for_its_data_stays_beside_the_project_that_has_its_port() {
     )]);
     spec.services.get_mut(&mail()).unwrap().app = Some(app.into());
     home.declare(spec);
+
     block(&mut home, &[SALON]);
     home.run(PORT_BLOCKED_MAX_MS + 3_000);
     assert_eq!(home.active(), Some(SALON));

@@ -19,8 +19,10 @@ fn a_stop_is_recorded_when_the_last_copy_is_broken_so_that_an_older_replica_can_
     home.broken.insert(SALON);
     home.observe();
     home.observed.leases.insert(mail(), LeaseState::Ended);
+
     home.observed.leading_ms = UNREACHABLE_MAX_MS - 1;
     assert_eq!(home.commands(), vec![], "a fresh leader has not heard for long how it is");
+
     home.observed.leading_ms = 60_000;
     let commands = home.commands();
     let [Command::Stop { next: None, reason, .. }] = &commands[..] else { panic!("{commands:?}") };
@@ -28,6 +30,7 @@ fn a_stop_is_recorded_when_the_last_copy_is_broken_so_that_an_older_replica_can_
         reason.sentence(&mail(), "salon", None),
         "mail is down: on salon volume maildir is unusable: image missing, and no other radiator can run it"
     );
+
     for _ in 0..2 {
         home.commands().into_iter().for_each(|command| apply(&mut home, command));
     }

@@ -20,6 +20,7 @@ fn a_gain_below_the_threshold_moves_nothing_and_is_explained() {
         home.sentence(),
         "mail stays on salon: bureau wants 40 W more, but a move needs 60 W (`move_gain_w`)"
     );
+
     home.demand_w.insert(BUREAU, 20.0);
     home.observe();
     assert_eq!(home.sentence(), "mail stays on salon: salon wants 80 W, and no other radiator is better");
@@ -32,18 +33,22 @@ fn a_service_stopped_by_a_person_stays_down_until_it_is_started() {
         let command = Command::SetStopped { service: mail(), stopped };
         assert_eq!(home.state.apply(&Proposal { at_ms: home.now_ms, command }), Outcome::Done);
     };
+
     set(&mut home, true);
     home.observe();
     let reason = "mail is stopping on salon: it was stopped by command".to_string();
     let stop = Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::Commanded };
     assert_eq!((home.commands(), home.sentence()), (vec![stop.clone()], reason));
+
     home.state.apply(&Proposal { at_ms: home.now_ms, command: stop });
     assert_eq!(home.commands(), vec![], "salon reports the end");
+
     let stopped = Command::Stopped { service: mail(), epoch_was: 1, node: SALON };
     home.state.apply(&Proposal { at_ms: home.now_ms, command: stopped });
     home.observe();
     assert_eq!(home.commands(), vec![]);
     assert!(home.sentence().contains("`thermidor service start mail` starts it"));
+
     set(&mut home, false);
     assert!(matches!(home.commands()[..], [Command::Activate { .. }]));
 }
@@ -59,6 +64,7 @@ fn a_service_moves_for_heat_after_its_minimum_stay() {
         vec![home.stop(BUREAU, StopReason::Gain(Gain::MoreWanted { radiator: "bureau".into(), watts: 120 }))]
     );
     assert_eq!(home.sentence(), reason);
+
     home.state.services.get_mut(&mail()).unwrap().since_ms = home.now_ms - 60_000;
     assert_eq!(home.commands(), vec![]);
     assert_eq!(
@@ -76,6 +82,7 @@ fn heat_does_not_interrupt_a_restore() {
     home.state.restores.insert(mail(), restore);
     assert_eq!(home.commands(), vec![]);
     assert_eq!(home.sentence(), "mail stays on salon: its data is being restored");
+
     home.state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Swapped;
     assert!(matches!(home.commands()[..], [Command::Stop { next: Some(BUREAU), .. }]));
 }
@@ -112,6 +119,7 @@ fn moves_for_heat_are_limited_per_day() {
         home.sentence(),
         "mail stays on salon: bureau wants 200 W more, but heat has moved it 6 times in 24 hours (`moves_per_day`)"
     );
+
     home.state.services.get_mut(&mail()).unwrap().moved_ms = vec![home.now_ms - 25 * 3_600_000; 6];
     assert_eq!(home.commands().len(), 1);
 }
@@ -138,14 +146,17 @@ fn an_unknown_heat_demand_moves_nothing() {
     home.observe();
     assert_eq!(home.commands(), vec![]);
     assert_eq!(home.sentence(), "mail stays on salon: nothing calls for a move");
+
     home.state.declared.as_mut().unwrap().spec.heating.filler.push(thermidor_model::spec::FillerSpec::Load);
     assert_eq!(
         home.sentence(),
         "mail stays on salon: no sensor says whether salon wants heat, so heat does not move it"
     );
+
     home.demand_w = [(SALON, -100.0)].into();
     home.observe();
     assert_eq!(home.commands(), vec![]);
+
     home.demand_w = [(SALON, f64::NAN), (BUREAU, f64::INFINITY)].into();
     home.observe();
     assert_eq!(home.commands(), vec![], "nonsense is not known either");
@@ -166,6 +177,7 @@ fn heat_from_other_services_reduces_the_demand() {
     let mut home = Home::running_in(SALON);
     home.demand_w = [(SALON, 80.0), (BUREAU, 200.0)].into();
     home.observe();
+
     let mut other = home.state.services[&mail()].clone();
     other.active = Some(BUREAU);
     home.state.services.insert(service("notes"), other);
@@ -173,6 +185,7 @@ fn heat_from_other_services_reduces_the_demand() {
     spec.spec.services.insert(service("notes"), service_spec(None));
     home.state.declared = Some(spec);
     home.observed.reports.get_mut(&BUREAU).unwrap().service_w.insert(service("notes"), 90.0);
+
     assert_eq!(
         home.sentence(),
         "mail stays on salon: bureau wants 30 W more, but a move needs 60 W (`move_gain_w`)"
@@ -188,8 +201,10 @@ fn the_epoch_is_never_raised_before_the_lease_has_ended() {
     home.observed.reports.remove(&SALON);
     home.observed.leases.insert(mail(), LeaseState::MayBeHeld);
     assert_eq!(home.commands(), vec![]);
+
     home.observed.leases.clear();
     assert_eq!(home.commands(), vec![], "an unknown lease may be held");
+
     home.observed.leases.insert(mail(), LeaseState::Ended);
     let reason = "mail fails over to bureau: salon is unreachable";
     assert_eq!(
@@ -218,6 +233,7 @@ fn a_failover_ignores_heat_and_needs_an_in_sync_replica() {
         )]
     );
     assert_eq!(home.sentence(), reason);
+
     home.alive = [BUREAU].into();
     home.observed.reports.remove(&CAVE);
     home.observed.reports.remove(&SALON);
@@ -239,12 +255,14 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
     home.state.volumes.get_mut(&volume).unwrap().in_sync = [SALON].into();
     home.observed.silent_ms.insert(SALON, UNREACHABLE_MAX_MS - 1);
     home.observed.leading_ms = 60_000;
+
     let stop = |home: &Home| stop_for_promotion(&home.state, &home.observed, &volume, BUREAU);
     assert_eq!(stop(&home), None, "it may come back at any moment");
     home.observed.silent_ms.insert(SALON, UNREACHABLE_MAX_MS);
     home.observed.leading_ms = 5_000;
     assert_eq!(stop(&home), None, "a fresh leader has not heard for long who is there");
     home.observed.leading_ms = 60_000;
+
     let promote = |home: &Home| {
         let v = &home.state.volumes[&volume];
         let epoch = v.epoch;
@@ -256,9 +274,11 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
         assert_eq!(home.state.check(), Vec::<String>::new());
         outcome
     };
+
     let early = promote(&home);
     assert!(matches!(apply(&mut home, early), Outcome::Refused(_)), "the home still names it");
     assert_eq!(stop_for_promotion(&home.state, &home.observed, &volume, SALON), None, "it is not older");
+
     home.apply(stop(&home).unwrap());
     for command in home.commands() {
         home.apply(command);
@@ -267,6 +287,7 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
     assert_eq!(home.state.services[&mail()].moving, None, "other services may move");
     assert_eq!(home.commands(), vec![], "nobody else has the data");
     assert!(home.sentence().contains("alone has the latest data of maildir"), "{}", home.sentence());
+
     let promoted = promote(&home);
     assert!(matches!(apply(&mut home, promoted), Outcome::Set(_)));
     assert!(
@@ -285,13 +306,16 @@ fn an_active_that_only_lost_its_lease_starts_again() {
         home.commands(),
         vec![home.activate(SALON, ActivationReason::Again, StartReason::Interrupted)]
     );
+
     let service = home.state.services.get_mut(&mail()).unwrap();
     service.since_ms = home.now_ms - 1_000;
     assert_eq!(home.commands(), vec![], "it is given the time to ask for its lease");
     assert_eq!(home.sentence(), "mail is starting on salon");
+
     home.state.services.get_mut(&mail()).unwrap().since_ms = home.now_ms - 5_000;
     let elsewhere = StartReason::Lost(Fault::Unfit { radiator: "salon".into() });
     assert_eq!(home.commands(), vec![home.activate(BUREAU, ActivationReason::Unfit, elsewhere)]);
+
     home.images =
         [(BUREAU, Readiness::Preparing("building".into())), (CAVE, Readiness::Failed("no".into()))].into();
     home.observe();
@@ -311,8 +335,10 @@ fn when_the_whole_home_starts_the_radiator_that_is_ready_first_does_not_take_eve
     home.observed.leases.insert(mail(), LeaseState::Ended);
     home.observed.leading_ms = 500;
     assert_eq!(home.sentence(), "mail is starting on salon");
+
     home.observed.reports.get_mut(&SALON).unwrap().engine_away_ms = 100;
     assert!(home.sentence().starts_with("mail fails over"), "nobody waits for an engine that is away");
+
     home.observed.reports.remove(&SALON);
     assert_eq!(home.sentence(), "mail is starting on salon");
     home.observed.leading_ms = FIRST_START_WAIT_MS;
@@ -353,6 +379,7 @@ fn a_crashing_service_moves_or_is_reported() {
         ]
     );
     assert_eq!(home.sentence(), reason);
+
     home.images = [(BUREAU, Readiness::Preparing("image is being built".into()))].into();
     home.state.volumes.get_mut(&maildir()).unwrap().in_sync.remove(&CAVE);
     home.observe();
@@ -371,10 +398,12 @@ fn a_requested_move_is_carried_out_postponed_or_given_up() {
     let reason = "mail moves from salon to cave, as requested";
     assert_eq!(home.commands(), vec![home.stop(CAVE, StopReason::Requested)]);
     assert_eq!(home.sentence(), reason);
+
     home.images.insert(CAVE, Readiness::Preparing("image is being built".into()));
     home.observe();
     assert_eq!(home.commands(), vec![]);
     assert_eq!(home.sentence(), "mail will move to cave as requested, but has to wait: image is being built");
+
     home.images.insert(CAVE, Readiness::Failed("no such image".into()));
     home.observe();
     let why = "mail can't move to cave: no such image";
@@ -382,6 +411,7 @@ fn a_requested_move_is_carried_out_postponed_or_given_up() {
     let forget = Command::ForgetWish { service: mail(), to: CAVE, why: Some(hindrance.clone()) };
     assert_eq!(home.commands(), vec![forget.clone()]);
     assert_eq!(home.sentence(), why);
+
     // The person who asked for the move finds exactly one event about it.
     for _ in 0..2 {
         home.apply(forget.clone());
@@ -401,9 +431,11 @@ fn a_service_whose_requested_move_failed_after_the_stop_starts_on_the_best_radia
     home.release_address();
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     home.observe();
+
     let reason = "mail starts on cave, as requested";
     assert_eq!(home.commands(), vec![home.activate(CAVE, ActivationReason::Planned, StartReason::Requested)]);
     assert_eq!(home.sentence(), reason);
+
     home.observed.silent_ms.insert(CAVE, 1_500);
     let why = Some(Hindrance::NoReport);
     let forget = Command::ForgetWish { service: mail(), to: CAVE, why };
@@ -422,6 +454,7 @@ fn a_service_leaves_a_radiator_that_is_switched_off_if_another_can_run_it() {
         vec![home.stop(BUREAU, StopReason::Forced(Compulsion::Unwelcome(Unwelcome::Off)))]
     );
     assert_eq!(home.sentence(), reason);
+
     home.state.volumes.get_mut(&maildir()).unwrap().in_sync = [SALON].into();
     assert_eq!(home.commands(), vec![]);
     assert_eq!(
@@ -439,6 +472,7 @@ fn a_stopping_service_may_finish_while_its_radiator_is_reachable() {
     home.observed.leases.insert(mail(), LeaseState::Ended);
     assert_eq!(home.commands(), vec![]);
     assert_eq!(home.sentence(), "mail is stopping on salon");
+
     home.observed.leader = BUREAU;
     home.observed.silent_ms.insert(SALON, 960);
     let reason = "mail fails over to bureau: salon is unreachable";
@@ -451,6 +485,7 @@ fn a_stopping_service_may_finish_while_its_radiator_is_reachable() {
         )]
     );
     assert_eq!(home.sentence(), reason);
+
     home.observed.leases.insert(mail(), LeaseState::MayBeHeld);
     assert_eq!(home.sentence(), "mail is stopping on salon, then it moves to bureau");
 }
@@ -463,11 +498,13 @@ fn the_first_start_waits_for_all_reports_with_a_limit() {
     home.observe();
     home.observed.leading_ms = 2_900;
     assert_eq!(home.commands(), vec![]);
+
     home.observed.leading_ms = 3_000;
     assert_eq!(home.commands(), vec![], "home.yaml is new");
     home.now_ms += 3_000;
     home.observe();
     assert!(matches!(home.commands()[..], [Command::AddReplica { node: BUREAU, .. }]));
+
     home.observed.leading_ms = 100;
     home.alive = [SALON, BUREAU, CAVE].into();
     home.observe();
@@ -487,6 +524,7 @@ fn the_first_start_waits_for_reports_from_after_the_declaration() {
             .find_map(|c| if let Command::AddReplica { node, .. } = c { Some(node) } else { None })
     };
     assert_eq!(first(&home), None);
+
     home.demand_w = [(SALON, 10.0), (BUREAU, 90.0), (CAVE, 200.0)].into();
     home.observe();
     assert_eq!(first(&home), Some(CAVE), "the coldest of all");
@@ -505,11 +543,13 @@ fn a_service_that_cannot_run_anywhere_explains_every_radiator() {
     .into();
     home.state.volumes.get_mut(&maildir()).unwrap().in_sync.remove(&CAVE);
     home.observe();
+
     assert_eq!(home.commands(), vec![]);
     assert_eq!(
         home.sentence(),
         "mail is down: bureau: image is being built; cave: not in sync for maildir; salon: no such image"
     );
+
     let remedy = |home: &mut Home| {
         home.observe();
         home.remedy().unwrap()
@@ -517,10 +557,12 @@ fn a_service_that_cannot_run_anywhere_explains_every_radiator() {
     assert_eq!(remedy(&mut home), "It starts automatically as soon as a radiator can run it");
     home.images.insert(BUREAU, Readiness::Failed("no such image".into()));
     assert!(remedy(&mut home).contains("correct it and run `thermidor apply home.yaml`"));
+
     for node in [SALON, BUREAU] {
         home.state.members.get_mut(&node).unwrap().off = Some(Off { until_ms: None, power_off: true });
     }
     assert_eq!(remedy(&mut home), "Run `thermidor on bureau`", "cave has no data");
+
     home.images.clear();
     home.state.members.get_mut(&BUREAU).unwrap().off = None;
     home.observe();
@@ -536,9 +578,10 @@ fn an_unreachable_radiator_with_the_only_data_is_named() {
     home.observed.silent_ms.insert(SALON, 9_000);
     home.observed.reports.remove(&SALON);
     home.observed.leases.insert(mail(), LeaseState::Ended);
+
     assert_eq!(home.commands(), vec![]);
-    let said = home.sentence();
-    assert!(said.contains("salon alone has the latest data of maildir"), "{said}");
+    let sentence = home.sentence();
+    assert!(sentence.contains("salon alone has the latest data of maildir"), "{sentence}");
     assert!(home.remedy().unwrap().starts_with("Bring salon back"));
 }
 
@@ -552,6 +595,7 @@ fn memory_and_placement_rules_are_respected() {
     home.state.declared = Some(declared);
     assert_eq!(home.words_for(CAVE), "1024 MiB of memory are free, but mail may take 2048 MiB");
     assert_eq!(home.words_for(BUREAU), "excluded by `place: never` in home.yaml");
+
     let mut declared = home.state.declared.clone().unwrap();
     declared.spec.radiators.remove(&radiator("cave"));
     declared.spec.services.get_mut(&mail()).unwrap().place.only = [radiator("salon")].into();
@@ -570,6 +614,7 @@ fn a_removed_service_ends_although_its_radiator_is_gone() {
     home.observe();
     assert_eq!(home.state.services[&mail()].phase, Phase::Stop { next: None });
     assert_eq!(home.commands(), vec![]);
+
     home.observed.leader = BUREAU;
     home.observed.silent_ms.insert(SALON, 2_000);
     home.observed.leases.insert(mail(), LeaseState::Ended);
@@ -593,16 +638,19 @@ fn a_superseded_home_stops_its_services_and_releases_the_address() {
     let from = thermidor_model::name::HomeName::new("alpes").unwrap();
     home.apply(Command::StandDown { generation: 2, since_ms: 0, from });
     assert_eq!(home.sentence(), "mail is stopping on salon: a newer copy of this home exists");
+
     home.run(20_000);
     assert_eq!((home.active(), home.state.address.holder), (None, None));
     let volumes = home.state.volumes.clone();
-    // Whatever the heat demand, and whichever radiators come and go.
+
+    // Nothing starts, whatever the heat demand, and whichever radiators come and go.
     home.demand_w = [(BUREAU, 240.0)].into();
     home.alive.remove(&CAVE);
     home.run(60_000);
     assert_eq!((home.commands(), home.active()), (vec![], None));
     assert_eq!(home.sentence(), "mail is stopped: a newer copy of this home exists");
     assert_eq!(home.state.volumes, volumes);
+
     home.alive.insert(CAVE);
     home.apply(Command::Overrule { generation: 2 });
     home.run(20_000);

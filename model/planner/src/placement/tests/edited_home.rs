@@ -12,10 +12,10 @@ use thermidor_model::{Command, NodeId, Outcome, Proposal, ServiceName, VolumeNam
 const GRENIER: NodeId = 4;
 
 /// Time limit for a home to reach the declared state, in ticks of 100 ms.
-const SETTLES_IN: usize = 600;
+const SETTLE_TIMEOUT_TICKS: usize = 600;
 
 /// A container, with the volumes for which it was created.
-struct Made {
+struct CreatedContainer {
     container: Container,
     volumes: BTreeSet<VolumeName>,
 }
@@ -23,7 +23,7 @@ struct Made {
 /// A home, with the containers and devices of its radiators.
 struct Edited {
     home: Home,
-    containers: BTreeMap<(NodeId, ServiceName), Made>,
+    containers: BTreeMap<(NodeId, ServiceName), CreatedContainer>,
     devices: BTreeMap<(NodeId, VolumeName), Device>,
 }
 
@@ -46,6 +46,7 @@ fn spec(wanted: Wanted<'_>, radiators: usize, replicas: u32) -> HomeSpec {
         };
         spec.radiators.insert(radiator("grenier"), heats);
     }
+
     spec.services.clear();
     spec.volumes.clear();
     for (name, volumes) in wanted {
@@ -78,9 +79,9 @@ impl Edited {
     fn actual(&self, node: NodeId) -> Actual {
         let state = &self.home.state;
         let here = self.containers.iter().filter(|((at, _), _)| *at == node);
-        let container = |((_, name), made): (&(NodeId, ServiceName), &Made)| {
-            let current = self.declared(name).is_some_and(|volumes| volumes == made.volumes);
-            (name.clone(), Container { current, ..made.container })
+        let container = |((_, name), created): (&(NodeId, ServiceName), &CreatedContainer)| {
+            let current = self.declared(name).is_some_and(|volumes| volumes == created.volumes);
+            (name.clone(), Container { current, ..created.container })
         };
         let replicas = state.volumes.iter().filter(|(_, v)| v.replicas.contains_key(&node));
         let device = |name: &VolumeName| {
@@ -88,6 +89,7 @@ impl Edited {
             known.copied().unwrap_or(Device::Detached(0))
         };
         let active = state.services.iter().filter(|(_, s)| s.active == Some(node));
+
         Actual {
             containers: here.map(container).collect(),
             engine_answers: true,
@@ -107,7 +109,7 @@ impl Edited {
                 Step::Prepare => {
                     let container = Container { running: false, epoch: 0, current: true };
                     let volumes = self.declared(&name).unwrap();
-                    self.containers.insert(here, Made { container, volumes });
+                    self.containers.insert(here, CreatedContainer { container, volumes });
                 }
                 Step::Attach { volumes, .. } => {
                     for (volume, epoch) in volumes {
@@ -115,20 +117,23 @@ impl Edited {
                     }
                 }
                 Step::Start { epoch } => {
-                    let made = self.containers.get_mut(&here).unwrap();
-                    for volume in &made.volumes {
+                    let created = self.containers.get_mut(&here).unwrap();
+                    for volume in &created.volumes {
                         let device = self.devices.get(&(node, volume.clone()));
-                        let is = matches!(device, Some(Device::Attached(_)));
-                        assert!(is, "{name} is started while {volume} is not mounted: {device:?}");
+                        let is_attached = matches!(device, Some(Device::Attached(_)));
+                        assert!(is_attached, "{name} is started while {volume} is not mounted: {device:?}");
                     }
-                    made.container.running = true;
-                    made.container.epoch = epoch;
+                    created.container.running = true;
+                    created.container.epoch = epoch;
                 }
                 Step::Stop { .. } => self.containers.get_mut(&here).unwrap().container.running = false,
                 Step::Detach { volumes, force: false } => {
                     for volume in volumes {
-                        let uses = |made: &Made| made.container.running && made.volumes.contains(&volume);
-                        let used = self.containers.iter().any(|((at, _), made)| *at == node && uses(made));
+                        let uses = |created: &CreatedContainer| {
+                            created.container.running && created.volumes.contains(&volume)
+                        };
+                        let used =
+                            self.containers.iter().any(|((at, _), created)| *at == node && uses(created));
                         assert!(!used, "{volume} is detached under a container");
                         let Some(Device::Attached(epoch)) =
                             self.devices.get(&(node, volume.clone())).copied()
@@ -141,12 +146,15 @@ impl Edited {
                 Step::TellStopped { epoch } => {
                     self.home.apply(Command::Stopped { service: name, epoch_was: epoch, node });
                 }
-                hard => panic!("{name} in {node}: {hard:?}; {}", self.why()),
+                unexpected => panic!("{name} in {node}: {unexpected:?}; {}", self.explanations()),
             }
         }
+
         let services = &self.home.state.services;
-        let stays = |name: &ServiceName, made: &Made| made.container.running || services.contains_key(name);
-        self.containers.retain(|(_, name), made| stays(name, made));
+        let stays = |name: &ServiceName, created: &CreatedContainer| {
+            created.container.running || services.contains_key(name)
+        };
+        self.containers.retain(|(_, name), created| stays(name, created));
     }
 
     fn tick(&mut self) {
@@ -157,7 +165,7 @@ impl Edited {
         self.home.replicate();
     }
 
-    fn why(&self) -> String {
+    fn explanations(&self) -> String {
         let reasons = self.home.plan().reasons;
         reasons.values().map(|reason| reason.sentence.as_str()).collect::<Vec<_>>().join("; ")
     }
@@ -166,10 +174,17 @@ impl Edited {
     fn is_served(&self, name: &ServiceName, volumes: &BTreeSet<VolumeName>) -> bool {
         let state = &self.home.state;
         let Some(present) = state.services.get(name) else { return false };
-        let Some(active) = present.active.filter(|_| present.phase == Phase::Run) else { return false };
-        let made = self.containers.get(&(active, name.clone()));
-        let runs = made.is_some_and(|made| {
-            made.container.running && made.container.epoch == present.epoch && made.volumes == *volumes
+        let Some(active) = present.active else { return false };
+        if present.phase != Phase::Run {
+            return false;
+        }
+
+        // The container must be of the present epoch, and have exactly these volumes.
+        let created = self.containers.get(&(active, name.clone()));
+        let runs = created.is_some_and(|created| {
+            created.container.running
+                && created.container.epoch == present.epoch
+                && created.volumes == *volumes
         });
         let attached: BTreeSet<VolumeName> = state.attached_volumes(name).map(|(v, _)| v.clone()).collect();
         runs && attached == *volumes
@@ -183,20 +198,20 @@ impl Edited {
         served.all(|served| served) && unused.map(|(_, volume)| volume.active).all(|active| active.is_none())
     }
 
-    /// Declares the services, waits until they run so, and returns the number of ticks.
-    fn becomes(&mut self, spec: HomeSpec) -> usize {
+    /// Declares the services, waits until they run as declared, and returns the number of ticks.
+    fn declare_and_settle(&mut self, spec: HomeSpec) -> usize {
         self.home.declare(spec);
-        self.settles()
+        self.settle()
     }
 
-    fn settles(&mut self) -> usize {
-        for ticks in 0..SETTLES_IN {
+    fn settle(&mut self) -> usize {
+        for ticks in 0..SETTLE_TIMEOUT_TICKS {
             if self.is_settled() {
                 return ticks;
             }
             self.tick();
         }
-        panic!("after a minute: {}", self.why());
+        panic!("after a minute: {}", self.explanations());
     }
 }
 
@@ -205,12 +220,13 @@ fn a_service_that_gets_another_volume_restarts_at_once_in_a_home_of_four() {
     for active in [SALON, BUREAU, CAVE, GRENIER] {
         let mut edited = Edited::of(4);
         edited.home.demand_w.insert(active, 60.0);
-        edited.becomes(spec(&[("mail", &["maildir"])], 4, 2));
+        edited.declare_and_settle(spec(&[("mail", &["maildir"])], 4, 2));
         assert_eq!(edited.home.active(), Some(active));
+
         // Another room is colder now. That moves nothing so soon after a start, and the new volume goes where the
         // service runs.
         edited.home.demand_w.insert(if active == CAVE { SALON } else { CAVE }, 90.0);
-        let ticks = edited.becomes(spec(&[("mail", &["maildir", "films"])], 4, 2));
+        let ticks = edited.declare_and_settle(spec(&[("mail", &["maildir", "films"])], 4, 2));
         assert!(ticks < 20, "{ticks}");
         let present = &edited.home.state.services[&mail()];
         assert_eq!((present.active, present.epoch), (Some(active), 2), "stopped once, and not moved");
@@ -221,34 +237,51 @@ fn a_service_that_gets_another_volume_restarts_at_once_in_a_home_of_four() {
 #[test]
 fn a_service_that_gets_another_volume_and_another_image_runs_until_that_image_is_there() {
     let mut edited = Edited::of(3);
-    edited.becomes(spec(&[("mail", &["maildir"])], 3, 3));
+    edited.declare_and_settle(spec(&[("mail", &["maildir"])], 3, 3));
     let active = edited.home.active().unwrap();
+
     edited.home.awaited_images.insert(mail());
     edited.home.declare(spec(&[("mail", &["maildir", "films"])], 3, 3));
     (0..100).for_each(|_| edited.tick());
-    assert!(edited.is_served(&mail(), &[volume("maildir")].into()), "{}", edited.why());
-    assert!(edited.why().ends_with("until its new image is there"), "{}", edited.why());
+    assert!(edited.is_served(&mail(), &[volume("maildir")].into()), "{}", edited.explanations());
+    assert!(edited.explanations().ends_with("until its new image is there"), "{}", edited.explanations());
     assert_eq!(reconcile(&edited.home.state, active, &edited.actual(active))[&mail()], Step::Prepare);
+
     edited.home.awaited_images.clear();
-    edited.settles();
+    edited.settle();
 }
 
 #[test]
 fn a_volume_can_pass_between_services_and_is_free_once_unused() {
     let mut edited = Edited::of(3);
-    edited.becomes(spec(&[("mail", &["maildir", "films"]), ("notes", &["notes"])], 3, 3));
+    edited.declare_and_settle(spec(&[("mail", &["maildir", "films"]), ("notes", &["notes"])], 3, 3));
+
     // Volumes go to a running service, to a new one, around a circle, and to a renamed service.
-    edited.becomes(spec(&[("mail", &["maildir"]), ("notes", &["notes", "films"])], 3, 3));
-    edited.becomes(spec(&[("mail", &["maildir"]), ("notes", &["notes"]), ("cinema", &["films"])], 3, 3));
-    edited.becomes(spec(&[("mail", &["notes"]), ("notes", &["films"]), ("cinema", &["maildir"])], 3, 3));
-    edited.becomes(spec(&[("post", &["notes"]), ("notes", &["films"]), ("cinema", &["maildir"])], 3, 3));
+    edited.declare_and_settle(spec(&[("mail", &["maildir"]), ("notes", &["notes", "films"])], 3, 3));
+    edited.declare_and_settle(spec(
+        &[("mail", &["maildir"]), ("notes", &["notes"]), ("cinema", &["films"])],
+        3,
+        3,
+    ));
+    edited.declare_and_settle(spec(
+        &[("mail", &["notes"]), ("notes", &["films"]), ("cinema", &["maildir"])],
+        3,
+        3,
+    ));
+    edited.declare_and_settle(spec(
+        &[("post", &["notes"]), ("notes", &["films"]), ("cinema", &["maildir"])],
+        3,
+        3,
+    ));
     assert_eq!(edited.home.state.volumes.values().map(|v| v.in_sync.len()).min(), Some(3));
+
     // A running service loses a volume.
-    edited.becomes(spec(&[("post", &["notes"]), ("notes", &[]), ("cinema", &["maildir"])], 3, 3));
+    edited.declare_and_settle(spec(&[("post", &["notes"]), ("notes", &[]), ("cinema", &["maildir"])], 3, 3));
     edited.home.apply(Command::RemoveVolume { volume: volume("films") });
+
     // All services are commented out, then put back.
-    edited.becomes(spec(&[], 3, 3));
-    edited.becomes(spec(&[("post", &["notes"]), ("cinema", &["maildir"])], 3, 3));
+    edited.declare_and_settle(spec(&[], 3, 3));
+    edited.declare_and_settle(spec(&[("post", &["notes"]), ("cinema", &["maildir"])], 3, 3));
 }
 
 #[test]
@@ -261,6 +294,7 @@ fn the_home_reaches_the_last_of_many_quick_edits_of_home_yaml() {
             drawn = drawn.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
             (drawn >> 33) % below
         };
+
         let mut edited = Edited::of(3);
         for _ in 0..6 {
             let mut given: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -274,6 +308,7 @@ fn the_home_reaches_the_last_of_many_quick_edits_of_home_yaml() {
                     volumes.push(volume);
                 }
             }
+
             let wanted: Vec<(&str, &[&str])> = given.iter().map(|(name, v)| (*name, v.as_slice())).collect();
             let command = testing::declare(&edited.home.state, spec(&wanted, 3, 3));
             let outcome = edited.home.state.apply(&Proposal { at_ms: edited.home.now_ms, command });
@@ -284,23 +319,25 @@ fn the_home_reaches_the_last_of_many_quick_edits_of_home_yaml() {
                 edited.tick();
             }
         }
-        edited.settles();
+        edited.settle();
     }
 }
 
 #[test]
 fn a_service_separated_from_its_volume_by_an_earlier_version_gets_it_back() {
     let mut edited = Edited::of(3);
-    edited.becomes(spec(&[("post", &["maildir"])], 3, 3));
+    edited.declare_and_settle(spec(&[("post", &["maildir"])], 3, 3));
     // The state after a rename: the volume still belongs to the old name, and the new service waits for a volume that
     // is not mounted.
     let parted = edited.home.state.volumes.get_mut(&maildir()).unwrap();
-    (parted.service, parted.active) = (mail(), None);
+    parted.service = mail();
+    parted.active = None;
     edited.containers.clear();
     for device in edited.devices.values_mut() {
         if let Device::Attached(epoch) = *device {
             *device = Device::Detached(epoch);
         }
     }
-    edited.settles();
+
+    edited.settle();
 }

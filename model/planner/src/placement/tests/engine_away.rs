@@ -10,6 +10,7 @@ fn a_service_leaves_a_radiator_whose_engine_has_stopped_unless_its_container_sti
     home.images.insert(SALON, Readiness::Failed("the container engine does not answer".into()));
     home.observe();
     assert_eq!(home.commands(), vec![], "it serves");
+
     home.ended.insert(SALON);
     home.observe();
     let reason =
@@ -20,15 +21,18 @@ fn a_service_leaves_a_radiator_whose_engine_has_stopped_unless_its_container_sti
         vec![home.stop(BUREAU, StopReason::Forced(Compulsion::NotStarting { error }))]
     );
     assert_eq!(home.sentence(), reason);
+
     for node in [BUREAU, CAVE] {
         home.images.insert(node, Readiness::Failed("the image can't be built".into()));
     }
     home.observe();
     assert_eq!(home.commands(), vec![], "it would be no better elsewhere");
+
     home.images.insert(BUREAU, Readiness::Ready);
     home.observe();
     home.observed.reports.get_mut(&SALON).unwrap().instances.clear();
     assert_eq!(home.commands(), vec![], "nobody knows whether it runs");
+
     home.images.insert(SALON, Readiness::Preparing("the container engine does not answer".into()));
     home.images.insert(BUREAU, Readiness::Ready);
     home.observe();
@@ -42,13 +46,16 @@ fn a_service_whose_container_still_runs_leaves_once_the_engine_has_been_away_for
     home.engine_away_ms.insert(SALON, ENGINE_AWAY_MAX_MS - 1);
     home.observe();
     assert_eq!(home.commands(), vec![], "an upgrade restarts it");
+
     home.engine_away_ms.insert(SALON, ENGINE_AWAY_MAX_MS);
     home.observe();
     let reason = "mail leaves salon for bureau: the container engine on salon has not answered for 60 s";
     assert_eq!(home.commands(), vec![home.stop(BUREAU, StopReason::Forced(Compulsion::EngineAway))]);
     assert_eq!(home.sentence(), reason);
+
     home.observed.reports.get_mut(&SALON).unwrap().instances.clear();
     assert_eq!(home.commands(), vec![], "nobody knows whether it runs");
+
     for node in [BUREAU, CAVE] {
         home.images.insert(node, Readiness::Failed("the container engine does not answer".into()));
     }

@@ -98,7 +98,7 @@ pub struct Home {
     pub demand_w: BTreeMap<NodeId, f64>,
     pub heat: BTreeMap<NodeId, HeatReport>,
     pub images: BTreeMap<NodeId, Readiness>,
-    /// The same for one service.
+    /// The readiness of one service's image, which overrides `images`.
     pub images_of: BTreeMap<(ServiceName, NodeId), Readiness>,
     /// Services whose new image no radiator has.
     pub awaited_images: BTreeSet<ServiceName>,
@@ -161,7 +161,7 @@ impl Home {
         }
     }
 
-    /// The same with a changed [`home_spec`] declared.
+    /// Three radiators, with [`home_spec`] declared after `change` has edited it.
     pub fn declared(change: impl FnOnce(&mut HomeSpec)) -> Self {
         let mut home = Self::of_three();
         let mut spec = home_spec();
@@ -267,41 +267,45 @@ impl Home {
     }
 
     fn report(&self, node: NodeId) -> Report {
-        let mut healthy = healthy_report(&self.state, node);
+        let mut report = healthy_report(&self.state, node);
+
         if let Some(ready) = self.images.get(&node) {
-            healthy.images.values_mut().for_each(|image| image.clone_from(ready));
+            report.images.values_mut().for_each(|image| image.clone_from(ready));
         }
         for ((service, _), ready) in self.images_of.iter().filter(|((_, at), _)| *at == node) {
-            healthy.images.insert(service.clone(), ready.clone());
+            report.images.insert(service.clone(), ready.clone());
         }
         for service in &self.awaited_images {
-            healthy.images.insert(service.clone(), Readiness::Preparing("it is being built".into()));
-            healthy.awaited_images.insert(service.clone());
+            report.images.insert(service.clone(), Readiness::Preparing("it is being built".into()));
+            report.awaited_images.insert(service.clone());
         }
+
         for ((_, service), tie) in self.layer_ties.iter().filter(|((at, _), _)| *at == node) {
-            healthy.layer_ties.insert(service.clone(), tie.clone());
+            report.layer_ties.insert(service.clone(), tie.clone());
         }
+
         let ended_count = self.deadly.get(&node).copied().unwrap_or(0);
-        for instance in healthy.instances.values_mut() {
+        for instance in report.instances.values_mut() {
             instance.running = ended_count == 0 && !self.ended.contains(&node);
             instance.healthy = Some(ended_count == 0);
             instance.ended_count = ended_count;
             instance.ended_by_itself = ended_count > 0;
             instance.detail = "exit code 1".into();
         }
-        for (name, replica) in &mut healthy.replicas {
+        for (name, replica) in &mut report.replicas {
             replica.used_bytes = self.used_bytes.get(name).copied().unwrap_or(0);
             if self.broken.contains(&node) {
                 replica.state = ReplicaState::Failed("image missing".into());
             }
         }
-        let taken: u64 = healthy.replicas.values().map(|replica| replica.used_bytes).sum();
+
+        let taken: u64 = report.replicas.values().map(|replica| replica.used_bytes).sum();
         Report {
             heat: self.heat.get(&node).cloned(),
             host_folders: self
                 .host_folders
                 .get(&node)
-                .map(|looks| (mail(), looks.clone()))
+                .map(|summaries| (mail(), summaries.clone()))
                 .into_iter()
                 .collect(),
             demand_w: self.demand_w.get(&node).copied(),
@@ -321,7 +325,7 @@ impl Home {
                     (name.clone(), BlockedPort { port: 25, why: "exim4 uses it".into(), blocked_ms })
                 })
                 .collect(),
-            ..healthy
+            ..report
         }
     }
 
@@ -337,28 +341,31 @@ impl Home {
                 self.observed.reports.remove(&node);
             }
         }
+
         let lease_ms = self.state.timing.lease_ms + self.state.timing.margin_ms;
-        let of = |granted: u64, now: u64| {
+        let lease_state = |granted: u64, now: u64| {
             if now - granted < lease_ms { LeaseState::MayBeHeld } else { LeaseState::Ended }
         };
-        let asks = |node: NodeId| self.alive.contains(&node) && !self.missing_guards.contains_key(&node);
+        let requests_lease =
+            |node: NodeId| self.alive.contains(&node) && !self.missing_guards.contains_key(&node);
         for (name, service) in &self.state.services {
-            if service.active.is_some_and(asks) {
+            if service.active.is_some_and(requests_lease) {
                 self.granted_ms.insert(name.clone(), self.now_ms);
             } else if service.active.is_none() {
                 self.granted_ms.remove(name);
             }
             let granted = self.granted_ms.get(name).copied().unwrap_or(0);
-            self.observed.leases.insert(name.clone(), of(granted, self.now_ms));
+            self.observed.leases.insert(name.clone(), lease_state(granted, self.now_ms));
         }
-        if self.state.address.holder.is_some_and(asks) {
+
+        if self.state.address.holder.is_some_and(requests_lease) {
             self.granted_address_ms = self.now_ms;
         }
-        self.observed.address_lease = of(self.granted_address_ms, self.now_ms);
+        self.observed.address_lease = lease_state(self.granted_address_ms, self.now_ms);
         self.observed.known.observe(&self.state, self.now_ms);
     }
 
-    /// A tenth of a second: the leader plans, the radiators follow.
+    /// Advances by a tenth of a second: the leader plans, and the radiators follow.
     pub fn tick(&mut self) {
         self.decide();
         self.obey();
@@ -370,6 +377,7 @@ impl Home {
         self.observed.leading_ms += TICK_MS;
         self.observed.silent_ms.values_mut().for_each(|ms| *ms += TICK_MS);
         self.observe();
+
         for action in self.plan().actions {
             match action {
                 Action::Propose(command) => drop(self.apply(command)),
@@ -384,7 +392,9 @@ impl Home {
             let Some(active) = service.active.filter(|a| self.alive.contains(a)) else { continue };
             let stops = matches!(service.phase, Phase::Stop { .. });
             if let Some(missing) = self.missing_guards.get_mut(&active) {
-                missing.ended.extend(stops.then_some((name, service.epoch)));
+                if stops {
+                    missing.ended.insert(name, service.epoch);
+                }
             } else if stops {
                 self.apply(Command::Stopped { service: name, epoch_was: service.epoch, node: active });
             } else if let Some(count) = self.deadly.get_mut(&active) {

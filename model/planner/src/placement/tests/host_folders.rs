@@ -16,10 +16,11 @@ fn mounting(path: &str, read_only: bool) -> AppSpec {
     AppSpec { parts: [("web".to_owned(), part)].into(), ..AppSpec::default() }
 }
 
-/// An app's volume has the app's name.
+/// Turns mail into an app. An app's volume has the app's name.
 fn make_app(spec: &mut HomeSpec, app: AppSpec) {
     let mail = spec.services.get_mut(&mail()).unwrap();
-    (mail.app, mail.volumes[0].volume) = (Some(Box::new(app)), "mail".parse().unwrap());
+    mail.app = Some(Box::new(app));
+    mail.volumes[0].volume = "mail".parse().unwrap();
     spec.volumes = [("mail".parse().unwrap(), testing::volume_spec(1 << 30, 3))].into();
 }
 
@@ -28,17 +29,18 @@ fn declared(app: AppSpec) -> Home {
 }
 
 /// Each of these radiators reports what it finds, and is ready as its daemon would be.
-fn run(home: &mut Home, looks: &[(NodeId, FolderLook)]) {
+fn run(home: &mut Home, summaries: &[(NodeId, FolderLook)]) {
     for node in [SALON, BUREAU, CAVE] {
         home.images.insert(node, Readiness::Preparing("not checked yet".into()));
     }
+
     for _ in 0..80 {
-        for (node, look) in looks {
-            home.host_folders.insert(*node, [(USB.to_owned(), Some(look.clone()))].into());
+        for (node, summary) in summaries {
+            home.host_folders.insert(*node, [(USB.to_owned(), Some(summary.clone()))].into());
             let Some(least) = home.state.least_in_host_folders(&mail(), *node).remove(USB).flatten() else {
                 continue;
             };
-            let lack = look.lack(&least, USB).map(|lack| Readiness::Failed(Failure::lack(&[lack])));
+            let lack = summary.lack(&least, USB).map(|lack| Readiness::Failed(Failure::lack(&[lack])));
             home.images.insert(*node, lack.unwrap_or(Readiness::Ready));
         }
         home.tick();
@@ -56,6 +58,7 @@ fn the_first_start_waits_for_the_radiator_with_the_disk_however_cold_the_others_
     let disk = FolderLook::new(USB, false);
     let mut home = declared(mounting(USB, false));
     home.demand_w.insert(BUREAU, 250.0);
+
     run(&mut home, &[(SALON, bare.clone()), (BUREAU, strays.clone())]);
     assert_eq!((home.active(), known(&home)), (None, None));
 
@@ -105,6 +108,7 @@ fn an_app_does_not_move_for_heat_away_from_a_folder_that_it_writes_unless_that_i
         home.demand_w.extend([(SALON, 100.0), (BUREAU, 0.0), (CAVE, 0.0)]);
         run(&mut home, &everywhere);
         assert_eq!(home.active(), Some(SALON));
+
         home.demand_w.extend([(SALON, 0.0), (BUREAU, 250.0)]);
         home.run(5_000);
         assert_eq!(home.active(), Some(if is_tied { SALON } else { BUREAU }));

@@ -20,13 +20,13 @@ fn tied(tie: LayerTie) -> Home {
 
 #[test]
 fn heat_moves_a_service_only_once_it_is_known_to_leave_nothing_behind() {
-    for (tie, words) in [
+    for (tie, text) in [
         (data(), "keeps data in /app/db, which is in no volume"),
         (LayerTie::SlowStart, "takes more than a minute to start in a new container"),
         (LayerTie::Unchecked, "has not been checked for data outside its volumes yet"),
     ] {
         let mut home = tied(tie);
-        assert_eq!(home.sentence(), format!("mail stays on salon: it {words}, so heat does not move it"));
+        assert_eq!(home.sentence(), format!("mail stays on salon: it {text}, so heat does not move it"));
 
         home.layer_ties.clear();
         home.run(5_000);

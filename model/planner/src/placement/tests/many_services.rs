@@ -10,7 +10,7 @@ fn volume(name: String) -> VolumeName {
     VolumeName::new(name).unwrap()
 }
 
-/// Beside mail, twenty services with two volumes each, mounted out of order and one of them twice.
+/// A home with mail and twenty services, whose two volumes each are mounted out of order, one of them twice.
 fn many_services() -> Home {
     Home::declared(|spec| {
         for number in 0..20 {
@@ -42,6 +42,7 @@ fn only_other_services_that_are_active_on_a_radiator_heat_it_and_keep_it_awake()
     let mut home = many_services();
     home.demand_w = [(SALON, -5.0), (BUREAU, -5.0), (CAVE, -5.0)].into();
     home.observe();
+
     let watts: Vec<(ServiceName, f64)> =
         home.state.services.keys().cloned().zip((1..=21_u8).map(f64::from)).collect();
     for (name, present) in &mut home.state.services {
@@ -51,6 +52,7 @@ fn only_other_services_that_are_active_on_a_radiator_heat_it_and_keep_it_awake()
     for report in home.observed.reports.values_mut() {
         report.service_w = watts.iter().cloned().collect();
     }
+
     let view = View::new(&home.state, &home.observed, home.now(), home.state.spec().unwrap());
     for (name, spec) in &view.spec.services {
         for node in [SALON, BUREAU] {

@@ -18,10 +18,11 @@ struct Fact {
 
 /// Whether `a` is better than `b`, written out from DESIGN.md without [`Rank`].
 fn better(a: &Fact, b: &Fact, here: u64, summer: bool) -> bool {
-    let left = |f: &Fact| f.off || f.avoided;
-    if left(a) != left(b) {
-        return left(b);
+    let must_leave = |f: &Fact| f.off || f.avoided;
+    if must_leave(a) != must_leave(b) {
+        return must_leave(b);
     }
+
     let covered = |f: &Fact| f.demand_w.unwrap_or(0.0).clamp(0.0, 250.0).round();
     if covered(a) != covered(b) {
         return covered(a) > covered(b);
@@ -30,14 +31,16 @@ fn better(a: &Fact, b: &Fact, here: u64, summer: bool) -> bool {
     if wanted(a) != wanted(b) {
         return wanted(a) > wanted(b);
     }
+
     if summer && a.water != b.water {
         return a.water;
     }
-    let hurt = |f: &Fact| if f.water { 0.0 } else { (-f.demand_w.unwrap_or(0.0)).max(0.0).round() };
+    let excess_w = |f: &Fact| if f.water { 0.0 } else { (-f.demand_w.unwrap_or(0.0)).max(0.0).round() };
     let step = |w: f64| if summer { (w / 10.0).floor() } else { w };
-    if step(hurt(a)) != step(hurt(b)) {
-        return step(hurt(a)) < step(hurt(b));
+    if step(excess_w(a)) != step(excess_w(b)) {
+        return step(excess_w(a)) < step(excess_w(b));
     }
+
     if (a.node == here) != (b.node == here) {
         return a.node == here;
     }
@@ -72,6 +75,7 @@ proptest! {
         }
         home.demand_w = facts.iter().filter_map(|f| Some((f.node, f.demand_w?))).collect();
         home.observe();
+
         let known: Vec<f64> = facts.iter().filter(|f| !f.off).filter_map(|f| f.demand_w).collect();
         let summer = !known.is_empty() && known.iter().all(|w| *w <= 0.0);
         let ranks = plan(&home.state, &home.observed, home.now()).reasons.remove(&mail()).unwrap().ranks;

@@ -8,7 +8,7 @@ use thermidor_model::lease::PAUSE_MAX;
 use thermidor_model::state::Off;
 use thermidor_model::telemetry::{LeaseState, Readiness};
 
-/// The salon alone has the data, and has been silent for so long.
+/// A home in which the salon alone has the data, and has been silent for `silent_ms`.
 fn without_successor(silent_ms: u64) -> Home {
     let mut home = Home::running_in(SALON);
     home.unplug_salon();

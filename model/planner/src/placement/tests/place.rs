@@ -18,7 +18,7 @@ fn placed(only: &[&str], never: &[&str], replicas: u32) -> HomeSpec {
     spec
 }
 
-/// Salon wants most heat.
+/// Runs a home with this spec, in which the salon wants the most heat.
 fn running(spec: HomeSpec) -> Home {
     let mut home = Home::of_three();
     home.declare(spec);
@@ -39,6 +39,7 @@ fn place_limits_where_a_service_runs_and_where_its_data_is() {
         assert_eq!(home.commands(), []);
         (home.active().unwrap(), holders(&home))
     };
+
     assert_eq!(outcome(&["cave"], &[], 3), (CAVE, vec![CAVE]));
     assert_eq!(outcome(&["cave"], &[], 1), (CAVE, vec![CAVE]));
     assert_eq!(outcome(&["salon", "cave"], &[], 2), (SALON, vec![SALON, CAVE]));
@@ -76,9 +77,11 @@ fn the_full_disk_of_the_only_allowed_radiator_stays_in_sync() {
         let epoch_was = home.state.services[&mail()].epoch;
         home.apply(Command::Stop { service: mail(), epoch_was, next: None, reason: StopReason::Requested });
         home.apply(Command::Stopped { service: mail(), epoch_was, node: SALON });
+
         home.observe();
         let replica = home.observed.reports.get_mut(&SALON).unwrap().replicas.get_mut(&maildir()).unwrap();
-        (replica.state, replica.disk_full) = (ReplicaState::Failed("it can't write".into()), disk_full);
+        replica.state = ReplicaState::Failed("it can't write".into());
+        replica.disk_full = disk_full;
         home.commands().iter().any(|command| matches!(command, Command::DropFromSet { node: SALON, .. }))
     };
     assert!(!drops(true) && drops(false));
@@ -98,10 +101,12 @@ fn a_service_that_may_run_nowhere_else_stops_only_for_a_power_off() {
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     home.run(5_000);
     assert_eq!(home.active(), Some(SALON));
+
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: true } });
     home.run(5_000);
     assert_eq!(home.active(), None);
     assert_eq!(home.remedy().unwrap(), "Run `thermidor on salon`");
+
     home.apply(Command::On { node: SALON });
     home.run(5_000);
     assert_eq!(home.active(), Some(SALON));
@@ -132,6 +137,7 @@ fn a_move_that_cannot_happen_has_its_reason() {
             Some(MoveObstacle::Lasting { why, .. }) => format!("lasting: {why}"),
         }
     };
+
     assert_eq!(obstacle(|_| {}), "none");
     assert_eq!(
         obstacle(|h| h.declare(placed(&["salon"], &[], 3))),
@@ -142,16 +148,19 @@ fn a_move_that_cannot_happen_has_its_reason() {
         "lasting: no image"
     );
     assert_eq!(obstacle(|h| h.images.extend([(CAVE, Readiness::Preparing("pull".into()))])), "image: pull");
+
     let without_engine = |h: &mut Home| {
         h.images.insert(CAVE, Readiness::Preparing("no engine".into()));
         h.engine_away_ms.insert(CAVE, 2_000);
     };
     assert_eq!(obstacle(without_engine), "passing: no engine");
+
     let silent = |h: &mut Home| {
         h.alive.remove(&CAVE);
         h.observed.silent_ms.insert(CAVE, 5_000);
     };
     assert_eq!(obstacle(silent), "passing: no recent report");
+
     assert_eq!(obstacle(|h| h.state.overrides.stopped.extend([mail()])), "lasting: mail is stopped");
     let crashed =
         |h: &mut Home| h.state.services.get_mut(&mail()).unwrap().avoid.extend([(CAVE, h.now_ms + 1)]);
@@ -176,6 +185,7 @@ fn a_service_with_an_unreplicated_volume_stops_for_a_power_off_and_finds_its_dat
     let mut home = running(spec);
     let node = home.active().unwrap();
     let replicas = home.state.volumes[&maildir()].replicas.clone();
+
     let warnings = off_warnings(&home.state, &home.observed, home.now(), node, true);
     assert!(warnings[0].ends_with("has `replication: none`"), "{warnings:?}");
 

@@ -11,6 +11,7 @@ fn a_volume_removed_from_a_service_does_not_block_its_failover() {
         spec.services.get_mut(&mail()).unwrap().volumes.push(testing::mount(old.clone(), "/old"));
         spec.volumes.insert(old.clone(), testing::volume_spec(1 << 30, 3));
     });
+
     home.demand_w = [(SALON, 100.0), (BUREAU, 5.0), (CAVE, 0.0)].into();
     home.run(5_000);
     assert_eq!(home.active(), Some(SALON));
@@ -24,6 +25,7 @@ fn a_volume_removed_from_a_service_does_not_block_its_failover() {
     home.observe();
     home.observed.silent_ms.insert(SALON, 5_000);
     home.observed.leases.insert(mail(), LeaseState::Ended);
+
     let failed_over = home.commands().iter().any(|c| matches!(c, Command::Activate { .. }));
     assert!(failed_over, "its own volume is in sync in bureau and cave, but: {}", home.sentence());
 }

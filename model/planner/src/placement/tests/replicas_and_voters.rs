@@ -14,6 +14,7 @@ fn a_broken_replica_is_dropped_removed_and_created_again() {
     let old = home.state.volumes[&maildir()].replicas[&CAVE];
     home.broken.insert(CAVE);
     home.observe();
+
     let volume = home.state.volumes[&maildir()].clone();
     let drop = Command::DropFromSet {
         volume: maildir(),
@@ -23,20 +24,24 @@ fn a_broken_replica_is_dropped_removed_and_created_again() {
         passed_over_at: None,
     };
     assert_eq!(home.commands(), vec![drop.clone()]);
-    // The primary proposed it, and its clock is ahead.
+
+    // The primary proposed the drop, and its clock is ahead.
     home.now_ms += 60_000;
     home.apply(drop);
     home.now_ms -= 60_000;
     home.observe();
     assert_eq!(home.commands(), vec![], "what it reports may be of before");
+
     home.now_ms += 3_100;
     home.observe();
     let remove = Command::RemoveReplica { volume: maildir(), set_was: volume.set_version + 1, node: CAVE };
     assert_eq!(home.commands(), vec![remove.clone()]);
+
     home.apply(remove);
     assert_eq!(home.commands(), vec![], "not at once: a broken disk must not fill the log");
     testing::flood(&mut home.state);
     assert_eq!(home.commands(), vec![], "other events do not end the pause");
+
     home.broken.clear();
     home.now_ms += 11_000;
     home.observed.reports.clear();
@@ -64,6 +69,7 @@ fn a_radiator_that_joins_again_gets_a_replica_at_once() {
             .find_map(|c| if let Command::AddReplica { node, .. } = c { Some(node) } else { None })
     };
     assert_eq!(added(&home), None, "its disk may keep failing");
+
     home.apply(Command::Leave { node: CAVE });
     let again = testing::join(&mut home.state, "cave", Role::Radiator);
     home.alive.insert(again);
@@ -110,6 +116,7 @@ fn a_broken_disk_moves_the_service_away() {
     let broken = Unwelcome::BrokenVolume(BrokenVolume { volume: maildir(), error: "image missing".into() });
     assert_eq!(home.commands(), vec![home.stop(BUREAU, StopReason::Forced(Compulsion::Unwelcome(broken)))]);
     assert_eq!(home.sentence(), reason);
+
     home.run(1_000);
     assert_eq!(home.active(), Some(BUREAU));
     assert!(home.state.services[&mail()].moved_ms.is_empty(), "that was no heat move");
@@ -122,12 +129,14 @@ fn a_removed_replica_is_replaced_and_surplus_ones_are_removed() {
     home.run(5_000);
     let holders: Vec<u64> = home.state.volumes[&maildir()].replicas.keys().copied().collect();
     assert_eq!(holders, vec![SALON, BUREAU]);
+
     home.apply(Command::Leave { node: SALON });
     home.observed.leader = BUREAU;
     home.alive = [BUREAU, CAVE].into();
     home.run(12_000);
     let holders: Vec<u64> = home.state.volumes[&maildir()].in_sync.iter().copied().collect();
     assert_eq!(holders, vec![BUREAU, CAVE]);
+
     let mut spec = home_spec();
     spec.volumes.get_mut(&maildir()).unwrap().replicas = 1;
     spec.volumes.get_mut(&maildir()).unwrap().durability = 1;
@@ -143,14 +152,17 @@ fn a_replica_on_a_long_silent_radiator_is_replaced() {
     home.demand_w.insert(SALON, 50.0);
     home.run(5_000);
     assert!(!home.state.volumes[&maildir()].replicas.contains_key(&CAVE));
+
     home.alive.remove(&BUREAU);
     home.run(20_000);
     assert!(!home.state.volumes[&maildir()].replicas.contains_key(&CAVE), "it may be back soon");
+
     home.now_ms += 700_000;
     home.observed.leading_ms += 700_000;
     home.observed.silent_ms.insert(BUREAU, 700_000);
     home.run(2_000);
     assert!(home.state.volumes[&maildir()].in_sync.contains(&CAVE));
+
     home.alive.insert(BUREAU);
     home.run(15_000);
     assert_eq!(
@@ -168,12 +180,14 @@ fn a_replica_that_may_have_the_latest_writes_is_never_surplus() {
     let set_was = volume.set_version;
     let passed_over_at = Some(Position { epoch, seq: 7 });
     home.apply(Command::DropFromSet { volume: maildir(), epoch, set_was, node: BUREAU, passed_over_at });
+
     let mut spec = home_spec();
     spec.volumes.get_mut(&maildir()).unwrap().replicas = 1;
     home.declare(spec);
     let set_was = home.state.volumes[&maildir()].set_version;
     let remove = Command::RemoveReplica { volume: maildir(), set_was, node: CAVE };
     assert_eq!(home.commands(), vec![remove.clone()]);
+
     home.apply(remove);
     assert_eq!(home.commands(), vec![], "bureau's stays");
 }
@@ -219,19 +233,23 @@ fn the_address_moves_only_after_its_lease_has_ended() {
     let mut home = Home::running_in(SALON);
     assert_eq!(home.state.address.holder, Some(SALON), "with the first service");
     home.apply(home.stop(BUREAU, StopReason::Requested));
+
     // The move ends before the address was asked to go along.
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     let start = home.commands().into_iter().find(|it| matches!(it, Command::Activate { .. }));
     home.apply(start.unwrap());
     home.run(1_000);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(SALON)), "it stays");
+
     home.observed.address_lease = LeaseState::Ended;
     let epoch_was = home.state.address.epoch;
     let hold = |to| Command::HoldAddress { epoch_was, to };
     assert_eq!(home.commands(), vec![hold(Some(BUREAU))]);
+
     home.observed.address_lease = LeaseState::MayBeHeld;
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
     assert_eq!(home.commands(), vec![hold(None)], "one that goes off gives it back");
+
     let mut spec = home_spec();
     spec.address = None;
     home.declare(spec);
@@ -245,15 +263,18 @@ fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_else
     // Without a next radiator, the address can't go along.
     home.apply(Command::Stop { service: mail(), epoch_was: 1, next: None, reason: StopReason::Requested });
     assert_eq!(home.commands(), vec![], "it is stopping");
+
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     let start = home.commands();
     assert!(matches!(start[..], [Command::Activate { to: BUREAU, .. }]), "{start:?}");
     home.apply(start[0].clone());
     assert_eq!(home.commands(), vec![], "its clients are parked in salon");
+
     let let_go = vec![Command::HoldAddress { epoch_was: home.state.address.epoch, to: None }];
     let begun_ms = home.now_ms;
     home.now_ms += home.state.timing.park_max_ms;
     assert_eq!(home.commands(), let_go, "nobody is parked any more");
+
     home.now_ms = begun_ms;
     home.observe();
     assert_eq!(home.commands(), let_go, "it runs");
@@ -268,9 +289,11 @@ fn the_address_goes_along_with_a_planned_move() {
     assert_eq!(home.commands(), vec![release.clone()]);
     home.apply(release);
     assert_eq!(home.commands(), vec![], "salon drains it");
+
     home.observed.address_lease = LeaseState::Ended;
     let hold = Command::HoldAddress { epoch_was: epoch_was + 1, to: Some(BUREAU) };
     assert_eq!(home.commands(), vec![hold.clone()], "mail is still stopping on salon");
+
     home.apply(hold);
     home.run(10_000);
     assert_eq!((home.active(), home.state.address.epoch), (Some(BUREAU), epoch_was + 2), "it moves once");
@@ -296,11 +319,13 @@ fn power_off_moves_services_then_leadership_then_the_vote() {
         [Action::Propose(Command::Stop { next: Some(BUREAU), .. }), ..]
     ));
     assert!(!home.plan().actions.iter().any(|a| !matches!(a, Action::Propose(_))));
+
     home.apply(home.stop(BUREAU, StopReason::Requested));
     home.apply(Command::Stopped { service: mail(), epoch_was: 1, node: SALON });
     let start = home.commands().into_iter().find(|c| matches!(c, Command::Activate { .. })).unwrap();
     home.apply(start);
     home.observe();
+
     // Of the two members that are left, only the active's radiator votes.
     assert_eq!(home.plan().actions[0], Action::TransferLeader(BUREAU));
     home.observed.leader = BUREAU;

@@ -4,17 +4,18 @@ use super::fixture::*;
 use thermidor_model::VolumeName;
 use thermidor_model::event::{Fact, VolumeEvent};
 
-/// In tenths of a second, the leader's interval.
-const HOUR: u32 = 36_000;
+/// An hour in ticks. The leader plans every tenth of a second.
+const HOUR_TICKS: u32 = 36_000;
 
 #[test]
 fn a_volume_that_does_not_fit_on_a_disk_is_not_copied_repeatedly() {
     let mut home = Home::running_in(SALON);
     // Every copy there ends with a full disk.
     home.broken.insert(CAVE);
+
     let mut last = home.state.volumes[&maildir()].replicas.get(&CAVE).copied();
     let mut copies = 0;
-    for _ in 0..HOUR {
+    for _ in 0..HOUR_TICKS {
         home.tick();
         let now = home.state.volumes[&maildir()].replicas.get(&CAVE).copied();
         if now.is_some() && now != last {
@@ -47,6 +48,7 @@ fn a_volume_gets_a_replica_where_there_is_room_for_it_and_as_soon_as_there_is() 
     home.used_bytes.insert(maildir(), 60 * GIB);
     home.free_bytes = [(SALON, 500 * GIB), (BUREAU, 500 * GIB), (CAVE, 61 * GIB)].into();
     home.run(60_000);
+
     let holders = |home: &Home| home.state.volumes[&maildir()].in_sync.iter().copied().collect::<Vec<_>>();
     assert_eq!(holders(&home), [SALON, BUREAU], "it grows while it is copied");
     let why = "65280 MiB are needed, a sixteenth more than maildir takes, and 62464 MiB are free";
@@ -56,6 +58,7 @@ fn a_volume_gets_a_replica_where_there_is_room_for_it_and_as_soon_as_there_is() 
          maildir in home.yaml"
     );
     assert_eq!(warnings(&home), [warning]);
+
     home.free_bytes.insert(CAVE, 64 * GIB);
     home.run(1_000);
     assert_eq!(holders(&home), [SALON, BUREAU, CAVE]);
@@ -81,6 +84,7 @@ fn a_disk_without_room_for_more_files_gets_no_replica() {
     assert!(!home.state.volumes[&maildir()].replicas.contains_key(&CAVE));
     assert_eq!(home.words_for(CAVE), "its disk is too small for maildir: it has no room for more files");
     assert_eq!(warnings(&home).len(), 1);
+
     home.free_files.insert(CAVE, 10_000);
     home.run(1_000);
     assert!(home.state.volumes[&maildir()].in_sync.contains(&CAVE));
@@ -106,6 +110,7 @@ fn two_volumes_that_fit_on_a_disk_only_one_by_one_are_not_both_copied_there() {
         spec.services.insert(service("notes"), service_spec(Some("notes")));
         spec.volumes.insert(notes.clone(), thermidor_model::testing::volume_spec(1 << 30, 3));
     });
+
     home.demand_w.insert(SALON, 100.0);
     home.used_bytes = [(maildir(), 60 * GIB), (notes, 60 * GIB)].into();
     home.free_bytes = [(SALON, 500 * GIB), (BUREAU, 500 * GIB), (CAVE, 100 * GIB)].into();
@@ -124,6 +129,7 @@ fn an_image_that_a_new_replica_will_overwrite_counts_as_room_for_that_replica() 
     home.demand_w.insert(SALON, 100.0);
     home.used_bytes.insert(maildir(), 60 * GIB);
     home.free_bytes = [(SALON, 500 * GIB), (BUREAU, 500 * GIB), (CAVE, 10 * GIB)].into();
+
     let mut has_replica_with = |image: VolumeName| {
         home.reusable_bytes.insert(CAVE, [(image, 59 * GIB)].into());
         home.run(10_000);

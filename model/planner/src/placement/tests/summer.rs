@@ -6,13 +6,14 @@ use thermidor_model::NodeId;
 use thermidor_model::spec::{HeatClass, ServiceSpec};
 use thermidor_model::state::{Off, Weight};
 
-/// Each radiator loses its power as soon as it may. Returns how long the last one has waited, ms.
+/// Shuts radiators down; each loses its power as soon as it may. Returns how many milliseconds the last one has waited.
 fn shut_down(home: &mut Home, nodes: &[NodeId]) -> u64 {
     let began_ms = home.now_ms;
     for node in nodes {
         home.shutdown_since_ms.insert(*node, home.now_ms);
         home.run(200);
     }
+
     while nodes.iter().any(|node| home.alive.contains(node)) {
         home.tick();
         if !home.observed.voters.contains(&home.observed.leader) {
@@ -22,6 +23,7 @@ fn shut_down(home: &mut Home, nodes: &[NodeId]) -> u64 {
         home.alive.retain(|node| !nodes.contains(node) || waits(node));
         assert!(home.now_ms < began_ms + 60_000, "{}", home.sentence());
     }
+
     home.shutdown_since_ms.clear();
     home.now_ms - began_ms
 }
@@ -42,6 +44,7 @@ fn each_shutdown_hands_over_service_address_and_vote_and_a_boot_takes_part_again
         home.run(5_000);
     }
     assert!(home.state.services[&mail()].moved_ms.is_empty(), "heat has not moved it");
+
     home.alive.extend([SALON, BUREAU]);
     home.run(1_000);
     assert_eq!(voters(&home), [SALON, BUREAU, CAVE]);
@@ -51,9 +54,10 @@ fn each_shutdown_hands_over_service_address_and_vote_and_a_boot_takes_part_again
 fn when_all_shut_down_nothing_moves_and_nobody_is_notified() {
     for order in [[SALON, BUREAU, CAVE], [CAVE, BUREAU, SALON]] {
         let mut home = Home::running_in(SALON);
-        let told = home.state.events.len();
+        let earlier_events = home.state.events.len();
         assert!(shut_down(&mut home, &order) < 3_000);
         assert_eq!((home.active(), voters(&home).len()), (None, 3));
+
         // The others boot faster.
         home.observed.leading_ms = 0;
         home.observed.reports.clear();
@@ -62,7 +66,9 @@ fn when_all_shut_down_nothing_moves_and_nobody_is_notified() {
         home.alive.insert(SALON);
         home.run(3_000);
         assert_eq!(home.active(), Some(SALON));
-        assert!(home.state.events.iter().skip(told).all(|event| event.fact.weight() < Weight::Mail));
+        assert!(
+            home.state.events.iter().skip(earlier_events).all(|event| event.fact.weight() < Weight::Mail)
+        );
     }
 }
 
@@ -98,6 +104,7 @@ fn the_vote_is_not_handed_to_a_radiator_without_the_data() {
             home.declare(spec);
             home.run(3_000);
         }
+
         shut_down(&mut home, &[CAVE]);
         home.broken.insert(BUREAU);
         home.run(5_000);
@@ -106,7 +113,7 @@ fn the_vote_is_not_handed_to_a_radiator_without_the_data() {
     }
 }
 
-/// Mail is stopped, and only salon is in sync.
+/// A home in which mail is stopped, and only salon is in sync.
 fn with_data_in_salon() -> Home {
     let mut home = Home::running_in(SALON);
     home.state.services.get_mut(&mail()).unwrap().active = None;
@@ -115,7 +122,7 @@ fn with_data_in_salon() -> Home {
 }
 
 fn wanted_voters(home: &Home) -> Vec<NodeId> {
-    Vec::from_iter(crate::voters::voters(&home.state, &home.observed, &home.state.timing))
+    crate::voters::voters(&home.state, &home.observed, &home.state.timing).into_iter().collect()
 }
 
 #[test]
@@ -155,6 +162,7 @@ fn steady_services_join_the_only_voter_but_not_for_a_reboot() {
     let mut home = Home::running_in(SALON);
     home.state.timing.forget_after_ms = 10_000;
     home.demand_w.insert(BUREAU, 110.0);
+
     let mut spec = home_spec();
     spec.placement.minimum_stay_s = 1;
     for (name, heat) in [("wiki", HeatClass::Steady), ("search", HeatClass::Elastic)] {
@@ -163,13 +171,16 @@ fn steady_services_join_the_only_voter_but_not_for_a_reboot() {
     }
     home.declare(spec);
     home.run(3_000);
+
     let places =
         |home: &Home| ["mail", "wiki", "search"].map(|name| home.state.services[name].active.unwrap());
     shut_down(&mut home, &[CAVE]);
     home.run(5_000);
     assert_eq!((places(&home), voters(&home)), ([SALON, BUREAU, BUREAU], vec![SALON]));
+
     home.run(10_000);
     assert_eq!(places(&home), [SALON, SALON, BUREAU]);
+
     home.demand_w = [(SALON, 0.0), (BUREAU, 200.0)].into();
     home.run(10_000);
     assert_eq!((places(&home), voters(&home)), ([BUREAU; 3], vec![BUREAU]));

@@ -17,14 +17,14 @@ fn add(spec: &mut HomeSpec, name: &str, replicas: u32) {
     let mut app = AppSpec { is_folder: name == "media", ..AppSpec::default() };
     if !app.is_folder {
         let source = MountSource::Shared { folder: service("media"), at: "folder".into() };
-        let mounts = Vec::from_iter((name == "films").then(|| PartMount {
-            source,
-            path: "/media".into(),
-            read_only: false,
-        }));
+        let mut mounts = Vec::new();
+        if name == "films" {
+            mounts.push(PartMount { source, path: "/media".into(), read_only: false });
+        }
         app.parts.insert("main".into(), PartSpec { mounts, ..PartSpec::default() });
         app.networks.insert("net".into(), AppNetwork { shared: Some("net".into()), ..AppNetwork::default() });
     }
+
     spec.services.insert(
         service(name),
         ServiceSpec { app: Some(app.into()), ports: vec![], ..service_spec(Some(name)) },
@@ -32,10 +32,11 @@ fn add(spec: &mut HomeSpec, name: &str, replicas: u32) {
     spec.volumes.insert(name.parse().unwrap(), volume_spec(1 << 30, replicas));
 }
 
-/// All have run in the salon for an hour. Cave is the second choice.
+/// A home in which all apps have run in the salon for an hour. Cave is the second choice.
 fn settled(replicas: u32) -> Home {
     let mut home = Home::declared(|spec| {
-        (spec.services, spec.volumes) = Default::default();
+        spec.services.clear();
+        spec.volumes.clear();
         APPS.iter().for_each(|name| add(spec, name, replicas));
     });
     home.demand_w = [(SALON, 30.0), (BUREAU, 10.0), (CAVE, 20.0)].into();
@@ -76,7 +77,7 @@ fn unplug(home: &mut Home) {
     home.observed.leader = BUREAU;
 }
 
-fn wish(home: &mut Home, to: NodeId) {
+fn request_move(home: &mut Home, to: NodeId) {
     home.apply(Command::Wish { service: service("proxy"), to });
 }
 
@@ -106,7 +107,7 @@ fn check(rows: &[Row]) {
 fn a_group_moves_as_one_and_each_app_starts_once() {
     check(&[
         ("nothing", |_| {}, "ssss", 0),
-        ("a move of one", |h| wish(h, BUREAU), "bbbb", 4),
+        ("a move of one", |h| request_move(h, BUREAU), "bbbb", 4),
         ("a cold room", cool_bureau, "bbbb", 4),
         ("a power cut", unplug, "cccc", 4),
         ("no guard", |h| drop(h.missing_guards.insert(SALON, Default::default())), "cccc", 4),
@@ -144,7 +145,7 @@ fn one_app_holds_back_a_move_by_choice_but_no_failover() {
             "a move",
             |h| {
                 hub_lacks_its_stick(h, &[BUREAU]);
-                wish(h, BUREAU);
+                request_move(h, BUREAU);
             },
             "ssss",
             0,
@@ -153,7 +154,7 @@ fn one_app_holds_back_a_move_by_choice_but_no_failover() {
             "a move, with one that can run nowhere",
             |h| {
                 hub_lacks_its_stick(h, &[SALON, BUREAU, CAVE]);
-                wish(h, BUREAU);
+                request_move(h, BUREAU);
             },
             "bsbb",
             3,
@@ -162,7 +163,7 @@ fn one_app_holds_back_a_move_by_choice_but_no_failover() {
             "a move, with one stopped",
             |h| {
                 h.state.overrides.stopped.insert(service("hub"));
-                wish(h, BUREAU);
+                request_move(h, BUREAU);
             },
             "b-bb",
             3,
@@ -226,6 +227,7 @@ fn leases_that_end_one_after_the_other_lead_to_one_radiator() {
     let mut home = settled(3);
     unplug(&mut home);
     home.observed.silent_ms.insert(SALON, 5_000);
+
     for app in APPS {
         home.observed.leases.insert(service(app), LeaseState::Ended);
         let activations: Vec<_> = home
@@ -267,6 +269,7 @@ fn apps_that_cannot_be_together_run_apart_and_say_why() {
         matches!(&refused, Some(MoveObstacle::Lasting { why, .. }) if why.starts_with("it moves together with hub")),
         "{refused:?}"
     );
+
     confine(&mut home, "proxy", "cave");
     home.run(40_000);
     assert_eq!((places(&home).as_str(), starts(&home)), ("sssc", 5));
@@ -287,7 +290,8 @@ fn apps_that_cannot_be_together_run_apart_and_say_why() {
 fn thirty_apps_fail_over_together() {
     for count in [3, 30] {
         let mut home = Home::declared(|spec| {
-            (spec.services, spec.volumes) = Default::default();
+            spec.services.clear();
+            spec.volumes.clear();
             (0..count).for_each(|number| add(spec, &format!("app{number}"), 3));
         });
         home.demand_w = [(SALON, 30.0), (BUREAU, 10.0), (CAVE, 20.0)].into();

@@ -32,37 +32,42 @@ impl Clock {
     pub fn read(self, row: &TableRow, columns: &[usize]) -> Option<RowTime> {
         let field = |index: usize| row.field(columns[index]);
         match self {
-            Self::Iso => unix(field(0)).or_else(|| iso(field(0))),
-            Self::Compact => compact(field(0)),
-            Self::DateAndEnd => ending(strtime::parse("%m/%d/%Y", field(0)).ok()?.to_date().ok()?, field(1)),
+            Self::Iso => parse_unix(field(0)).or_else(|| parse_iso(field(0))),
+            Self::Compact => parse_compact(field(0)),
+            Self::DateAndEnd => {
+                let date = strtime::parse("%m/%d/%Y", field(0)).ok()?.to_date().ok()?;
+                hour_ending_at(date, field(1))
+            }
             Self::Parts => {
-                ending(Date::new(LEAP_YEAR, field(0).parse().ok()?, field(1).parse().ok()?).ok()?, field(2))
+                let month = field(0).parse().ok()?;
+                let day = field(1).parse().ok()?;
+                hour_ending_at(Date::new(LEAP_YEAR, month, day).ok()?, field(2))
             }
         }
     }
 }
 
 impl RowTime {
-    /// The year and the hour of the year; `None` for 29 February.
+    /// Returns the year and the hour of the year, or `None` for 29 February.
     pub fn in_year(self) -> Option<(i64, usize)> {
         let day = self.date.day_of_year_no_leap()? - 1;
         Some((self.date.year().into(), 24 * day as usize + self.hour.unwrap_or(12) as usize))
     }
 }
 
-fn iso(text: &str) -> Option<RowTime> {
+fn parse_iso(text: &str) -> Option<RowTime> {
     let pieces = Pieces::parse(text).ok()?;
     Some(RowTime { date: pieces.date(), hour: pieces.time().map(|time| time.hour()) })
 }
 
-/// Smaller numbers are counters, or dates without dashes.
-fn unix(text: &str) -> Option<RowTime> {
+/// Parses a Unix time. Small numbers are refused, because they are counters or dates without dashes.
+fn parse_unix(text: &str) -> Option<RowTime> {
     let seconds = text.parse().ok().filter(|seconds| *seconds >= 100_000_000)?;
     let time = TimeZone::UTC.to_datetime(Timestamp::from_second(seconds).ok()?);
     Some(RowTime { date: time.date(), hour: Some(time.hour()) })
 }
 
-fn compact(text: &str) -> Option<RowTime> {
+fn parse_compact(text: &str) -> Option<RowTime> {
     let (date, time) = text.split_at_checked(8)?;
     let hour = match time.trim_start_matches(':') {
         "" => None,
@@ -72,7 +77,7 @@ fn compact(text: &str) -> Option<RowTime> {
 }
 
 /// The hour of a day that ends at `1` to `24`, or at `01:00` to `24:00`.
-fn ending(date: Date, end: &str) -> Option<RowTime> {
+fn hour_ending_at(date: Date, end: &str) -> Option<RowTime> {
     let end: i8 = end.split(':').next()?.parse().ok().filter(|end| (1..=24).contains(end))?;
     Some(RowTime { date, hour: Some(end - 1) })
 }

@@ -5,15 +5,15 @@ use crate::simulate::columns::{SEPARATORS, TableRow};
 
 pub(super) struct Layout {
     pub separators: &'static [u8],
-    /// With the names of its columns. `None`: there is one row for each hour from 1 January on.
+    /// How times are written, and the names of their columns. If `None`, there is one row for each hour from 1 January.
     pub time: Option<(Clock, &'static [&'static str])>,
-    /// The names that its column may have.
+    /// The names that the temperature's column may have.
     pub temperature: &'static [&'static str],
     /// The sun is the sum of the first of these groups of columns that is there.
     pub sun: &'static [&'static [&'static str]],
 }
 
-/// Ours, and Open-Meteo's.
+/// Thermidor's own table, which also matches Open-Meteo's.
 const PLAIN: Layout = Layout {
     separators: SEPARATORS,
     time: Some((Clock::Iso, &["time"])),
@@ -35,7 +35,7 @@ const TMY3: Layout = Layout {
     sun: &[&["GHI"]],
 };
 
-/// It has direct and diffuse sun.
+/// The DWD's reference year has separate columns for direct and diffuse sun.
 const DWD_REFERENCE_YEAR: Layout = Layout {
     separators: b" ",
     time: Some((Clock::Parts, &["MM", "DD", "HH"])),
@@ -43,7 +43,7 @@ const DWD_REFERENCE_YEAR: Layout = Layout {
     sun: &[&["B", "D"]],
 };
 
-/// Its values are of an hour, of ten minutes or of a day.
+/// A DWD station's values are of an hour, of ten minutes or of a day.
 const DWD_STATION: Layout = Layout {
     separators: SEPARATORS,
     time: Some((Clock::Compact, &["MESS_DATUM"])),
@@ -51,7 +51,7 @@ const DWD_STATION: Layout = Layout {
     sun: &[],
 };
 
-/// Those that have a header, in the order in which a file is searched for them.
+/// The layouts that have a header, in the order in which a file is searched for them.
 pub(super) const LAYOUTS: [Layout; 6] =
     [PLAIN, PVGIS, TMY3, DWD_REFERENCE_YEAR, DWD_STATION, Layout { time: None, ..PLAIN }];
 

@@ -17,10 +17,10 @@ const MONTH_DAYS: [usize; 12] = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31]
 const MONTH_NAMES: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// A longer gap is not filled, hours.
-const GAP_MAX: usize = 72;
+/// The longest gap that is filled.
+const GAP_MAX_HOURS: usize = 72;
 
-/// What stands for a value that was not measured.
+/// The texts that stand for a value that was not measured.
 const MISSING: [&str; 13] =
     ["", "nan", "null", "na", "n/a", "#n/a", "-", "--", "m", "unavailable", "unknown", "none", "99.9"];
 
@@ -52,7 +52,11 @@ struct HourMean {
 
 impl HourMean {
     fn add(&mut self, year: i64, value: Option<f64>) {
-        let Some(value) = value.filter(|_| year >= self.year) else { return };
+        let Some(value) = value else { return };
+        if year < self.year {
+            return;
+        }
+
         let before = if year == self.year { *self } else { Self::default() };
         *self = Self { year, sum: before.sum + value, count: before.count + 1 };
     }
@@ -68,21 +72,26 @@ impl WeatherYear {
         let sheet = Sheet::of(text)?;
         let values: Vec<_> =
             sheet.table.rows.iter().map(|row| values_of(row, &sheet)).collect::<Result<_, _>>()?;
+
         let mut means = vec![[HourMean::default(); 2]; YEAR_HOURS];
         for (at, values) in sheet.hours()?.into_iter().zip(values) {
             let Some((year, hour)) = at else { continue };
             means[hour].iter_mut().zip(values).for_each(|(mean, value)| mean.add(year, value));
         }
-        let [outdoor_c, sun] = [0, 1].map(|of| means.iter().map(|hour| hour[of].mean()).collect::<Vec<_>>());
-        let mut notes = vec![sheet.note()];
+        let means_of = |index: usize| means.iter().map(|hour| hour[index].mean()).collect::<Vec<_>>();
+        let outdoor_c = means_of(0);
+        let sun = means_of(1);
+
+        let mut notes = vec![sheet.describe_columns()];
         let missing = outdoor_c.iter().filter(|c| c.is_none()).count();
-        let (outdoor_c, longest) = filled(&outdoor_c, false)?;
+        let (outdoor_c, longest) = fill_gaps(&outdoor_c, false)?;
         if missing > 0 {
             notes.push(format!(
                 "{missing} of its hours had no temperature and were filled in, at most {longest} in a row"
             ));
         }
-        let sun = match filled(&sun, true) {
+
+        let sun = match fill_gaps(&sun, true) {
             Err(_) if sheet.sun.is_empty() => vec![0.0; YEAR_HOURS],
             Err(_) => {
                 notes.push(
@@ -92,6 +101,7 @@ impl WeatherYear {
             }
             Ok((sun, _)) => sun,
         };
+
         let mut hours: Vec<(f64, f64)> = outdoor_c.into_iter().zip(sun).collect();
         if let Some(later) = hours_to_local_time(&hours) {
             hours.rotate_right(later.rem_euclid(YEAR_HOURS as i64) as usize);
@@ -118,7 +128,7 @@ impl WeatherYear {
     }
 }
 
-/// Temperature and sun.
+/// Returns a row's temperature in °C and its sun, each if it was measured.
 fn values_of(row: &TableRow, sheet: &Sheet) -> Result<[Option<f64>; 2], TableError> {
     let is_given = |column: usize| {
         let field = row.field(column).to_lowercase();
@@ -126,40 +136,46 @@ fn values_of(row: &TableRow, sheet: &Sheet) -> Result<[Option<f64>; 2], TableErr
             field.replace(',', ".").parse::<f64>().is_ok_and(|n| n <= -99.0 || n == 999.9 || n >= 9999.0);
         !is_marker && !MISSING.contains(&field.as_str())
     };
+
     let (factor, offset) = sheet.to_celsius;
-    let [least, most] = [-70.0, 60.0].map(|celsius| ((celsius - offset) / factor).round());
+    let from_celsius = |celsius: f64| ((celsius - offset) / factor).round();
+    let least = from_celsius(-70.0);
+    let most = from_celsius(60.0);
     // 99.9 is EPW's marker, but a possible temperature in °F.
     let has_temperature =
         is_given(sheet.temperature) || (most > 100.0 && row.field(sheet.temperature) == "99.9");
     let within = |least: f64, most: f64| row.number(sheet.temperature, "the temperature", least..=most);
     let outdoor = has_temperature.then(|| {
-        within(least, most).map_err(|why| match within(-94.0, 140.0) {
-            Ok(_) if factor == 1.0 => TableError::Fahrenheit(Box::new(why)),
-            _ => why,
+        within(least, most).map_err(|error| match within(-94.0, 140.0) {
+            Ok(_) if factor == 1.0 => TableError::Fahrenheit(Box::new(error)),
+            _ => error,
         })
     });
+
     // Instruments read a little below zero at night.
     let part =
         |column: &usize| row.number(*column, "the sun in W/m²", -50.0..=1600.0).map(|sun| sun.max(0.0));
     let has_sun =
         !sheet.sun.is_empty() && sheet.sun.iter().all(|at| is_given(*at) || row.field(*at) == "99.9");
     let sun = has_sun.then(|| sheet.sun.iter().map(part).sum());
+
     Ok([outdoor.transpose()?.map(|value| value * factor + offset), sun.transpose()?])
 }
 
-/// The values with their gaps filled, and the longest gap. The year repeats. `is_daily`: a long gap is like the day
-/// before it.
-fn filled(values: &[Option<f64>], is_daily: bool) -> Result<(Vec<f64>, usize), TableError> {
+/// Returns the values with their gaps filled, and the longest gap. The year repeats. If `is_daily`, a long gap is
+/// filled from the day before it.
+fn fill_gaps(values: &[Option<f64>], is_daily: bool) -> Result<(Vec<f64>, usize), TableError> {
     let known: Vec<(usize, f64)> =
         values.iter().enumerate().filter_map(|(hour, value)| Some((hour, (*value)?))).collect();
     let gap = |from: usize, until: usize| TableError::Gap { from: date_text(from), until: date_text(until) };
     let &(first, first_value) = known.first().ok_or_else(|| gap(0, YEAR_HOURS - 1))?;
+
     let mut all: Vec<f64> = values.iter().map(|value| value.unwrap_or(0.0)).collect();
     let mut longest: usize = 0;
     let nexts = known.iter().copied().skip(1).chain([(first + YEAR_HOURS, first_value)]);
     for (&(from, before), (until, after)) in known.iter().zip(nexts) {
         longest = longest.max(until - from - 1);
-        if longest > GAP_MAX {
+        if longest > GAP_MAX_HOURS {
             return Err(gap(from + 1, until - 1));
         }
         for hour in from + 1..until {
@@ -173,7 +189,8 @@ fn filled(values: &[Option<f64>], is_daily: bool) -> Result<(Vec<f64>, usize), T
     Ok((all, longest))
 }
 
-/// Many files have UTC, which far from Greenwich would put the sun into the night's setback.
+/// By how many hours the times must be moved for the sun to be highest at noon, if they are far off. Many files have
+/// UTC, which far from Greenwich would put the sun into the night's setback.
 fn hours_to_local_time(hours: &[(f64, f64)]) -> Option<i64> {
     let sun_at =
         |of_day: &i64| hours.iter().skip(*of_day as usize).step_by(24).map(|(_, sun)| sun).sum::<f64>();

@@ -8,25 +8,25 @@ use crate::simulate::error::TableError;
 use serde_json::Value;
 use thermidor_model::spec::units::TEMPERATURE_UNITS;
 
-/// So many fields of JSON become columns.
+/// The most fields of a JSON file that become columns.
 const COLUMNS_MAX: usize = 64;
 
-/// Forty years of hours.
+/// The most rows that are read from a JSON file: forty years of hours.
 const ROWS_MAX: usize = 40 * YEAR_HOURS;
 
 const LEAP_DAY: std::ops::Range<usize> = 59 * 24..60 * 24;
 
-/// Rows before the first hour.
+/// The number of rows before the first hour of an EPW file.
 const EPW_PREAMBLE: usize = 8;
 
 pub(super) struct Sheet {
     pub table: Table,
-    /// `None`: it has one row for each hour from 1 January on.
+    /// How times are written, and their columns. If `None`, the table has one row for each hour from 1 January on.
     time: Option<(Clock, Vec<usize>)>,
     pub temperature: usize,
     /// A factor, and an offset that is added after it.
     pub to_celsius: (f64, f64),
-    /// Their sum is the sun; empty: the table has none.
+    /// The columns whose sum is the sun. There are none if the table has no sun.
     pub sun: Vec<usize>,
 }
 
@@ -35,7 +35,7 @@ impl Sheet {
         let (mut table, layout) = find_table(&normalized(text))?;
         let header = &table.header;
 
-        // The columns.
+        // Find the columns.
         let temperature = header.column(layout.temperature).ok_or(TableError::NoWeather)?;
         if header.columns(header.name_and_unit(temperature).0).len() > 1 {
             return Err(TableError::Temperatures { line: header.line });
@@ -60,7 +60,7 @@ impl Sheet {
             return Err(TableError::SunUnit { line, unit: unit.into() });
         }
 
-        // The rows.
+        // Keep only the rows with data, and check them.
         let mut sheet = Self { table, time, temperature, to_celsius, sun };
         sheet.cut_off_legend();
         sheet.table.check_widths()?;
@@ -94,7 +94,7 @@ impl Sheet {
         self.table.rows.truncate(last + 1);
     }
 
-    /// A download may have several stations.
+    /// Refuses a download that has several stations.
     fn check_one_station(&self) -> Result<(), TableError> {
         let Table { header, rows } = &self.table;
         if let Some(column) = header.column(&["STATIONS_ID", "location_id"])
@@ -106,7 +106,7 @@ impl Sheet {
         Ok(())
     }
 
-    /// The year and the hour of the year for each row; `None` for 29 February.
+    /// Returns the year and the hour of the year for each row, or `None` for a row of 29 February.
     pub fn hours(&self) -> Result<Vec<Option<(i64, usize)>>, TableError> {
         if self.time.is_none() {
             return self.counted_hours();
@@ -137,13 +137,14 @@ impl Sheet {
         if hours.len() == rows.len() { Ok(hours) } else { Err(TableError::NotAYear(rows.len())) }
     }
 
-    /// Which columns were taken.
-    pub fn note(&self) -> String {
+    /// Describes which columns were taken.
+    pub fn describe_columns(&self) -> String {
         let titles = |columns: &[usize], between: &str| {
             let title =
                 |at: &usize| format!("`{:.40}`", self.table.header.field(*at).replace(char::is_control, " "));
             columns.iter().map(title).collect::<Vec<_>>().join(between)
         };
+
         let time = match &self.time {
             Some((_, columns)) => format!("time from {}", titles(columns, " ")),
             None => "hours from 1 January".to_owned(),
@@ -165,7 +166,7 @@ fn conversion(unit: &str) -> Option<(f64, f64)> {
     Some((*factor, *offset))
 }
 
-/// Whether it is W/m², in any spelling, or not given. Over an hour, Wh/m² is the same.
+/// Whether a unit is W/m², in any spelling, or not given. Over an hour, Wh/m² is the same.
 fn is_watts(unit: &str) -> bool {
     let letters = unit.replace(|sign: char| !sign.is_ascii_alphabetic(), "");
     ["", "Wm", "Whm"].iter().any(|known| known.eq_ignore_ascii_case(&letters))
@@ -198,7 +199,7 @@ fn find_table(text: &str) -> Result<(Table, &'static Layout), TableError> {
     Err(TableError::NoWeather)
 }
 
-/// Its rows are numbered as if they stood below a header.
+/// Converts JSON to a table, whose rows are numbered as if they stood below a header.
 fn json_table(json: &Value) -> Option<Table> {
     let row = |line: usize, values: Vec<&Value>| {
         let cell = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// An hour of the year, with a temperature that tells its day and a sun that tells its hour.
+/// An hour of the year, with a temperature that identifies its day and a sun that identifies its hour.
 struct Hour {
     month: usize,
     day: usize,
@@ -38,7 +38,7 @@ fn iso(h: Hour) -> String {
 
 #[track_caller]
 fn assert_is_the_year(text: &str) -> Vec<String> {
-    let read = WeatherYear::parse(text).unwrap_or_else(|why| panic!("{why}\n{text:.300}"));
+    let read = WeatherYear::parse(text).unwrap_or_else(|error| panic!("{error}\n{text:.300}"));
     for (at, (celsius, sun)) in read.hours().iter().enumerate() {
         assert!(
             (celsius - hour(at).celsius).abs() < 1e-6 && *sun == hour(at).sun as f64,
@@ -52,6 +52,7 @@ fn assert_is_the_year(text: &str) -> Vec<String> {
 fn the_same_year_is_read_from_every_layout() {
     let comma = |h: &Hour| h.celsius.to_string().replace('.', ",");
     let column = |of: fn(Hour) -> String| year(of).trim_end().replace('\n', ",");
+
     for text in [
         // Ours, as spreadsheets save it
         format!(
@@ -185,6 +186,7 @@ fn short_gaps_are_filled_and_reported_and_a_long_one_is_named() {
         assert_is_the_year(&marked)[1],
         "12 of its hours had no temperature and were filled in, at most 10 in a row"
     );
+
     let long = WeatherYear::parse(&with_gap(744..1000)).unwrap_err().to_string();
     assert!(long.starts_with("it has no temperature from 1 Feb to 11 Feb"), "{long}");
 }
@@ -200,6 +202,7 @@ fn a_station_without_sun_runs_and_says_so_and_utc_far_from_greenwich_becomes_loc
         "{:?}",
         station.notes
     );
+
     let utc = (0..YEAR_HOURS).map(|at| {
         iso(Hour { celsius: hour(at).celsius, sun: hour(at).sun, ..hour((at + 6) % YEAR_HOURS) }) + "\n"
     });
@@ -213,11 +216,13 @@ fn a_station_without_sun_runs_and_says_so_and_utc_far_from_greenwich_becomes_loc
 fn an_error_names_the_line_and_what_to_do() {
     let error = |text: &str| WeatherYear::parse(text).unwrap_err().to_string();
     let ours = |rows: &str| error(&format!("hour,dry_bulb_C,ghi_Wm2\n\n{rows}"));
+
     assert_eq!(ours("0,280,0"), "line 3: the temperature must be a number from -70 to 60, not `280`");
     assert!(ours("0,68,0").ends_with("if the file is in °F, add `(°F)` to the name of its column"));
     assert_eq!(ours("0,1,0\n2,1,0"), "line 4: hour 2 follows hour 0: give each once, in order");
     assert!(ours("0,6,5,0").starts_with("line 3: it has 4 columns and the header 3"));
     assert!(ours("0,1,0").starts_with("it has 1 hours"));
+
     assert_eq!(error(" \n"), "the file is empty");
     assert!(error("time,rain,wind\n2025-01-01T00:00,1,0").ends_with("`time`, `temperature` and `ghi`"));
     assert!(

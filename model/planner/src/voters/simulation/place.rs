@@ -12,7 +12,7 @@ pub(super) enum File {
 
 #[derive(Default)]
 pub(super) struct Place {
-    /// When each file of each round has landed, or will.
+    /// When each file of each round has landed, or will land.
     landing_ms: BTreeMap<(u64, File), u64>,
     /// How long a claim takes to land, also if its writer has given up.
     pub delay_ms: u64,

@@ -16,14 +16,14 @@ const CACHE_AGE_MS: u64 = 1_000;
 pub(super) struct Claimant {
     pub misses_place: bool,
     pub report: Option<TieReport>,
-    /// The last round that it has won; on its disk.
+    /// The last round that the radiator has won. It is stored on disk.
     pub won: Option<u64>,
-    /// The last round that it has prepared; on its disk.
+    /// The last round that the radiator has prepared. It is stored on disk.
     prepared: Option<u64>,
-    /// The last round that it has tried to claim.
+    /// The last round that the radiator has tried to claim.
     tried: Option<u64>,
     write: Option<Write>,
-    /// When it and its partner last had the same leader.
+    /// When the radiator and its partner last had the same leader.
     met_ms: u64,
 }
 
@@ -58,7 +58,7 @@ impl World {
         won.map(stand_in)
     }
 
-    /// A leader with this state has reached these members.
+    /// Records that a leader with this state has reached these members.
     pub(super) fn meet(&mut self, state: &State, reached: &BTreeSet<NodeId>) {
         let Some(round) = &state.tie_round else { return };
         let now_ms = self.now_ms;
@@ -75,7 +75,7 @@ impl World {
         self.place.roll_back(|file| keeps_round && file == File::Armed);
     }
 
-    pub(super) fn tend_round(&mut self, node: NodeId) {
+    pub(super) fn maintain_round(&mut self, node: NodeId) {
         let last = self.machines[&node].disk.last();
         let round = last.state.tie_round.as_ref();
         if self.now_ms.is_multiple_of(PROBE_INTERVAL_MS) {
@@ -103,6 +103,7 @@ impl World {
             claimant.prepared = number;
             self.place.write(round.number, File::Armed, self.now_ms);
         }
+
         let files = self.place.list(round.number, self.now_ms);
         let is_lost = claimant.prepared == number && !files.contains(&File::Armed);
         if has_spent == number || is_lost || files.iter().any(|file| *file != File::Armed) {
@@ -129,6 +130,7 @@ impl World {
         if write.is_none() && now_ms < claimant.met_ms + CLAIM_AFTER_MS {
             return;
         }
+
         claimant.tried = Some(number);
         claimant.report.get_or_insert_default().has_spent = Some(number);
         if claimant.misses_place {

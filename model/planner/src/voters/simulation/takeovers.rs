@@ -1,7 +1,7 @@
 //! Homes with a tie-breaker. Every step checks that there are not two leases, and that no committed entry is lost.
 
 use super::rounds::WRITE_TIMEOUT_MS;
-use super::{APART_MS, MS, Mutant, STEP_MS, Verdict, World, right};
+use super::{APART_MS, Mutant, NS_PER_MS, STEP_MS, Verdict, World, mail_scope};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use thermidor_model::NodeId;
@@ -49,9 +49,9 @@ impl World {
         self.machines.values_mut().for_each(|it| it.unflushed_from = None);
         self.heal()?;
         self.run(APART_MS / 2)?;
-        (self.is_armed() == (self.machines.len() == 2))
-            .then_some(())
-            .ok_or("the home is not armed as it should be")
+
+        let should_be_armed = self.machines.len() == 2;
+        if self.is_armed() == should_be_armed { Ok(()) } else { Err("the home is not armed as it should be") }
     }
 }
 
@@ -91,8 +91,9 @@ fn a_place_that_is_slow_or_away_pauses_the_service_which_keeps_its_epoch() {
         world.place.delay_ms = WRITE_TIMEOUT_MS;
         world.set_place_away(is_away);
         world.toggle_power(2);
-        let status =
-            |world: &World| world.machines[&1].guard.as_ref().unwrap().status(&right(), world.now_ms * MS);
+        let status = |world: &World| {
+            world.machines[&1].guard.as_ref().unwrap().status(&mail_scope(), world.now_ms * NS_PER_MS)
+        };
         world.run(if is_away { APART_MS } else { 1_000 }).unwrap();
         assert_eq!(status(&world), LeaseStatus::Paused { epoch: 1 });
 
@@ -111,11 +112,12 @@ fn a_place_that_is_lost_before_the_partner_costs_nothing() {
     assert_eq!(world.run_serving(APART_MS, 1), Ok(()));
 }
 
-/// Bursts of faults of machines, cables, disks and the place. Returns whether a round was won.
+/// Simulates bursts of faults of machines, cables, disks and the place. Returns whether a round was won.
 fn stormy_season(seed: u64) -> Result<bool, &'static str> {
     let mut rng = StdRng::seed_from_u64(seed);
     let radiators: NodeId = if seed.is_multiple_of(4) { 3 } else { 2 };
     let mut world = World::with_tie_breaker(radiators as usize, None);
+
     for _ in 0..4 {
         if radiators == 3 {
             world.toggle_power(rng.random_range(1..=radiators));
@@ -135,12 +137,14 @@ fn stormy_season(seed: u64) -> Result<bool, &'static str> {
         }
         world.mend()?;
     }
+
     Ok(world.machines.values().any(|it| it.claimant.won.is_some()))
 }
 
 #[test]
 fn no_fault_of_radiators_or_place_gives_two_leases_or_loses_a_committed_entry() {
-    let has_takeover = |seed: &u64| stormy_season(*seed).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
+    let has_takeover =
+        |seed: &u64| stormy_season(*seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     assert!((0..40).filter(has_takeover).count() >= 20);
 }
 
@@ -202,9 +206,11 @@ fn each_rule_of_a_round_is_missed_when_it_is_switched_off() {
         (Mutant::LoserPlaysStandIn, cable_is_cut),
         (Mutant::StandInConfirmsUnflushed, winner_loses_an_entry_that_the_loser_has),
     ];
+
     for (mutant, story) in cases {
         let mut world = World::with_tie_breaker(2, None);
         assert_eq!(story(&mut world).and_then(|()| world.mend()), Ok(()), "without {mutant:?}");
+
         let mut world = World::with_tie_breaker(2, Some(mutant));
         assert_eq!(story(&mut world), Err("a committed entry is lost"), "{mutant:?}");
     }

@@ -17,14 +17,14 @@ struct TiedHome {
 type Change = fn(&mut TiedHome);
 
 impl TiedHome {
-    /// Member 1 runs mail, leads and has the only vote. All reach the place.
+    /// A home in which member 1 runs mail, leads and has the only vote. All radiators reach the place.
     fn new(radiators: usize) -> Self {
         let mut state = serving_home(radiators, 1);
         declare_tie_breaker(&mut state);
         let observed =
             Observed { leader: 1, voters: [1].into(), leading_ms: 1_000_000, ..Observed::default() };
         let mut home = Self { state, observed };
-        (1..=radiators as NodeId).for_each(|node| home.hear(node));
+        (1..=radiators as NodeId).for_each(|node| home.receive_report(node));
         home
     }
 
@@ -34,14 +34,14 @@ impl TiedHome {
         home
     }
 
-    fn hear(&mut self, node: NodeId) {
+    fn receive_report(&mut self, node: NodeId) {
         let mut report = healthy_report(&self.state, node);
         report.tie = Some(TieReport { reaches_place: true, ..TieReport::default() });
         self.observed.reports.insert(node, report);
         self.observed.silent_ms.insert(node, 0);
     }
 
-    fn miss(&mut self, node: NodeId, silent_ms: u64) {
+    fn set_silence(&mut self, node: NodeId, silent_ms: u64) {
         self.observed.silent_ms.insert(node, silent_ms);
         if silent_ms > 2_000 {
             self.observed.reports.remove(&node);
@@ -69,7 +69,7 @@ impl TiedHome {
     }
 
     fn wanted(&self) -> Vec<NodeId> {
-        Vec::from_iter(voters(&self.state, &self.observed, &self.state.timing))
+        voters(&self.state, &self.observed, &self.state.timing).into_iter().collect()
     }
 
     fn status(&self) -> Option<TieStatus> {
@@ -119,6 +119,7 @@ fn each_obstacle_prevents_arming_and_disarms() {
         ("an upgrade", |home| home.observed.is_upgrading = true, Some(Unarmed::Upgrading)),
         ("not declared", |home| home.state.declared.as_mut().unwrap().spec.tie_breaker = None, None),
     ];
+
     for (case, change, why) in cases {
         let status = why.map(TieStatus::Disarmed);
         let mut home = TiedHome::new(2);
@@ -138,6 +139,7 @@ fn a_round_is_armed_only_once_both_are_ready_for_it() {
     let mut home = TiedHome::new(2);
     let open = tie_command(&home.state, &home.observed, 7).unwrap();
     done(&mut home.state, open);
+
     for (first, second, wanted) in
         [(None, None, vec![1]), (Some(1), Some(0), vec![1]), (Some(1), Some(1), armed(1))]
     {
@@ -146,6 +148,7 @@ fn a_round_is_armed_only_once_both_are_ready_for_it() {
         assert_eq!((home.wanted(), tie_command(&home.state, &home.observed, 7)), (wanted, None));
         assert!(is_about_to_arm(&home.state, &home.observed));
     }
+
     assert_eq!(home.settle(), [armed(1)]);
     assert_eq!((home.status(), warning(&home.state, &home.observed)), (Some(TieStatus::Armed), None));
 }
@@ -159,6 +162,7 @@ fn a_spent_round_or_another_place_leads_through_one_voter_to_the_next_round() {
             places.values_mut().next().unwrap().address = "rest:https://other".parse().unwrap();
         },
     ];
+
     for change in changes {
         let mut home = TiedHome::armed();
         change(&mut home);
@@ -173,7 +177,7 @@ fn what_passes_by_itself_does_not_disarm() {
             home.observed.leader = 2;
             home.observed.reports.clear();
         }),
-        ("a late answer", |home| home.miss(2, 200)),
+        ("a late answer", |home| home.set_silence(2, 200)),
         ("off, but with power", |home| home.turn_off(2, false)),
         ("an earlier round was spent", |home| home.tie(2).has_spent = Some(0)),
         ("a third member that is away", |home| {
@@ -181,10 +185,11 @@ fn what_passes_by_itself_does_not_disarm() {
         }),
         ("a third member on probation", |home| {
             let third = join(&mut home.state, "cave", Role::Radiator);
-            home.hear(third);
+            home.receive_report(third);
             home.observed.on_probation.insert(third);
         }),
     ];
+
     for (case, change) in cases {
         let mut home = TiedHome::armed();
         change(&mut home);
@@ -194,18 +199,18 @@ fn what_passes_by_itself_does_not_disarm() {
 
 #[test]
 fn a_larger_home_arms_on_its_way_into_summer_and_passes_through_one_voter_both_ways() {
-    let departures: [Change; 2] = [|home| home.turn_off(3, true), |home| home.miss(3, 700_000)];
+    let departures: [Change; 2] = [|home| home.turn_off(3, true), |home| home.set_silence(3, 700_000)];
     for depart in departures {
         let mut home = TiedHome::new(3);
         assert_eq!(home.settle(), [[1, 2, 3]]);
-        home.miss(3, 500_000);
+        home.set_silence(3, 500_000);
         assert_eq!((home.settle().len(), home.status()), (0, Some(TieStatus::Disarmed(Unarmed::NotTwo))));
 
         depart(&mut home);
         assert_eq!(home.settle(), [vec![1], armed(1)]);
 
         home.state.members.get_mut(&3).unwrap().off = None;
-        home.hear(3);
+        home.receive_report(3);
         assert_eq!(home.settle(), [vec![1], vec![1, 2, 3]]);
         assert_eq!(home.state.tie_round, None);
     }
@@ -221,7 +226,7 @@ fn a_radiator_and_a_witness_are_no_pair() {
 
 #[test]
 fn nothing_is_changed_for_a_silent_partner_until_the_round_is_won() {
-    // The dead one is idle, and has left the in-sync set; or it runs mail, and would get the vote.
+    // The dead radiator is idle and has left the in-sync set; or it runs mail, and would get the vote.
     for (survivor, dead) in [(1, 2), (2, 1)] {
         let mut home = TiedHome::armed();
         home.observed.leader = survivor;
@@ -229,8 +234,9 @@ fn nothing_is_changed_for_a_silent_partner_until_the_round_is_won() {
         if dead == 2 {
             home.drop_from_set(dead);
         }
+
         for silent_ms in [300, 3_000, 700_000] {
-            home.miss(dead, silent_ms);
+            home.set_silence(dead, silent_ms);
             assert_eq!(home.settle().len(), 0, "{dead} is silent for {silent_ms} ms");
             assert!(home.state.tie_round.is_some() && home.state.may_claim(survivor));
         }
