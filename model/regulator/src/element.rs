@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Inputs;
 use thermidor_model::name::UnixMs;
 
-/// The shortest time on, and the shortest time off, s. Only a limit ends the time on sooner.
+/// The shortest time on, and the shortest time off. Only a limit ends the time on sooner.
 const STAY_MIN_S: f64 = 300.0;
-/// It switches when it is this many seconds of its power behind or ahead: three cycles an hour at half power.
+/// The element switches when it is this many seconds of its power behind or ahead: three cycles an hour at half power.
 const SLACK_S: f64 = 150.0;
 
 /// How an element was last switched. It outlasts a restart, so that the element gets its rest.
@@ -24,9 +24,9 @@ pub(super) struct ElementCycle {
     has_stepped: bool,
     on: bool,
     share: f64,
-    /// Time until it may switch again, s.
+    /// The time until the element may switch again.
     stay_s: f64,
-    /// Time on that it owes, s.
+    /// How long the element must still be on to reach its share. It is negative if the element is ahead.
     owed_s: f64,
 }
 
@@ -35,7 +35,7 @@ impl ElementCycle {
         Self { last, ..Self::default() }
     }
 
-    /// The same cycle, free to follow a new declaration at once.
+    /// Returns the same cycle, free to follow a new declaration at once.
     pub fn continued(&self) -> Self {
         Self { stay_s: 0.0, ..self.clone() }
     }
@@ -48,12 +48,12 @@ impl ElementCycle {
         self.on
     }
 
-    /// The share of the time for which it was last asked to be on.
+    /// The share of the time for which the element was last asked to be on.
     pub fn share(&self) -> f64 {
         self.share
     }
 
-    /// Counts the last step, and says whether it should be on to be so for a `share` of the time.
+    /// Counts the last step, and returns whether the element must be on now in order to be on for `share` of the time.
     pub fn is_due(&mut self, share: f64, inputs: &Inputs<'_>) -> bool {
         let seconds = inputs.seconds;
         self.stay_s = (self.stay_s - seconds).max(0.0);
@@ -65,6 +65,7 @@ impl ElementCycle {
         self.share = share.clamp(0.0, 1.0);
         let behind_s = (self.share - f64::from(u8::from(self.on))) * seconds;
         self.owed_s = (self.owed_s + behind_s).clamp(-2.0 * STAY_MIN_S, 2.0 * STAY_MIN_S);
+
         if self.stay_s > 0.0 {
             self.on
         } else if share <= 0.0 || share >= 1.0 {
@@ -74,7 +75,8 @@ impl ElementCycle {
             }
             share >= 1.0
         } else {
-            self.owed_s > if self.on { -SLACK_S } else { SLACK_S }
+            let threshold_s = if self.on { -SLACK_S } else { SLACK_S };
+            self.owed_s > threshold_s
         }
     }
 
@@ -91,7 +93,8 @@ impl ElementCycle {
 
     pub fn switch(&mut self, on: bool, now_ms: UnixMs) {
         if on != self.on {
-            (self.on, self.stay_s) = (on, STAY_MIN_S);
+            self.on = on;
+            self.stay_s = STAY_MIN_S;
             self.last = if on { LastSwitch::On } else { LastSwitch::Off(now_ms) };
         }
     }

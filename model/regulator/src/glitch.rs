@@ -1,31 +1,32 @@
 //! One bad reading changes nothing: the last good one stands in for it.
 
-/// A sensor on a battery may take this long for its next report, s.
+/// A sensor on a battery may take this long for its next report.
 pub(super) const NEXT_REPORT_S: f64 = 3900.0;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Glitch {
-    /// The first bad reading since the last good one, and its age, s.
+    /// The first bad reading since the last good one, and its age, in seconds.
     first: Option<(f64, f64)>,
     is_repeated: bool,
 }
 
 impl Glitch {
     /// Whether this is the bad reading that still stands.
-    pub fn is(&self, reading: f64) -> bool {
+    pub fn is_standing(&self, reading: f64) -> bool {
         !self.is_repeated && self.first.is_some_and(|(first, _)| first == reading)
     }
 
-    /// Whether `bad` is a single bad reading, which has stood for `patience_s` at most. A reading is handed in at every
+    /// Whether `bad` is a single bad reading, which has stood for `timeout_s` at most. A reading is handed in at every
     /// step, so only another value shows that it is a second one.
-    pub fn is_single(&mut self, bad: Option<f64>, seconds: f64, patience_s: f64) -> bool {
+    pub fn is_single(&mut self, bad: Option<f64>, seconds: f64, timeout_s: f64) -> bool {
         let Some(bad) = bad else {
             *self = Self::default();
             return false;
         };
+
         let (first, age_s) = self.first.get_or_insert((bad, 0.0));
         *age_s += seconds;
-        self.is_repeated |= first.to_bits() != bad.to_bits() || *age_s > patience_s;
+        self.is_repeated |= first.to_bits() != bad.to_bits() || *age_s > timeout_s;
         !self.is_repeated
     }
 }
@@ -38,7 +39,7 @@ pub(super) struct Outdoors {
 }
 
 impl Outdoors {
-    /// No weather changes by this much between two reports, K.
+    /// No weather changes by this much between two reports.
     const JUMP_K: f64 = 10.0;
 
     pub fn believe(&mut self, reading_c: Option<f64>, seconds: f64) -> Option<f64> {

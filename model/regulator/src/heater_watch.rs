@@ -10,29 +10,30 @@ use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
 use thermidor_model::state::Role;
 use thermidor_model::{NodeId, State};
 
-/// After this silence the first of the other radiators sends `off`, ms.
+/// After this silence the first of the other radiators sends `off`.
 const OFF_AFTER_MS: i64 = 10_000;
-/// Each further one waits this much longer, and sends it only if none has succeeded, ms.
+/// Each further radiator waits this much longer, and sends `off` only if none has succeeded.
 const NEXT_AFTER_MS: i64 = 6_000;
-/// After this silence the household is warned, ms. By then a broker that is a service of the home runs elsewhere.
+/// After this silence the household is warned. By then a broker that is a service of the home runs elsewhere.
 const WARN_AFTER_MS: i64 = 30_000;
-/// The same without an element, ms: nothing can have stayed on, so a reboot is not worth a mail.
+/// The silence before a warning about a radiator without an element. Nothing can have stayed on, so a reboot is not
+/// worth a mail.
 const WARN_COLD_AFTER_MS: i64 = 600_000;
 
 /// What the household is told about a radiator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HeaterNotice {
-    /// It is silent, and has no element.
+    /// The radiator is silent, and has no element.
     Cold,
-    /// It is silent, and its plug has got `off`.
+    /// The radiator is silent, and its plug has got `off`.
     SentOff,
-    /// It is silent, and no `off` has succeeded.
+    /// The radiator is silent, and no `off` has succeeded.
     MayBeOn,
     Back,
 }
 
-/// The last time of each thing that is known about a radiator, ms.
+/// When a radiator was last heard, switched off and reported to the household.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct LastKnown {
@@ -66,18 +67,18 @@ impl LastKnown {
         self.off_ms > self.heard_ms
     }
 
-    /// What was told, if the radiator has not been heard since.
+    /// Returns the last notice, if the radiator has not been heard since.
     fn standing_notice(&self) -> Option<HeaterNotice> {
         self.told.filter(|(ms, _)| Some(*ms) > self.heard_ms).map(|(_, notice)| notice)
     }
 }
 
-/// What one radiator tells another. Its times count from the moment of the answer, so clocks need not agree.
+/// What one radiator reports to another. Its times count from the moment of the response, so clocks need not agree.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HeaterNews {
     radiators: BTreeMap<NodeId, LastKnown>,
-    /// In a home with `energy.limit`.
+    /// What the radiator draws, in a home with `energy.limit`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draw: Option<Draw>,
 }
@@ -87,7 +88,8 @@ pub struct HeaterNews {
 pub struct HeaterMessage {
     pub notice: HeaterNotice,
     pub event: HeatEvent,
-    /// It ends a warning that was sent directly, so it is sent directly even if the home records it.
+    /// Whether the message ends a warning that was sent directly. It is then sent directly even if the home records
+    /// it.
     pub is_direct_all_clear: bool,
 }
 
@@ -98,22 +100,25 @@ pub struct HeaterDuties {
     pub announce: BTreeMap<NodeId, HeaterMessage>,
 }
 
-/// What one radiator knows of the others. Times are those of a clock that never jumps and runs during a suspend, ms.
+/// What one radiator knows of the others. Times are those of a clock that never jumps and runs during a suspend.
 #[derive(Debug, Clone, Default)]
 pub struct HeaterWatch {
-    /// Since when it has asked without a gap, and when it did last.
-    asking_ms: Option<(i64, i64)>,
+    /// Since when this radiator has polled the others without a gap, and when it last did.
+    polling_ms: Option<(i64, i64)>,
     /// The radiators that keep this watch too, and have answered in the last round.
-    fellows: BTreeSet<NodeId>,
+    watchers: BTreeSet<NodeId>,
     known: BTreeMap<NodeId, LastKnown>,
 }
 
 /// The other radiators whose silence matters: those with an element, and those that keep frost away with filler.
 fn watched(state: &State, me: NodeId) -> impl Iterator<Item = (NodeId, &RadiatorSpec)> {
-    let home = state.spec().filter(|_| state.superseded_by().is_none());
+    let home = if state.superseded_by().is_none() { state.spec() } else { None };
     state.members.iter().filter_map(move |(id, member)| {
-        let spec =
-            home?.radiators.get(&member.name).filter(|_| *id != me && member.role == Role::Radiator)?;
+        let spec = home?.radiators.get(&member.name)?;
+        if *id == me || member.role != Role::Radiator {
+            return None;
+        }
+
         let is_real = spec.sensor.as_ref().is_some_and(|s| !matches!(s, SensorSpec::Simulated { .. }));
         let fills = is_real && spec.comfort.is_some() && home?.heating.has_filler_everywhere();
         (fills || spec.heating.element.is_some()).then_some((*id, spec))
@@ -126,11 +131,15 @@ fn stretched_ms(state: &State, usual_ms: i64) -> i64 {
 
 impl HeaterWatch {
     /// The radiators to ask in each round: all others, or none if none of them heats and the house has no limit.
+    #[deprecated = "to_ask=>peers_to_poll"]
     pub fn to_ask(state: &State, me: NodeId) -> Vec<NodeId> {
         let has_limit = state.spec().is_some_and(|home| home.heating.energy.limit.is_some());
         let is_needed = has_limit || watched(state, me).next().is_some();
-        let others = state.radiators().filter(|(id, _)| **id != me);
-        others.filter(|_| is_needed).map(|(id, _)| *id).collect()
+        if !is_needed {
+            return Vec::new();
+        }
+
+        state.radiators().map(|(id, _)| *id).filter(|id| *id != me).collect()
     }
 
     pub fn news(&self, now_ms: i64) -> HeaterNews {
@@ -138,40 +147,45 @@ impl HeaterWatch {
         HeaterNews { radiators, draw: None }
     }
 
-    /// Takes the answers to a round of questions. One without news is from a daemon that starts.
-    pub fn hear(&mut self, state: &State, asked_ms: i64, answers: BTreeMap<NodeId, Option<HeaterNews>>) {
+    /// Takes the responses to a round of requests. A response without news is from a daemon that is starting.
+    #[deprecated = "hear=>receive_round"]
+    pub fn hear(&mut self, state: &State, asked_ms: i64, responses: BTreeMap<NodeId, Option<HeaterNews>>) {
         // Time in which this radiator has not asked, because it slept or hung, is no silence of the others.
         let gap_ms = stretched_ms(state, OFF_AFTER_MS);
-        let unbroken = self.asking_ms.filter(|(_, last_ms)| asked_ms - last_ms < gap_ms);
-        self.asking_ms = Some((unbroken.map_or(asked_ms, |(since_ms, _)| since_ms), asked_ms));
-        self.fellows.clear();
-        for (from, news) in answers {
-            self.note(from, LastKnown { heard_ms: Some(asked_ms), ..LastKnown::default() });
+        let unbroken = self.polling_ms.filter(|(_, last_ms)| asked_ms - last_ms < gap_ms);
+        self.polling_ms = Some((unbroken.map_or(asked_ms, |(since_ms, _)| since_ms), asked_ms));
+
+        self.watchers.clear();
+        for (from, news) in responses {
+            self.record(from, LastKnown { heard_ms: Some(asked_ms), ..LastKnown::default() });
             let Some(news) = news else { continue };
-            self.fellows.insert(from);
+            self.watchers.insert(from);
             for (id, seen) in news.radiators {
-                self.note(id, seen.shifted(asked_ms));
+                self.record(id, seen.shifted(asked_ms));
             }
         }
+
         self.known.retain(|id, _| state.members.contains_key(id));
     }
 
-    /// An `off` that was sent at this time has succeeded.
+    /// Records that an `off` that was sent at `sent_ms` has succeeded.
+    #[deprecated = "note_off=>record_off"]
     pub fn note_off(&mut self, radiator: NodeId, sent_ms: i64) {
-        self.note(radiator, LastKnown { off_ms: Some(sent_ms), ..LastKnown::default() });
+        self.record(radiator, LastKnown { off_ms: Some(sent_ms), ..LastKnown::default() });
     }
 
-    /// What was due at this time has been recorded, or sent directly.
+    /// Records that the notice that was due at `due_ms` has been recorded by the home, or sent directly.
+    #[deprecated = "note_announced=>record_announced"]
     pub fn note_announced(&mut self, radiator: NodeId, due_ms: i64, notice: HeaterNotice, is_direct: bool) {
         let was_warned_directly =
             notice != HeaterNotice::Back && (is_direct || self.seen(radiator).was_warned_directly);
-        self.note(
+        self.record(
             radiator,
             LastKnown { told: Some((due_ms, notice)), was_warned_directly, ..LastKnown::default() },
         );
     }
 
-    fn note(&mut self, radiator: NodeId, seen: LastKnown) {
+    fn record(&mut self, radiator: NodeId, seen: LastKnown) {
         self.known.entry(radiator).or_default().merge(seen);
     }
 
@@ -179,9 +193,9 @@ impl HeaterWatch {
         self.known.get(&radiator).copied().unwrap_or_default()
     }
 
-    /// Whether neither this radiator nor any that it reaches had heard that one for so long at the last round.
+    /// Whether, at the last round, neither this radiator nor any that it reaches had heard `radiator` for `usual_ms`.
     fn is_silent_for(&self, state: &State, radiator: NodeId, usual_ms: i64) -> bool {
-        self.asking_ms.is_some_and(|(since_ms, last_ms)| {
+        self.polling_ms.is_some_and(|(since_ms, last_ms)| {
             let heard_ms = self.seen(radiator).heard_ms.map_or(since_ms, |ms| ms.max(since_ms));
             last_ms - heard_ms >= stretched_ms(state, usual_ms)
         })
@@ -204,13 +218,15 @@ impl HeaterWatch {
         for (id, spec) in watched(state, me) {
             let seen = self.seen(id);
             let notice = self.notice(id, spec);
-            let ahead = self.fellows.range(..me).filter(|fellow| **fellow != id).count() as i64;
+            let watchers_ahead = self.watchers.range(..me).filter(|watcher| **watcher != id).count() as i64;
+
             if notice == HeaterNotice::MayBeOn
                 && is_in_reach(spec)
-                && self.is_silent_for(state, id, OFF_AFTER_MS + ahead * NEXT_AFTER_MS)
+                && self.is_silent_for(state, id, OFF_AFTER_MS + watchers_ahead * NEXT_AFTER_MS)
             {
                 duties.switch_off.insert(id);
             }
+
             let delay_ms = if notice == HeaterNotice::Cold { WARN_COLD_AFTER_MS } else { WARN_AFTER_MS };
             let due = if self.is_silent_for(state, id, delay_ms) {
                 Some(notice).filter(|notice| seen.standing_notice() != Some(*notice))
@@ -218,7 +234,8 @@ impl HeaterWatch {
                 let was_missed = seen.told.is_some_and(|(_, told)| told != HeaterNotice::Back);
                 (was_missed && seen.standing_notice().is_none()).then_some(HeaterNotice::Back)
             };
-            if ahead == 0
+
+            if watchers_ahead == 0
                 && let Some(notice) = due
             {
                 duties.announce.insert(id, message(state, id, spec, notice, seen));

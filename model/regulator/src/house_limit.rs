@@ -9,21 +9,21 @@ use std::collections::BTreeMap;
 use thermidor_model::RadiatorName;
 use thermidor_model::spec::{HomeSpec, HouseLimit};
 
-/// A meter may show a switching this much later, s.
+/// A meter may show a switching this much later.
 const METER_LAG_S: f64 = 30.0;
-/// For this long after a meter has fallen silent, the rest of the house counts as it was, s.
-const METER_SILENT_S: f64 = 900.0;
-/// A radiator that has not answered for this long may be dead, s.
-const DEAD_S: f64 = 60.0;
-/// Older news count as none, s.
+/// For this long after a meter has fallen silent, the rest of the house counts as it was.
+const METER_TIMEOUT_S: f64 = 900.0;
+/// A radiator that has not answered for this long may be dead.
+const DEAD_AFTER_S: f64 = 60.0;
+/// Older news count as none.
 const NEWS_MAX_S: f64 = 10.0;
 
-/// What a radiator tells the others.
+/// What a radiator reports to the others about its power.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Draw {
     pub computer_w: f64,
-    /// What its element takes now, W.
+    /// What its element takes now.
     pub element_w: f64,
     /// Its regulator asks for the element.
     pub wants: bool,
@@ -35,21 +35,21 @@ pub struct Draw {
     pub may_freeze: bool,
 }
 
-/// One round of questions to the other radiators that have power.
+/// One round of requests to the other radiators that have power.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct DrawRound {
-    /// When it began, by a clock that never jumps, s.
+    /// When the round began, by a clock that never jumps.
     pub asked_s: f64,
-    /// `None`: no answer.
+    /// The response of each radiator, or `None` if it gave none.
     pub others: BTreeMap<RadiatorName, Option<Draw>>,
 }
 
 /// One radiator's part in the limit.
 #[derive(Debug, Clone, Default)]
 pub struct HouseShare {
-    /// Since when it has held its place, s.
+    /// Since when this radiator has held its place.
     held_since_s: Option<f64>,
-    /// When all others have last answered, s.
+    /// When all others have last answered.
     all_answered_s: Option<f64>,
     rest: HouseRest,
 }
@@ -58,15 +58,15 @@ pub struct HouseShare {
 #[derive(Debug, Clone, Default)]
 struct HouseRest {
     rest_w: f64,
-    /// The meter's last reading, W, and when it last had one, s.
+    /// The meter's last reading, in watts, and when it last had one, in seconds.
     meter: Option<(f64, f64)>,
-    /// What all elements take, W, and since when, s.
+    /// What all elements take, in watts, and since when, in seconds.
     elements: (f64, f64),
-    /// The most that they have taken within the meter's lag, W.
+    /// The most that the elements have taken within the meter's lag.
     most_w: f64,
-    /// The least, W.
-    fewest_w: f64,
-    /// If the last reading came within that lag: the most that it leaves for the rest of the house, W.
+    /// The least that the elements have taken within the meter's lag.
+    least_w: f64,
+    /// The most that the last reading leaves for the rest of the house, if it came within the meter's lag.
     rest_max_w: Option<f64>,
 }
 
@@ -77,25 +77,28 @@ impl HouseRest {
         }
         let is_settled = now_s - self.elements.1 >= METER_LAG_S;
         self.most_w = if is_settled { elements_w } else { self.most_w.max(elements_w) };
-        self.fewest_w = if is_settled { elements_w } else { self.fewest_w.min(elements_w) };
+        self.least_w = if is_settled { elements_w } else { self.least_w.min(elements_w) };
+
         // Even a slow meter would have corrected an early reading by now.
-        let is_confirmed = self.rest_max_w.is_some() && now_s - self.elements.1 >= METER_SILENT_S;
+        let is_confirmed = self.rest_max_w.is_some() && now_s - self.elements.1 >= METER_TIMEOUT_S;
         // Only a reading that is new says anything about the elements as they are.
         if let Some(surplus_w) =
             surplus_w.filter(|watts| is_confirmed || self.meter.is_none_or(|(last_w, _)| last_w != *watts))
         {
-            let least_w = -surplus_w - computers_w - self.most_w;
-            self.rest_w = if is_settled { least_w } else { self.rest_w.max(least_w) };
-            self.rest_max_w = (!is_settled).then_some(-surplus_w - computers_w - self.fewest_w);
+            let rest_min_w = -surplus_w - computers_w - self.most_w;
+            self.rest_w = if is_settled { rest_min_w } else { self.rest_w.max(rest_min_w) };
+            self.rest_max_w = (!is_settled).then_some(-surplus_w - computers_w - self.least_w);
         }
+
         // A steady meter sends no other value.
-        if let Some(rest_max_w) = self.rest_max_w.filter(|_| is_settled) {
+        if is_settled && let Some(rest_max_w) = self.rest_max_w {
             self.rest_w = self.rest_w.min(rest_max_w);
         }
+
         self.meter = surplus_w.map(|watts| (watts, now_s)).or(self.meter);
         match self.meter {
             _ if surplus_w.is_some() => self.rest_w,
-            Some((_, heard_s)) if now_s - heard_s < METER_SILENT_S => self.rest_w.max(0.0),
+            Some((_, heard_s)) if now_s - heard_s < METER_TIMEOUT_S => self.rest_w.max(0.0),
             _ => 0.0,
         }
     }
@@ -106,8 +109,8 @@ impl HouseShare {
         self.held_since_s.is_some()
     }
 
-    /// Whether the element of `me` may be on. The others must be told of [`Self::holds`] from `now_s` on. `surplus_w` is
-    /// the house's meter.
+    /// Whether the element of `me` may be on. The others must be told of [`Self::holds`] from `now_s` on. `surplus_w`
+    /// is the house's meter.
     pub fn allows(
         &mut self,
         (home, limit): (&HomeSpec, &HouseLimit),
@@ -121,9 +124,10 @@ impl HouseShare {
         let all_answer = heard.clone().all(|(_, draw)| draw.is_some());
         let answered_s = if all_answer { now_s } else { self.all_answered_s.unwrap_or(now_s) };
         self.all_answered_s = Some(answered_s);
-        // One that is cut off may go on heating, and assumes the same of all others. But it may be dead: so a meter
-        // counts it like an oven, and no room freezes for it.
-        let unheard_want = now_s - answered_s < DEAD_S || !(surplus_w.is_some() || own.may_freeze);
+
+        // A radiator that is cut off may go on heating, and assumes the same of all others. But it may be dead: so a
+        // meter counts it like an oven, and no room freezes for it.
+        let unheard_want = now_s - answered_s < DEAD_AFTER_S || !(surplus_w.is_some() || own.may_freeze);
         let all: Vec<(&RadiatorName, f64, Draw)> = (heard.chain([(me, Some(own))]))
             .filter_map(|(name, draw)| {
                 let spec = home.radiators.get(name)?;
@@ -131,6 +135,7 @@ impl HouseShare {
                 Some((name, element_w(spec), draw.unwrap_or(unheard)))
             })
             .collect();
+
         let computers_w: f64 = all.iter().map(|(.., draw)| draw.computer_w).sum();
         let elements_w: f64 = all.iter().map(|(.., draw)| draw.element_w).sum();
         let rest_w = self.rest.follow(surplus_w, computers_w, elements_w, now_s);
@@ -138,6 +143,7 @@ impl HouseShare {
             let counted = all.iter().filter(|(name, _, draw)| *name == me || counts(name, draw));
             rest_w + computers_w + counted.map(|(_, element_w, _)| element_w).sum::<f64>() <= limit.limit_w
         };
+
         let rank = |name: &RadiatorName, draw: &Draw| {
             (all_answer && draw.is_urgent, limit.shed.iter().position(|listed| listed == name))
         };
@@ -153,12 +159,14 @@ impl HouseShare {
         };
         let has_place = own.wants
             && fits(&|name, draw| draw.wants && could_heat(name) && rank(name, draw) > rank(me, &own));
-        // One that is cut off may have taken any place before the last that is held.
+
+        // A radiator that is cut off may have taken any place before the last that is held.
         let held = all.iter().filter(|(name, _, draw)| draw.holds || *name == me);
         let last = held.map(|(name, _, draw)| rank(name, draw)).min();
         let may_hold = |name: &RadiatorName, draw: &Draw| {
             draw.holds || (is_unheard(name) && draw.wants && Some(rank(name, draw)) > last)
         };
+
         // Those that come later give way, so an element that is on stays on meanwhile.
         let is_free = own.element_w > 0.0 || fits(&may_hold);
         self.held_since_s = has_place.then(|| self.held_since_s.unwrap_or(now_s));

@@ -4,35 +4,38 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Inputs;
 use thermidor_model::name::UnixMs;
 
-/// The recent heat is a mean in which the past fades with this time constant, s.
+/// The recent heat is a mean in which the past fades with this time constant.
 const RECENT_S: f64 = 6.0 * 3600.0;
+
 /// A room that is not frozen reads at least this much in °F.
 pub(super) const FREEZING_F: f64 = 32.0;
-/// A room that seems to warm beyond this has thawed in °F, °C.
+/// A room that seems to warm beyond this has thawed in °F.
 const HOTTEST_C: f64 = 50.0;
-/// A reading that is further from the last one may be in another unit, K.
+/// A reading that is further from the last one may be in another unit.
 const SAME_UNIT_K: f64 = 5.0;
-/// A room that needs heat although `outdoor:` reads this much higher casts doubt on that sensor, K.
+
+/// A room that needs heat although `outdoor:` reads this much higher casts doubt on that sensor.
 const WARMER_OUTDOORS_K: f64 = 2.0;
-/// So does a room that is colder than this, whatever its target, °C.
+/// A room that is colder than this counts as needing heat, whatever its target.
 const COLD_ROOM_C: f64 = 12.0;
-/// A sensor that comes and goes is stored as lost at most this often, ms.
-const STORE_LOSS_EVERY_MS: u64 = 600_000;
+
+/// A sensor that comes and goes is stored as lost at most this often.
+const STORE_LOSS_INTERVAL_MS: u64 = 600_000;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LastTrusted {
-    /// `None` if the sensor has never given one.
+    /// The last trusted reading, or `None` if the sensor has never given one.
     pub(super) reading: Option<TrustedReading>,
     /// The time of that reading, or of the first step without any.
     since_ms: Option<UnixMs>,
-    /// The time since then, s.
+    /// The time that has passed since `since_ms`.
     pub(super) age_s: f64,
-    /// The mean of the heat that the room has wanted and got until then, W.
+    /// The mean of the heat that the room has wanted and got until then.
     pub(super) heat_w: f64,
-    /// That mean when the reading last changed, W. A stuck sensor has held the heat back since then.
+    /// `heat_w` when the reading last changed. A stuck sensor has held the heat back since then.
     pub(super) heat_at_change_w: Option<f64>,
-    /// The weight of that mean, s.
+    /// The weight of the mean in `heat_w`.
     observed_s: f64,
 }
 
@@ -86,7 +89,7 @@ impl LastTrusted {
     /// Whether the sensor is lost, and `stored` has nothing from about that moment.
     pub(super) fn is_lost_after(&self, stored: &Self) -> bool {
         let is_later =
-            |(lost_ms, stored_ms): (UnixMs, UnixMs)| lost_ms.abs_diff(stored_ms) > STORE_LOSS_EVERY_MS;
+            |(lost_ms, stored_ms): (UnixMs, UnixMs)| lost_ms.abs_diff(stored_ms) > STORE_LOSS_INTERVAL_MS;
         self.age_s > 0.0 && self.since_ms.zip(stored.since_ms).is_none_or(is_later)
     }
 }

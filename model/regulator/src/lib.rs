@@ -1,4 +1,18 @@
 //! How much heat a radiator wants, and how rooms and tanks react.
+//!
+//! [`Regulator`] is one radiator's thermostat. It drives a [`Controller`], learns its room with a [`RoomEstimator`],
+//! and keeps a [`Memory`] over restarts. [`HouseShare`], [`surplus_share`] and [`HeaterWatch`] let radiators cooperate
+//! without a leader, and [`simulation`] has models of rooms and tanks.
+//!
+//! ```no_run
+//! use thermidor_regulator::{Memory, Regulator};
+//!
+//! # fn run(spec: &thermidor_model::spec::RadiatorSpec, inputs: &thermidor_model::heat::Inputs<'_>) {
+//! let mut regulator = Regulator::new(spec, Memory::default());
+//! let decision = regulator.step(inputs);
+//! println!("computer: {} W, element on: {}", decision.computer_w, decision.element_on);
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

@@ -4,15 +4,17 @@ use super::targets::Targets;
 use thermidor_model::heat::{Activity, Inputs};
 use thermidor_model::spec::{Heats, RadiatorSpec};
 
-/// Without a `case_limit`, °C.
+/// The temperature at which a case stops the heat, unless `case_limit` is set.
 const CASE_STOP_C: f64 = 35.0;
 pub(super) const TANK_STOP_C: f64 = 65.0;
-/// Heating goes on this far below a stop, K.
+/// Heating goes on this far below a stop.
 const RESUME_K: f64 = 3.0;
-/// How long the computer rests after a chip was hot, s.
+
+/// How long the computer rests after a chip was hot.
 const CHIP_REST_S: f64 = 120.0;
-/// How long a hot case counts as hot once its sensor is silent, s.
+/// How long a hot case counts as hot once its sensor is silent.
 const CASE_REST_S: f64 = 1800.0;
+
 /// Low power, as a share of full power.
 pub(super) const LOW_SHARE: f64 = 0.1;
 /// The share of what the element leaves of the socket that the computer may take: it follows its demand only roughly.
@@ -37,7 +39,7 @@ pub(super) struct Overheating {
 }
 
 impl Overheating {
-    /// A tank's temperature counts here even if it is not plausible.
+    /// Returns the limits for this step. A tank's temperature counts here even if it is not plausible.
     pub fn check(&mut self, spec: &RadiatorSpec, inputs: &Inputs<'_>, tank_may_be_hot: bool) -> Allowance {
         let is_hot = |c: f64, stop_c: f64, was_hot: bool| c >= stop_c || (was_hot && c > stop_c - RESUME_K);
         self.case_rest_s = match inputs.case_c {
@@ -50,12 +52,14 @@ impl Overheating {
         if let (Heats::Water { .. }, Some(c)) = (spec.heats, inputs.temperature_c) {
             self.tank_is_hot = is_hot(c, TANK_STOP_C, self.tank_is_hot);
         }
+
         let case_is_hot = self.case_rest_s > 0.0;
         let stop = if (case_is_hot && case_holds_element(spec)) || self.tank_is_hot || tank_may_be_hot {
             Some(Activity::TooHot)
         } else {
             inputs.on_battery.then_some(Activity::OnBattery)
         };
+
         let chip_rests = self.chip_rest_s > 0.0;
         let case_is_unknown = spec.heating.case.is_some() && inputs.case_c.is_none();
         let computer_w = match declared_limit_w(spec, inputs.minute_of_day) {
@@ -77,14 +81,14 @@ pub(super) fn case_holds_element(spec: &RadiatorSpec) -> bool {
     spec.heats != Heats::Room
 }
 
-/// The lowest of `power`, `limit`, `socket` and `quiet` at a minute of the day, W.
+/// The lowest of `power`, `limit`, `socket` and `quiet` at a minute of the day.
 fn declared_limit_w(spec: &RadiatorSpec, minute: u16) -> f64 {
     let heating = &spec.heating;
     let quiet = heating.quiet.iter().filter(|(hours, _)| hours.holds(minute)).map(|(_, watts)| *watts);
     quiet.chain(heating.limit_w).chain(heating.socket_w).fold(spec.power_w, f64::min).max(0.0)
 }
 
-/// What the socket leaves for the computer while the element is on, W.
+/// What the socket leaves for the computer while the element is on.
 pub(super) fn beside_element_w(spec: &RadiatorSpec) -> f64 {
     spec.heating
         .socket_w
@@ -96,17 +100,17 @@ pub(super) fn element_fits(spec: &RadiatorSpec, computer_w: f64) -> bool {
     spec.heating.socket_w.is_none_or(|socket_w| computer_w + element_w(spec) <= socket_w)
 }
 
-/// The element's power; 0 without one, W.
+/// The element's power, or 0 if there is no element.
 pub(super) fn element_w(spec: &RadiatorSpec) -> f64 {
     spec.heating.element.as_ref().map_or(0.0, |element| element.power_w)
 }
 
-/// What the computer really gives when all is asked of it under a limit, W.
+/// What the computer really gives when all is asked of it under a limit.
 pub(super) fn computing_w(inputs: &Inputs<'_>, limit_w: f64) -> f64 {
     limit_w.min(inputs.reachable_w).max(inputs.steady_w)
 }
 
-/// The same with the element, W.
+/// What computer and element really give together when all is asked of them under a limit.
 pub(super) fn strongest_w(spec: &RadiatorSpec, inputs: &Inputs<'_>, limit_w: f64) -> f64 {
     let alone_w = computing_w(inputs, limit_w);
     if !element_fits(spec, inputs.steady_w) {
@@ -115,7 +119,7 @@ pub(super) fn strongest_w(spec: &RadiatorSpec, inputs: &Inputs<'_>, limit_w: f64
     alone_w.max(computing_w(inputs, limit_w.min(beside_element_w(spec))) + element_w(spec))
 }
 
-/// The mean over the next `seconds` of what `power_w` makes of each limit that is declared for that time, W.
+/// The mean over the next `seconds` of what `power_w` makes of each limit that is declared for that time.
 pub(super) fn mean_ahead_w(
     spec: &RadiatorSpec,
     targets: &Targets<'_>,

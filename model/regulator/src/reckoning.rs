@@ -1,28 +1,31 @@
-//! What a room should have done since its reading last changed. A sensor that is stuck, slow or coarse shows none of it.
+//! What a room should have done since its reading last changed. A sensor that is stuck, slow or coarse shows none
+//! of it.
 
 use super::glitch::NEXT_REPORT_S;
 use super::store::{HeatStore, air_share};
 
-/// No room is heated by more than this while its reading stays the same, K.
+/// No room is heated by more than this while its reading stays the same.
 const RISE_MAX_K: f64 = 2.0;
-/// The same for its walls, beyond a step of the sensor, K.
+/// No room's walls are heated by more than this, beyond a step of the sensor, while its reading stays the same.
 const WALLS_MAX_K: f64 = 0.9;
-/// After a fall it is up to this much less, for the room may be as warm as before, K.
+/// After a fall the allowed rise is up to this much less, for the room may be as warm as before.
 const DOUBT_K: f64 = 1.2;
-/// The heat fades over this last part of that, K.
+/// The heat fades over this last part of the allowed rise.
 const FADE_K: f64 = 0.4;
-/// A reading that falls by more at once may be the last of a sensor that is failing, K.
+
+/// A reading that falls by more at once may be the last of a sensor that is failing.
 const DROP_K: f64 = 0.7;
-/// A room that should have swung by this much more than a step of its sensor has shown that, K.
+/// A room that should have swung by this much more than a step of its sensor has shown that.
 const SWING_K: f64 = 1.2;
-/// An element leaves this much of the rise to sun and milder weather once a report should have come: without `outdoor:`
-/// and with it, K.
+
+/// An element leaves this much of the rise to sun and milder weather once a report should have come: without
+/// `outdoor:` and with it.
 const RESERVE_K: [f64; 2] = [1.2, 0.6];
-/// Until then, it leaves this much after a drop, K.
+/// Until a report should have come, an element leaves this much of the rise after a drop.
 pub(super) const DROP_RESERVE_K: f64 = 0.4;
-/// The reserve is this much smaller for each kelvin that the room lacks, or a cold room would stay cold, K/K.
+/// The reserve is this much smaller for each kelvin that the room lacks, or a cold room would stay cold, in K/K.
 const RESERVE_PER_LACK: f64 = 1.5;
-/// Unless the reading has dropped, the reserve leaves this much of the rise, K.
+/// Unless the reading has dropped, the reserve leaves this much of the rise.
 const RISE_MIN_K: f64 = 0.5;
 
 /// Whether a reading has fallen by more than the sensor's rounding and the room's cooling explain.
@@ -32,24 +35,24 @@ pub(super) fn is_drop(change_k: f64, step_k: f64) -> bool {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reckoning {
-    /// The room at that time. What is learned later may come from a sensor that is stuck.
+    /// The room when its reading last changed. What is learned later may come from a sensor that is stuck.
     room: HeatStore,
     outdoor_c: Option<f64>,
-    /// The heat of the last minutes, then and now, W.
+    /// The heat of the last minutes, then and now.
     recent_w: [f64; 2],
     walls_k: f64,
-    /// How far the room was from its reading at that time, K: it had just crossed the edge of a step.
+    /// How far the room was from its reading at that time: it had just crossed the edge of a step.
     edge_k: f64,
-    /// How far the heat may have lifted the air at that time without the reading showing it, K.
+    /// How far the heat may have lifted the air at that time without the reading showing it.
     lifted_k: f64,
-    /// The lowest and the highest rise since, K.
+    /// The lowest and the highest rise since the reading changed.
     range_k: [f64; 2],
     rise_max_k: f64,
     walls_max_k: f64,
-    /// The heat that keeps the room where it should be now, W.
+    /// The heat that keeps the room where it should be now.
     holding_w: f64,
     was_full: bool,
-    /// The higher of this reading and the one before, °C.
+    /// The higher of this reading and the one before.
     warmer_c: f64,
     has_dropped: bool,
     was_curbed: bool,
@@ -108,20 +111,20 @@ impl Reckoning {
         self.walls_k += (heat_w - self.holding_w) * seconds / settling_j_per_k;
         self.recent_w[1] += (heat_w - self.recent_w[1]) * air_share(seconds);
         self.range_k = [self.range_k[0].min(self.rise_k()), self.range_k[1].max(self.rise_k())];
-        self.was_full |= self.left_k() <= FADE_K;
+        self.was_full |= self.headroom_k() <= FADE_K;
     }
 
-    /// Negative if the room should have cooled, K.
+    /// How far the room should have warmed since its reading changed. It is negative if the room should have cooled.
     pub fn rise_k(&self) -> f64 {
         self.walls_k + self.room.air_k_per_w * (self.recent_w[1] - self.recent_w[0])
     }
 
-    /// How far the room may be above its reading, K.
+    /// How far the room may be above its reading.
     pub fn above_k(&self) -> f64 {
         self.lifted_k + self.rise_k()
     }
 
-    /// The warmest that the room should have been, °C.
+    /// The warmest that the room should have been.
     pub fn highest_c(&self) -> f64 {
         self.reading_c() + self.range_k[1]
     }
@@ -133,12 +136,13 @@ impl Reckoning {
             || self.range_k[1] - self.range_k[0] >= step_k + SWING_K
     }
 
-    /// The air cools again within minutes, but heat in the walls stays, and the sun may add to it.
-    fn left_k(&self) -> f64 {
+    /// The rise that is still allowed. The air cools again within minutes, but heat in the walls stays, and the sun
+    /// may add to it.
+    fn headroom_k(&self) -> f64 {
         (self.rise_max_k - self.above_k()).min(self.walls_max_k - self.walls_k)
     }
 
-    /// The likely temperature, °C. The sensor would have shown one that is more than `hidden_k` below its reading.
+    /// The likely temperature. The sensor would have shown one that is more than `hidden_k` below its reading.
     pub fn likely_c(&self, hidden_k: f64) -> f64 {
         self.reading_c() + (self.edge_k + self.rise_k()).max(-hidden_k)
     }
@@ -152,7 +156,7 @@ impl Reckoning {
         self.holding_w
     }
 
-    /// The part of the rise that an element must not use, K. Its bursts come on top of what the weather has added unseen.
+    /// The part of the rise that an element must not use. Its bursts come on top of what the weather has added unseen.
     pub fn reserve_k(&self, target_c: f64) -> f64 {
         let reserve_k = match (self.age_s > NEXT_REPORT_S, self.has_dropped) {
             (true, _) => RESERVE_K[usize::from(self.knows_weather())],
@@ -163,7 +167,7 @@ impl Reckoning {
         (reserve_k - RESERVE_PER_LACK * (target_c - self.warmer_c).max(0.0)).min(most_k).max(0.0)
     }
 
-    /// Notes whether the heat has come up to a full reserve. It may then never reach the room's fill.
+    /// Records whether the heat has come up to a full reserve. The room may then never get its fill.
     pub fn meet_reserve(&mut self, reserve_k: f64) {
         self.was_curbed |=
             reserve_k > DROP_RESERVE_K && self.rise_max_k - reserve_k - self.above_k() <= FADE_K;
@@ -173,9 +177,9 @@ impl Reckoning {
         self.was_curbed
     }
 
-    /// The most heat that a radiator of `power_w` may give now, W.
+    /// The most heat that a radiator of `power_w` may give now.
     pub fn most_w(&self, power_w: f64, reserve_k: f64) -> f64 {
-        let left_k = self.left_k().min(self.rise_max_k - reserve_k - self.above_k());
-        (self.holding_w.min(power_w) + power_w * left_k / FADE_K).max(0.0)
+        let headroom_k = self.headroom_k().min(self.rise_max_k - reserve_k - self.above_k());
+        (self.holding_w.min(power_w) + power_w * headroom_k / FADE_K).max(0.0)
     }
 }

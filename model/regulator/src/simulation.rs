@@ -4,9 +4,9 @@
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Room {
     pub temperature_c: f64,
-    /// Heat loss to outdoors, W/K.
+    /// Heat loss to outdoors.
     pub loss_w_per_k: f64,
-    /// Heat capacity, J/K.
+    /// Heat capacity.
     pub capacity_j_per_k: f64,
 }
 
@@ -28,11 +28,11 @@ fn integrated_decay(rate: f64, seconds: f64) -> f64 {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct TwoNodes {
     pub temperature_c: [f64; 2],
-    /// Heat capacities, J/K.
+    /// Heat capacities.
     pub capacity_j_per_k: [f64; 2],
-    /// Heat loss of each to its surroundings, W/K.
+    /// Heat loss of each to its surroundings.
     pub loss_w_per_k: [f64; 2],
-    /// Heat transfer between the two, W/K; must be positive.
+    /// Heat transfer between the two; must be positive.
     pub between_w_per_k: f64,
 }
 
@@ -46,11 +46,13 @@ impl TwoNodes {
         let a = [[-(g + h[0]) / c[0], g / c[0]], [g / c[1], -(g + h[1]) / c[1]]];
         let slope = |i: usize| (heat_w[i] + h[i] * (around_c - t[i]) + g * (t[1 - i] - t[i])) / c[i];
         let slope = [slope(0), slope(1)];
+
         // Both eigenvalues are real, distinct (g > 0) and not positive.
         let mean = (a[0][0] + a[1][1]) / 2.0;
         let apart = (((a[0][0] - a[1][1]) / 2.0).powi(2) + a[0][1] * a[1][0]).sqrt();
         let fast = mean - apart;
         let slow = (mean + apart).min(0.0);
+
         let far = integrated_decay(slow, seconds);
         let near = integrated_decay(fast, seconds);
         for (i, row) in a.iter().enumerate() {
@@ -66,8 +68,8 @@ impl TwoNodes {
 pub struct MassiveRoom(TwoNodes);
 
 impl MassiveRoom {
-    /// Starts at one temperature. `air` and `mass` are heat capacity, J/K, and heat loss, W/K; `exchange_w_per_k` is
-    /// the heat transfer between the two.
+    /// Starts at one temperature. `air` and `mass` are heat capacity, in J/K, and heat loss, in W/K;
+    /// `exchange_w_per_k` is the heat transfer between the two.
     pub fn new(at_c: f64, air: (f64, f64), mass: (f64, f64), exchange_w_per_k: f64) -> Self {
         Self(TwoNodes {
             temperature_c: [at_c; 2],
@@ -77,7 +79,7 @@ impl MassiveRoom {
         })
     }
 
-    /// Temperature of the air, which a sensor measures, °C.
+    /// Temperature of the air, which a sensor measures.
     pub fn air_c(&self) -> f64 {
         self.0.temperature_c[0]
     }
@@ -92,7 +94,7 @@ impl MassiveRoom {
     }
 }
 
-/// Heat capacity of a litre of water, J/K.
+/// Heat capacity of a litre of water.
 pub(super) const LITRE_J_PER_K: f64 = 4186.0;
 
 /// A hot-water tank with two layers: heated at the bottom, drawn from the top.
@@ -103,7 +105,7 @@ pub struct Tank {
 }
 
 impl Tank {
-    /// Starts at one temperature, with a heat loss to its surroundings, W/K.
+    /// Starts at one temperature, with a heat loss to its surroundings, in W/K.
     pub fn new(litres: f64, at_c: f64, loss_w_per_k: f64) -> Self {
         let nodes = TwoNodes {
             temperature_c: [at_c; 2],
@@ -115,7 +117,7 @@ impl Tank {
         Self { nodes, litres }
     }
 
-    /// Top and bottom, °C.
+    /// Top and bottom.
     pub fn layers_c(&self) -> [f64; 2] {
         self.nodes.temperature_c
     }
@@ -133,20 +135,22 @@ impl Tank {
         }
     }
 
-    /// Draws water from the top, replaced by cold water at the bottom; returns the temperature of what came out, °C.
+    /// Draws water from the top, replaced by cold water at the bottom; returns the temperature of what came out, in
+    /// °C.
     pub fn draw(&mut self, litres: f64, cold_c: f64) -> f64 {
         let half = self.litres / 2.0;
-        let mut left = litres.max(0.0);
-        let drawn = left;
+        let mut remaining_l = litres.max(0.0);
+        let drawn_l = remaining_l;
         let mut heat = 0.0;
-        while left > 0.0 {
-            let part = left.min(half);
+        while remaining_l > 0.0 {
+            let part = remaining_l.min(half);
             let [top, bottom] = self.nodes.temperature_c;
             heat += part * top;
             let share = part / half;
             self.nodes.temperature_c = [top + share * (bottom - top), bottom + share * (cold_c - bottom)];
-            left -= part;
+            remaining_l -= part;
         }
-        if drawn > 0.0 { heat / drawn } else { self.nodes.temperature_c[0] }
+
+        if drawn_l > 0.0 { heat / drawn_l } else { self.nodes.temperature_c[0] }
     }
 }

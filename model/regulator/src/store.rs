@@ -1,6 +1,6 @@
 //! A room or a tank at one moment, as far as planning ahead has to know it.
 
-/// The time in which a room's air follows a change of heat, long before the walls do, s.
+/// The time in which a room's air follows a change of heat, long before the walls do.
 pub(super) const AIR_S: f64 = 900.0;
 
 /// How much of a change of heat the air has followed after a time.
@@ -13,9 +13,10 @@ pub(super) struct HeatStore {
     pub temperature_c: f64,
     pub capacity_j_per_k: f64,
     pub loss_w_per_k: f64,
-    /// The heat that keeps the present temperature, W.
+    /// The heat that keeps the present temperature.
     pub holding_w: f64,
-    /// How far heat beyond that lifts a room's air above its walls, K/W, and how far it has done so now, K.
+    /// How far heat beyond that lifts a room's air above its walls, in K/W, and how far it has done so now, in
+    /// kelvins.
     pub air_k_per_w: f64,
     pub lift_k: f64,
 }
@@ -25,17 +26,18 @@ impl HeatStore {
         self.holding_w + self.loss_w_per_k * (at_c - self.temperature_c)
     }
 
-    /// The mean heat that takes it to a temperature in a time, W.
+    /// The mean heat that takes the store to `goal_c` in `seconds`.
     pub fn needs_w(&self, goal_c: f64, seconds: f64) -> f64 {
         self.holding_at_w((self.temperature_c + goal_c) / 2.0)
             + self.capacity_j_per_k * (goal_c - self.temperature_c) / seconds
     }
 
-    /// The time in which this heat takes it to a temperature, s; infinite if it never gets there.
+    /// The time in which `heat_w` takes the store to `goal_c`. It is infinite if the store never gets there.
     pub fn needs_s(&self, goal_c: f64, heat_w: f64) -> f64 {
         if heat_w <= self.holding_at_w(goal_c) {
             return f64::INFINITY;
         }
+
         let spare_w = heat_w - self.holding_at_w((self.temperature_c.min(goal_c) + goal_c) / 2.0);
         self.capacity_j_per_k * (goal_c - self.temperature_c).max(0.0) / spare_w
     }

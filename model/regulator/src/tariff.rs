@@ -5,8 +5,8 @@ use thermidor_model::spec::DAY_MINUTES;
 
 /// A smaller difference does not pay for the loss of stored heat, as a share of the price.
 const DIFFERENCE_MIN: f64 = 0.1;
-/// The hours to come are looked at again after this time, or when the price changes, s.
-const VALID_S: f64 = 1800.0;
+/// The hours to come are looked at again after this time, or when the price changes.
+const REFRESH_INTERVAL_S: f64 = 1800.0;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum PriceLevel {
@@ -24,11 +24,11 @@ pub(super) struct PriceComparison {
 }
 
 impl PriceComparison {
-    /// `hours` is how long stored heat lasts.
+    /// Returns the level of the present price. `hours` is how long stored heat lasts.
     pub fn level(&mut self, inputs: &Inputs<'_>, hours: u16) -> PriceLevel {
         let price = inputs.prices.at(inputs.unix_ms, inputs.minute_of_day);
         self.age_s += inputs.seconds;
-        if price != self.price || self.age_s >= VALID_S {
+        if price != self.price || self.age_s >= REFRESH_INTERVAL_S {
             let level = price.map_or(PriceLevel::Usual, |price| compare(price, inputs, hours));
             *self = Self { price, age_s: 0.0, level };
         }
@@ -44,6 +44,7 @@ fn compare(price: f64, inputs: &Inputs<'_>, hours: u16) -> PriceLevel {
     let quarters = 4 * hours;
     let mean =
         (1..=quarters).map(|quarter| later(quarter).unwrap_or(price)).sum::<f64>() / f64::from(quarters);
+
     let margin = DIFFERENCE_MIN * mean.abs();
     if price < mean - margin {
         PriceLevel::Cheap

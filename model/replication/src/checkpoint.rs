@@ -11,12 +11,12 @@ pub struct CheckpointStep {
 
 /// How far a resync from the primary of `epoch` has come.
 ///
-/// A session that goes back to extents that were written meanwhile records its progress as a further step, with a later
-/// number and a lower extent. The earlier step still vouches for the rest, until the session has passed it.
+/// A session that goes back to extents that were written meanwhile records its progress as a further step, with a
+/// later number and a lower extent. The earlier step still vouches for the rest, until the session has passed it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Checkpoint {
     pub epoch: u64,
-    /// The oldest comes first, and reaches furthest.
+    /// The steps, oldest first. The oldest reaches furthest.
     pub steps: Vec<CheckpointStep>,
 }
 

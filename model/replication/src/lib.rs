@@ -6,9 +6,9 @@
 //! their effects **in the order in which they were returned**. Results come back as events, in any order unless stated
 //! otherwise. The bytes that are written never pass through here:
 //!
-//! - On the primary a device request has a `request` id. [`PrimaryEffect::Number`] gives it a number, by which `Send` (a
-//!   [`Frame::Op`]) and `Store` then refer to its bytes. Keep the buffer until [`PrimaryEffect::Forget`]; what is queued for
-//!   sending keeps its own reference.
+//! - On the primary a device request has a `request` id. [`PrimaryEffect::Number`] gives it a number, by which `Send`
+//!   (a [`Frame::Op`]) and `Store` then refer to its bytes. Keep the buffer until [`PrimaryEffect::Forget`]; what is
+//!   queued for sending keeps its own reference.
 //! - On a secondary the shell gives every received frame a growing `handle`, which refers to its bytes.
 //!
 //! ## What the shell guarantees
@@ -24,28 +24,34 @@
 //!    space is [`LocalEvent::Full`]: this machine ends, and once there is space the next one starts from the image as a
 //!    power failure would have left it.
 //! 5. Session ids are never reused within a process. After `Close` or `Closed` nothing of that session is sent or
-//!    delivered. The primary's shell connects again, with growing pauses.
-//! 6. Every event carries the CLOCK_BOOTTIME milliseconds at which it was taken from the queue. A primary gets a `Tick` at
-//!    least every 50 ms. Reads go to the local image, and only while [`Primary::serving`] allows them.
-//! 7. The search for bit rot starts with one [`PrimaryEvent::Scrub`]. A [`Frame::Extent`] carries its bytes as a `Copy` does;
-//!    the primary's shell reports them as [`PrimaryEvent::Fetched`] and keeps them like those of a request.
+//!    delivered. The primary's shell connects again, with backoff.
+//! 6. Every event carries the CLOCK_BOOTTIME milliseconds at which it was taken from the queue. A primary gets a
+//!    `Tick` at least every 50 ms. Reads go to the local image, and only while [`Primary::serving`] allows them.
+//! 7. The search for bit rot starts with one [`PrimaryEvent::Scrub`]. A [`Frame::Extent`] carries its bytes as a
+//!    `Copy` does; the primary's shell reports them as [`PrimaryEvent::Fetched`] and keeps them like a request's.
 //! 8. `SaveHeader` first makes the image as long as the header says. The new part is zero, whatever the file had beyond
 //!    its end. Before a secondary's shell delivers a `Hello` or `Grow` with a longer device, it reports with
 //!    [`SecondaryEvent::Room`] whether the image can grow that far; the primary's shell checks that before
 //!    [`PrimaryEvent::Grow`].
 //! 9. To change roles, wait for `is_idle`, then take `into_image` and start the other machine from it.
 //!
-//! ```text
-//! Primary::start(me: NodeId, volume: &VolumeName, config: &Volume, image: Image, lease_until_ms: u64,
-//!               limits: Limits, now_ms: u64) -> Result<(Primary, Vec<PrimaryEffect>), CannotServe>
-//! Primary::handle(&mut self, now_ms: u64, event: PrimaryEvent) -> Vec<PrimaryEffect>
-//! Primary::serving(&self, now_ms: u64) -> bool            reads allowed: neither paused nor fenced
-//! Primary::progress(&self) -> BTreeMap<NodeId, Progress>  for status
-//! Primary::is_idle(&self) -> bool, into_image(self) -> Image
-//! Secondary::start(image: Image, limits: Limits) -> Secondary
-//! Secondary::handle(&mut self, now_ms: u64, event: SecondaryEvent) -> Vec<SecondaryEffect>
-//! Secondary::retire(&mut self) -> Vec<SecondaryEffect>     closes the session, for a change of roles
-//! Secondary::header(&self) -> &ImageHeader, is_idle(&self) -> bool, into_image(self) -> Image
+//! ## Example
+//!
+//! A [`Primary`] is driven in the same way as this secondary, with [`PrimaryEvent`]s and [`PrimaryEffect`]s.
+//!
+//! ```no_run
+//! use thermidor_replication::{Image, Limits, Secondary, SecondaryEffect, SecondaryEvent};
+//!
+//! # fn next_event() -> Option<(u64, SecondaryEvent)> { None }
+//! # fn carry_out(_: SecondaryEffect) {}
+//! # fn run(image: Image) {
+//! let mut secondary = Secondary::start(image, Limits::default());
+//! while let Some((now_ms, event)) = next_event() {
+//!     for effect in secondary.handle(now_ms, event) {
+//!         carry_out(effect);
+//!     }
+//! }
+//! # }
 //! ```
 
 #![forbid(unsafe_code)]
@@ -78,34 +84,36 @@ use thermidor_model::timing::Timing;
 /// Limits of the protocol: every queue and every wait has one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// A member of the in-sync set that sent nothing for so long is dropped from it, ms.
+    /// A member of the in-sync set that sent nothing for so long is dropped from it.
     pub replica_timeout_ms: u64,
-    /// A member that has not answered a flush for so long is dropped, even if it still answers pings, ms. A session
+    /// A member that has not answered a flush for so long is dropped, even if it still answers pings. A session
     /// without any frame for so long is closed.
     pub flush_timeout_ms: u64,
     /// If the primary's image was just opened, its disk may have lost the latest writes. It then waits so long for
-    /// members that have not answered in this epoch before it drops them, ms.
+    /// members that have not answered in this epoch before it drops them.
     pub doubt_ms: u64,
-    /// How far the end of a lease lies after the moment at which it was asked for, ms.
+    /// How far the end of a lease lies after the moment at which it was asked for.
     pub lease_ms: u64,
-    /// How long the primary waits for a lease that has run out to be renewed, before it fails all requests, ms.
+    /// How long the primary waits for a lease that has run out to be renewed, before it fails all requests.
     pub pause_max_ms: u64,
-    /// Pause before a proposal without a known result is made again, ms.
+    /// The delay before a proposal without a known result is made again.
+    #[deprecated = "propose_again_ms=>propose_retry_delay_ms"]
     pub propose_again_ms: u64,
-    /// Recent writes kept for replicas that reconnect, bytes.
+    /// Recent writes kept for replicas that reconnect.
     pub ring_bytes: u64,
     /// Bytes sent to one replica and not yet stored there. Beyond this the device waits if the replica is in sync;
     /// otherwise the replica falls behind.
     pub window_bytes: u64,
-    /// Extents that may stay marked; beyond this the least recently written clean ones are unmarked. With twice as many
-    /// dirty ones the device waits for a flush.
+    /// Extents that may stay marked; beyond this the least recently written clean ones are unmarked. With twice as
+    /// many dirty ones the device waits for a flush.
     pub marked_max: usize,
-    /// So many more may stay marked, and in the map, while the device keeps returning to them, as a database does.
+    /// How many more extents may stay marked, and in the map, while the device keeps returning to them, as a database
+    /// does.
     pub marked_more_max: usize,
     /// Extents ahead of large sequential writes that are marked together with theirs.
     pub marked_ahead_max: u64,
-    /// Extents that may stay in the map although every replica has them. So many are compared needlessly when a replica
-    /// returns, and so many can be written again without a durable write for the map.
+    /// Extents that may stay in the map although every replica has them. So many are compared needlessly when a
+    /// replica returns, and so many can be written again without a durable write for the map.
     pub noted_max: usize,
     /// Copies under way to one replica have at most the bytes of so many extents.
     pub copies_max: usize,
@@ -118,7 +126,7 @@ pub struct Limits {
     pub compared_ahead_max: usize,
     /// A resync sends a [`Checkpoint`] after so many comparisons and copies of extents.
     pub checkpoint_extents: u64,
-    /// Most steps of a [`Checkpoint`].
+    /// The most steps that a [`Checkpoint`] keeps.
     pub checkpoint_steps_max: usize,
 }
 
@@ -165,15 +173,17 @@ pub struct Rules {
     pub wait_for_all: bool,
     /// An addition to the set whose result is unknown counts as done.
     pub unknown_counts_as_in: bool,
-    /// An extent is marked durably before the first write to it. Off: never.
+    /// An extent is marked durably before the first write to it. Without this rule nothing is marked.
     pub mark_first: bool,
     /// Only maps of the primary's own line are trusted.
     pub same_line: bool,
     /// A replica that adopts the primary's line also adopts its map, which has the writes that it missed.
     pub take_map: bool,
-    /// An extent stays in the map until every replica has it, including unreachable ones. Off: only members of the set.
+    /// An extent stays in the map until every replica has it, including unreachable ones. Without this rule only
+    /// members of the set count.
     pub note_for_all: bool,
     /// A replica scrubs an extent at its place in the stream, not at once.
+    #[deprecated = "look_in_order=>scrub_in_order"]
     pub look_in_order: bool,
     /// No write to an extent begins while it is repaired.
     pub hold_repaired: bool,
@@ -206,7 +216,8 @@ pub struct Rules {
     pub restart_clocks: bool,
     /// A silent member is dropped only if the lease was renewed during its silence.
     pub drop_when_renewed: bool,
-    /// A replica outside the set is sent an extent only after a comparison, because it may have received it before a cut.
+    /// A replica outside the set is sent an extent only after a comparison, because it may have received it before a
+    /// cut.
     pub compare_first: bool,
     /// A replica records a checkpoint only once everything before it is durable.
     pub sync_checkpoint: bool,

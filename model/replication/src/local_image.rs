@@ -19,7 +19,8 @@ pub enum LocalEffect {
         id: u64,
         op: Op,
     },
-    /// Durably invalidate the checksums of the extents to mark, then mark and unmark. Answered by [`LocalEvent::Marked`].
+    /// Durably invalidate the checksums of the extents to mark, then mark and unmark. Answered by
+    /// [`LocalEvent::Marked`].
     Mark {
         /// Extents to mark, durable before the answer.
         mark: Vec<u64>,
@@ -40,8 +41,8 @@ pub enum LocalEffect {
         /// Contains the position of the previous sync, and the number of this one.
         header: ImageHeader,
     },
-    /// Write the header durably. Answered by [`LocalEvent::HeaderSaved`]. If the header is torn, all checksums are durably
-    /// invalidated first.
+    /// Write the header durably. Answered by [`LocalEvent::HeaderSaved`]. If the header is torn, all checksums are
+    /// durably invalidated first.
     SaveHeader {
         header: ImageHeader,
         /// Extents to add to the map, durable before the header.
@@ -84,7 +85,7 @@ pub enum LocalEvent {
     Scrubbed {
         id: u64,
         found: ExtentScan,
-        /// So many of the next extents need no scrub here: they are holes, and not under a broken checksum.
+        /// How many of the next extents need no scrub here: they are holes, and not under a broken checksum.
         /// Any lower number will do.
         holes_after: u64,
     },
@@ -98,7 +99,7 @@ pub enum LocalEvent {
     },
 }
 
-/// In place of the last write's number, for marks from before the start: unknown until the next flush.
+/// Stands in for the last write's number in marks from before the start, which is unknown until the next flush.
 pub(super) const UNKNOWN: u64 = u64::MAX;
 
 #[derive(Debug, Clone, Hash)]
@@ -107,7 +108,7 @@ struct Queued {
     op: Op,
     mark: bool,
     note: bool,
-    /// Only read the extent.
+    /// Whether the extent is only read, for a scrub.
     scrub: bool,
 }
 
@@ -116,13 +117,14 @@ struct Queued {
 struct Marking {
     marks: BTreeMap<u64, u64>,
     notes: BTreeMap<u64, u64>,
-    /// These may be declined, so no resync must learn of them before the answer.
+    /// Extents that are marked ahead. They may be declined, so no resync must learn of them before the answer.
     ahead: BTreeMap<u64, u64>,
 }
 
 #[derive(Debug, Clone, Copy, Hash)]
 struct SyncRequest {
     seq: u64,
+    /// The id of the last change that must be stored before the sync begins.
     after: u64,
 }
 
@@ -154,7 +156,7 @@ pub(super) struct LocalImage {
     /// Extents to add to the map with the next header.
     adopted: Vec<u64>,
     /// Entries of the map up to this number were already removed as far as possible.
-    looked: u64,
+    map_trimmed_seq: u64,
     queue: VecDeque<Queued>,
     outstanding: BTreeMap<u64, Op>,
     /// Extents being scrubbed, by id.
@@ -162,16 +164,18 @@ pub(super) struct LocalImage {
     checksums: Vec<(u64, [u8; 32])>,
     syncs: VecDeque<SyncRequest>,
     syncing: Option<u64>,
-    /// Marks of all clean extents should go.
+    /// Whether the marks of all clean extents should go.
     sweep: bool,
     save: bool,
     saving: bool,
-    /// The next header makes the device shorter.
+    /// Whether the next header makes the device shorter.
     shrink: bool,
     /// `past` in the header on disk. Only marks and map entries from before that may go.
     past: ImageHistory,
-    /// `past` in headers that are being written: with a sync, and by `SaveHeader`.
-    past_to_be: (Option<ImageHistory>, Option<ImageHistory>),
+    /// `past` in the header that a `Sync` is writing.
+    syncing_past: Option<ImageHistory>,
+    /// `past` in the header that a `SaveHeader` is writing.
+    saving_past: Option<ImageHistory>,
     prove_position: bool,
     adopt_after_removals: bool,
     /// As in [`Image::opened_ms`].
@@ -179,10 +183,11 @@ pub(super) struct LocalImage {
 }
 
 impl LocalImage {
-    pub fn new(image: Image, touched: u64, limits: &Limits, rules: &Rules) -> Self {
+    pub fn new(image: Image, last_seq: u64, limits: &Limits, rules: &Rules) -> Self {
         Self {
             past: image.header.past,
-            past_to_be: (None, None),
+            syncing_past: None,
+            saving_past: None,
             prove_position: rules.prove_position,
             adopt_after_removals: rules.adopt_after_removals,
             opened_ms: image.opened_ms,
@@ -194,16 +199,16 @@ impl LocalImage {
             noted_max: limits.noted_max,
             allowance: MarkAllowance::new(limits.marked_more_max),
             streams: WriteStreams::new(limits.marked_ahead_max),
-            has_unknown: touched == UNKNOWN,
+            has_unknown: last_seq == UNKNOWN,
             mark_first: rules.mark_first,
-            marked: image.marked.into_iter().map(|extent| (extent, touched)).collect(),
-            noted: image.noted.into_iter().map(|extent| (extent, touched)).collect(),
+            marked: image.marked.into_iter().map(|extent| (extent, last_seq)).collect(),
+            noted: image.noted.into_iter().map(|extent| (extent, last_seq)).collect(),
             to_mark: BTreeMap::new(),
             to_note: BTreeMap::new(),
             to_mark_ahead: BTreeMap::new(),
             marking: None,
             adopted: Vec::new(),
-            looked: 0,
+            map_trimmed_seq: 0,
             queue: VecDeque::new(),
             outstanding: BTreeMap::new(),
             scrubbing: BTreeMap::new(),
@@ -217,14 +222,16 @@ impl LocalImage {
         }
     }
 
-    /// Queues a change. `mark`: its extents must be marked first. They are added to the map in any case, unless the map
-    /// is not valid.
+    /// Queues a change. With `mark`, its extents must be marked first. They are added to the map in any case, unless
+    /// the map is not valid.
     pub fn store(&mut self, id: u64, seq: u64, op: Op, mark: bool) {
         let mark = mark && self.mark_first;
         let note = mark || self.mark_first && self.header.line != 0;
         for extent in op.extents() {
-            let marking = self.marking.as_mut();
-            let (marks, notes) = marking.map_or((None, None), |m| (Some(&mut m.marks), Some(&mut m.notes)));
+            let (marks, notes) = match &mut self.marking {
+                Some(marking) => (Some(&mut marking.marks), Some(&mut marking.notes)),
+                None => (None, None),
+            };
             if mark && !renumber(&mut self.marked, marks, extent, seq) {
                 self.to_mark.insert(extent, seq);
             }
@@ -249,12 +256,13 @@ impl LocalImage {
         self.noted.extend(self.to_note.remove_entry(&extent));
     }
 
-    /// The image is equal to the primary's at `seq`: with the next header its map belongs to that line, and contains
-    /// what the primary's map does.
+    /// Records that the image is equal to the primary's at `seq`. With the next header its map belongs to `line`, and
+    /// contains what the primary's map does.
     pub fn adopt(&mut self, line: u64, noted: &Extents, replicas: Option<Position>, seq: u64) {
         self.header.line = line;
         let past = &mut self.header.past;
         past.replicas = past.replicas.max(replicas.unwrap_or_default());
+
         for extent in noted.within(self.header.size_bytes.div_ceil(EXTENT_BYTES)) {
             if let Entry::Vacant(new) = self.noted.entry(extent) {
                 new.insert(seq);
@@ -274,20 +282,28 @@ impl LocalImage {
     pub fn resize(&mut self, size_bytes: u64) {
         self.shrink = size_bytes < self.header.size_bytes;
         self.header.size_bytes = size_bytes;
+
         let extents = size_bytes.div_ceil(EXTENT_BYTES);
         let known = [&mut self.marked, &mut self.noted, &mut self.to_mark, &mut self.to_note];
         let under_way = self.marking.iter_mut().flat_map(|m| [&mut m.marks, &mut m.notes, &mut m.ahead]);
-        known.into_iter().chain(under_way).for_each(|of| of.retain(|extent, _| *extent < extents));
+        for entries in known.into_iter().chain(under_way) {
+            entries.retain(|extent, _| *extent < extents);
+        }
         self.adopted.retain(|extent| *extent < extents);
+
         self.save_header();
     }
 
-    /// Promises a new epoch and starts numbering again: the numbers of marks and map entries no longer apply. Marks that
-    /// were no longer needed go, so that the new primary need not compare their extents.
+    /// Promises a new epoch and starts numbering again: the numbers of marks and map entries no longer apply. Marks
+    /// that were no longer needed go, so that the new primary need not compare their extents.
     pub fn begin_epoch(&mut self, epoch: u64) {
         let needless: Vec<u64> = self.needless_marks().collect();
         self.header.promised = epoch;
-        (self.clean, self.durable, self.everywhere, self.looked) = (0, 0, 0, 0);
+        self.clean = 0;
+        self.durable = 0;
+        self.everywhere = 0;
+        self.map_trimmed_seq = 0;
+
         self.renumber_marks(true, UNKNOWN);
         self.sweep |= !needless.is_empty();
         self.marked.extend(needless.into_iter().map(|extent| (extent, 0)));
@@ -301,7 +317,7 @@ impl LocalImage {
 
     fn needless_marks(&self) -> impl Iterator<Item = u64> + '_ {
         let clean = self.recorded_clean();
-        self.marked.iter().filter(move |(_, touched)| **touched <= clean).map(|(extent, _)| *extent)
+        self.marked.iter().filter(move |(_, last_seq)| **last_seq <= clean).map(|(extent, _)| *extent)
     }
 
     /// The number up to which marks may go. A queued write may be durable everywhere else, and still needs its mark.
@@ -334,7 +350,8 @@ impl LocalImage {
         self.syncs.push_back(SyncRequest { seq, after });
     }
 
-    /// Requests that all marks go whose writes are durable on every member: the next epoch then has nothing to compare.
+    /// Requests that all marks go whose writes are durable on every member: the next epoch then has nothing to
+    /// compare.
     pub fn clear_durable_marks(&mut self) {
         self.sweep = true;
     }
@@ -379,7 +396,7 @@ impl LocalImage {
     /// Whether so many dirty extents are marked that a flush is needed.
     pub fn needs_flush(&self) -> bool {
         self.marked.len() + self.to_mark.len() > 2 * self.marked_max
-            && self.marked.values().all(|touched| *touched > self.clean)
+            && self.marked.values().all(|last_seq| *last_seq > self.clean)
     }
 
     /// Drops everything that has not begun; what is outstanding still ends.
@@ -400,22 +417,24 @@ impl LocalImage {
     /// forget all numbers). A higher number stays, because `seq` does not cover that change.
     pub fn renumber_marks(&mut self, all: bool, seq: u64) {
         // This is called for each flush, and the map may be long.
-        if !std::mem::replace(&mut self.has_unknown, seq == UNKNOWN) && !all {
+        let had_unknown = std::mem::replace(&mut self.has_unknown, seq == UNKNOWN);
+        if !had_unknown && !all {
             return;
         }
+
         let under_way = self
             .marking
             .iter_mut()
             .flat_map(|m| m.marks.values_mut().chain(m.notes.values_mut()).chain(m.ahead.values_mut()));
-        for touched in self.marked.values_mut().chain(self.noted.values_mut()).chain(under_way) {
-            if *touched == UNKNOWN || all && *touched < seq {
-                *touched = seq;
+        for last_seq in self.marked.values_mut().chain(self.noted.values_mut()).chain(under_way) {
+            if *last_seq == UNKNOWN || all && *last_seq < seq {
+                *last_seq = seq;
             }
         }
     }
 
     /// Takes a result. After a sync it returns the position that is now durable.
-    pub fn answered(&mut self, event: &LocalEvent) -> Option<u64> {
+    pub fn handle_event(&mut self, event: &LocalEvent) -> Option<u64> {
         match event {
             LocalEvent::Stored { id } => {
                 self.outstanding.remove(id);
@@ -432,12 +451,12 @@ impl LocalImage {
             }
             LocalEvent::Synced { id } if self.syncing == Some(*id) => {
                 self.syncing = None;
-                self.past = self.past_to_be.0.take().unwrap_or(self.past);
+                self.past = self.syncing_past.take().unwrap_or(self.past);
                 return Some(*id);
             }
             LocalEvent::HeaderSaved => {
                 self.saving = false;
-                self.past = self.past_to_be.1.take().unwrap_or(self.past);
+                self.past = self.saving_past.take().unwrap_or(self.past);
             }
             LocalEvent::Scrubbed { id, .. } => {
                 self.scrubbing.remove(id);
@@ -447,8 +466,9 @@ impl LocalImage {
         None
     }
 
-    /// After an I/O error only the header is saved once more, as failed. Returns whether it was the first error.
-    pub fn failed(&mut self) -> bool {
+    /// Records an I/O error, after which only the header is saved once more, as failed. Returns whether it was the
+    /// first error.
+    pub fn record_failure(&mut self) -> bool {
         let first = !self.header.failed;
         self.header.failed = true;
         self.abandon();
@@ -467,7 +487,8 @@ impl LocalImage {
         self.adopted.clear();
         self.clean = 0;
         self.sweep = false;
-        (self.save, self.saving) = (false, false);
+        self.save = false;
+        self.saving = false;
     }
 
     /// Records in the header what the others have by now.
@@ -487,63 +508,88 @@ impl LocalImage {
 
     /// The part of `seq` that the header on disk already records as durable elsewhere.
     fn recorded_part(&self, past: Position, seq: u64) -> u64 {
-        match past {
-            _ if !self.prove_position => seq,
-            Position { epoch, seq: said } if epoch == self.header.promised => seq.min(said),
-            _ => 0,
+        if !self.prove_position {
+            seq
+        } else if past.epoch == self.header.promised {
+            seq.min(past.seq)
+        } else {
+            0
         }
     }
 
-    /// Returns everything that can begin now.
+    /// Appends the effects of everything that can begin now to `out`.
     pub fn start_ready(&mut self, out: &mut Vec<LocalEffect>) {
         self.update_history();
+
         // A mark may go only after the header on disk records that its writes are durable everywhere.
         let recorded = |past: &ImageHistory| (past.members, past.replicas);
         let unsaved = self.prove_position && recorded(&self.header.past) != recorded(&self.past);
         self.save |= self.sweep && unsaved && self.header_saved();
+
         // Checksums come before new marks, which may have to invalidate them.
         out.extend(
             self.checksums.drain(..).map(|(extent, hash)| LocalEffect::StoreChecksum { extent, hash }),
         );
+
+        self.start_header_save(out);
+        self.update_marks(out);
+        self.start_queued(out);
+        self.start_sync(out);
+    }
+
+    fn start_header_save(&mut self, out: &mut Vec<LocalEffect>) {
         // Operations beyond the new end of a shorter device have to end first.
-        let over = self.outstanding.is_empty() && self.scrubbing.is_empty();
+        let is_quiet = self.outstanding.is_empty() && self.scrubbing.is_empty();
         // A `Mark` that is under way may remove from the map what was adopted since, so the header waits for it.
-        let forgets = self.adopt_after_removals && self.marking.is_some() && !self.adopted.is_empty();
-        if self.save && !self.saving && !forgets && (over || !self.shrink) {
-            (self.save, self.shrink) = (false, false);
+        let may_forget = self.adopt_after_removals && self.marking.is_some() && !self.adopted.is_empty();
+
+        if self.save && !self.saving && !may_forget && (is_quiet || !self.shrink) {
+            self.save = false;
+            self.shrink = false;
             self.saving = true;
-            self.past_to_be.1 = Some(self.header.past);
+            self.saving_past = Some(self.header.past);
             let note = std::mem::take(&mut self.adopted);
             out.push(LocalEffect::SaveHeader { header: self.header.clone(), note });
         }
-        self.update_marks(out);
+    }
+
+    /// Starts stores and scrubs in the order of the queue, until one has to wait.
+    fn start_queued(&mut self, out: &mut Vec<LocalEffect>) {
         while self.header_saved() && self.can_start_first() {
             let Some(Queued { id, op, scrub, .. }) = self.queue.pop_front() else { break };
             if scrub {
                 self.scrubbing.insert(id, op);
                 out.push(LocalEffect::Scrub { id, extent: op.offset / EXTENT_BYTES });
-                continue;
-            }
-            self.outstanding.insert(id, op);
-            out.push(LocalEffect::Store { id, op });
-        }
-        // The header goes first: the image would be considered old if it had acknowledged more than its header on disk
-        // records.
-        if self.syncing.is_none() && self.header_saved() {
-            let ready = self.syncs.iter().take_while(|w| self.stored_up_to(w.after)).count();
-            let last = self.syncs.drain(..ready).next_back();
-            if let Some(SyncRequest { seq, .. }) = last {
-                self.syncing = Some(seq);
-                // A torn image acknowledges nothing. If it was put back, a checkpoint must not make it look current.
-                if self.header.epoch == self.header.promised && !self.header.torn {
-                    self.header.past.asked_seq = seq;
-                }
-                self.past_to_be.0 = Some(self.header.past);
-                out.push(LocalEffect::Sync { id: seq, header: self.header.clone() });
+            } else {
+                self.outstanding.insert(id, op);
+                out.push(LocalEffect::Store { id, op });
             }
         }
     }
 
+    /// Starts one sync for all requests whose changes are stored.
+    fn start_sync(&mut self, out: &mut Vec<LocalEffect>) {
+        // The header goes first: the image would be considered old if it had acknowledged more than its header on disk
+        // records.
+        if self.syncing.is_some() || !self.header_saved() {
+            return;
+        }
+
+        let ready = self.syncs.iter().take_while(|request| self.stored_up_to(request.after)).count();
+        let last = self.syncs.drain(..ready).next_back();
+        let Some(SyncRequest { seq, .. }) = last else { return };
+
+        self.syncing = Some(seq);
+        // A torn image acknowledges nothing. If it was put back, a checkpoint must not make it look current.
+        if self.header.epoch == self.header.promised && !self.header.torn {
+            self.header.past.asked_seq = seq;
+        }
+        self.syncing_past = Some(self.header.past);
+        out.push(LocalEffect::Sync { id: seq, header: self.header.clone() });
+    }
+
+    /// Starts one `Mark` that adds the marks and map entries that writes wait for, and removes the oldest needless
+    /// ones.
     fn update_marks(&mut self, out: &mut Vec<LocalEffect>) {
         let clean = self.recorded_clean();
         let everywhere = self.recorded_part(self.past.replicas, self.everywhere.min(self.durable));
@@ -551,12 +597,13 @@ impl LocalImage {
         if self.to_mark.is_empty() {
             self.to_mark_ahead.clear();
         }
-        let long = self.noted.len() + self.to_note.len() + self.to_mark_ahead.len() > noted_max
-            && everywhere > self.looked;
-        let nothing_to_do = self.to_mark.is_empty() && self.to_note.is_empty() && !self.sweep && !long;
+        let is_map_long = self.noted.len() + self.to_note.len() + self.to_mark_ahead.len() > noted_max
+            && everywhere > self.map_trimmed_seq;
+        let nothing_to_do = self.to_mark.is_empty() && self.to_note.is_empty() && !self.sweep && !is_map_long;
         if nothing_to_do || self.marking.is_some() || !self.header_saved() {
             return;
         }
+
         let marks = std::mem::take(&mut self.to_mark);
         let notes = std::mem::take(&mut self.to_note);
         let mut ahead = std::mem::take(&mut self.to_mark_ahead);
@@ -564,20 +611,25 @@ impl LocalImage {
         ahead.retain(|extent, _| {
             *extent < end && !self.marked.contains_key(extent) && !marks.contains_key(extent)
         });
+
         let sweep = std::mem::take(&mut self.sweep);
         let kept = |max: usize| if sweep { 0 } else { max };
-        marks.keys().for_each(|extent| self.allowance.marked(*extent));
+        for extent in marks.keys() {
+            self.allowance.marked(*extent);
+        }
         let marked_max = self.marked_max + self.allowance.extents();
         let unmark = take_oldest(&mut self.marked, marks.len() + ahead.len(), kept(marked_max), clean);
         self.allowance.unmarked(&unmark);
+
         let mut forget = Vec::new();
         // This goes through the whole map, which may be long while a replica is away.
-        if sweep || long {
-            self.looked = everywhere;
+        if sweep || is_map_long {
+            self.map_trimmed_seq = everywhere;
             forget = take_oldest(&mut self.noted, notes.len() + ahead.len(), kept(noted_max), everywhere);
             // One `Mark` must not both add an extent to the map and remove it.
             ahead.retain(|extent, _| !forget.contains(extent));
         }
+
         let keys = |extents: &BTreeMap<u64, u64>| extents.keys().copied().collect::<Vec<_>>();
         let mark = keys(&marks);
         let note = keys(&notes);
@@ -588,12 +640,16 @@ impl LocalImage {
     }
 
     fn can_start_first(&self) -> bool {
-        self.queue.front().is_some_and(|q| {
-            let marked = !q.mark || q.op.extents().all(|x| self.marked.contains_key(&x));
-            let noted = !q.note || q.op.extents().all(|x| self.noted.contains_key(&x));
-            let mut begun = self.outstanding.values().chain(self.scrubbing.values().filter(|_| !q.scrub));
-            marked && noted && !begun.any(|op| op.overlaps(&q.op))
-        })
+        let Some(first) = self.queue.front() else { return false };
+        let is_marked = !first.mark || first.op.extents().all(|extent| self.marked.contains_key(&extent));
+        let is_noted = !first.note || first.op.extents().all(|extent| self.noted.contains_key(&extent));
+
+        // Two scrubs only read, so they may overlap.
+        let overlaps = |op: &Op| op.overlaps(&first.op);
+        is_marked
+            && is_noted
+            && !self.outstanding.values().any(overlaps)
+            && (first.scrub || !self.scrubbing.values().any(overlaps))
     }
 
     /// The image, for the next machine.
@@ -611,23 +667,27 @@ fn renumber(
     extent: u64,
     seq: u64,
 ) -> bool {
-    let touched = known.get_mut(&extent).or_else(|| under_way.and_then(|more| more.get_mut(&extent)));
-    touched.map(|touched| *touched = seq).is_some()
+    let last_seq = known.get_mut(&extent).or_else(|| under_way.and_then(|more| more.get_mut(&extent)));
+    let Some(last_seq) = last_seq else { return false };
+    *last_seq = seq;
+    true
 }
 
 /// Removes the oldest entries beyond `kept`, leaving space for `coming` new ones, but none later than `clean`.
 fn take_oldest(known: &mut BTreeMap<u64, u64>, coming: usize, kept: usize, clean: u64) -> Vec<u64> {
-    let over = (known.len() + coming).saturating_sub(kept);
-    if over == 0 {
+    let excess = (known.len() + coming).saturating_sub(kept);
+    if excess == 0 {
         return Vec::new();
     }
+
     let mut old: Vec<(u64, u64)> = known
         .iter()
-        .filter(|(_, touched)| **touched <= clean)
-        .map(|(extent, touched)| (*touched, *extent))
+        .filter(|(_, last_seq)| **last_seq <= clean)
+        .map(|(extent, last_seq)| (*last_seq, *extent))
         .collect();
     old.sort_unstable();
-    let old: Vec<u64> = old.into_iter().take(over).map(|(_, extent)| extent).collect();
+
+    let old: Vec<u64> = old.into_iter().take(excess).map(|(_, extent)| extent).collect();
     for extent in &old {
         known.remove(extent);
     }

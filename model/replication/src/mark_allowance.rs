@@ -1,5 +1,6 @@
-//! How many extents may stay marked beyond the usual number. Each mark costs a durable write, and after a power cut
-//! each marked extent is compared. So there are more only while the device returns to extents that have lost their mark.
+//! How many extents may stay marked beyond the usual number. Each mark costs a durable write, and after a power
+//! cut each marked extent is compared. So there are more only while the device returns to extents that have lost
+//! their mark.
 
 use std::collections::VecDeque;
 
@@ -20,10 +21,10 @@ impl MarkAllowance {
         self.extents
     }
 
-    /// An extent gets a mark. If it had one shortly before, there were too few.
+    /// Records that an extent gets a mark. If it had one shortly before, the allowance was too small.
     pub fn marked(&mut self, extent: u64) {
-        let had = self.unmarked.iter().position(|had| *had == extent).and_then(|at| self.unmarked.remove(at));
-        self.extents = match had {
+        let index = self.unmarked.iter().position(|unmarked| *unmarked == extent);
+        self.extents = match index.and_then(|index| self.unmarked.remove(index)) {
             Some(_) => self.max.min(self.extents + 1),
             None => self.extents.saturating_sub(1),
         };

@@ -27,12 +27,12 @@ pub enum OpKind {
 pub struct Op {
     pub kind: OpKind,
     pub offset: u64,
-    /// Not 0; ends within the volume.
+    /// The length in bytes. It is never 0, and the operation ends within the volume.
     pub len: u64,
 }
 
 impl Op {
-    /// The extents that it touches.
+    /// The extents that the operation touches.
     pub fn extents(&self) -> RangeInclusive<u64> {
         self.offset / EXTENT_BYTES..=(self.offset + self.len.max(1) - 1) / EXTENT_BYTES
     }
@@ -42,18 +42,18 @@ impl Op {
         self.offset < other.offset + other.len && other.offset < self.offset + self.len
     }
 
-    /// Number of bytes that follow it on the stream.
+    /// The number of bytes that follow the operation on the stream.
     pub fn payload(&self) -> u64 {
         if self.kind == OpKind::Write { self.len } else { 0 }
     }
 }
 
-/// Shows whether an image was lost or put back to an older state: what it may have acknowledged, and what it knows that
-/// others had.
+/// Shows whether an image was lost or put back to an older state: what it may have acknowledged, and what it knows
+/// that others had.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ImageHistory {
-    /// Nothing after this number of the header's epoch was ever acknowledged by this image. It is written with the sync
-    /// that it names, so no acknowledgement is ahead of it.
+    /// Nothing after this number of the header's epoch was ever acknowledged by this image. It is written with the
+    /// sync that it names, so no acknowledgement is ahead of it.
     pub asked_seq: u64,
     /// Every member of the in-sync set had acknowledged this. Marks of earlier writes may be gone.
     pub members: Position,
@@ -78,9 +78,9 @@ pub struct ImageHeader {
     pub volume: VolumeName,
     /// Random identity of the replica, the same as in Raft.
     pub replica: ReplicaId,
-    /// Size of the device, bytes.
+    /// Size of the device.
     pub size_bytes: u64,
-    /// The highest epoch that it has accepted. Older ones are refused.
+    /// The highest epoch that the replica has accepted. Older ones are refused.
     pub promised: u64,
     /// The epoch in which the image was last equal to a primary's.
     pub epoch: u64,
@@ -91,9 +91,9 @@ pub struct ImageHeader {
     /// The image had an I/O error, and can't become a member again.
     pub failed: bool,
     /// The line of the image's map, named after the epoch in which it began. Images of one line are equal in all
-    /// extents that neither of their maps contains. 0: the map is not valid.
+    /// extents that neither of their maps contains. It is 0 if the map is not valid.
     pub line: u64,
-    /// Stored and sent separately, because the first header format does not have it.
+    /// The image's history. It is stored and sent separately, because the first header format does not have it.
     #[serde(skip)]
     pub past: ImageHistory,
     /// Where the resync of a torn image may resume. It is stored and sent separately too.
@@ -144,7 +144,7 @@ pub struct Image {
 pub struct Extents(Vec<u8>);
 
 impl Extents {
-    /// Those extents that exist in a volume with `count` extents.
+    /// Returns the extents of the set that exist in a volume with `count` extents.
     pub fn within(&self, count: u64) -> impl Iterator<Item = u64> + '_ {
         let bytes = (0..).zip(&self.0).filter(|(_, byte)| **byte != 0);
         let bits = bytes.flat_map(|(at, byte)| {
@@ -171,7 +171,7 @@ impl FromIterator<u64> for Extents {
 /// Why a replica refuses a session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
 pub enum SessionRefusal {
-    /// It knows a newer epoch.
+    /// The replica knows a newer epoch.
     #[error("epoch {0} is promised")]
     OldEpoch(u64),
     /// The volume, identity, size or version differs.
@@ -189,14 +189,14 @@ pub enum SessionRefusal {
 pub enum Frame {
     /// Primary to secondary, first frame: who connects, in which epoch, and to which replica.
     Hello {
-        /// [`WIRE_VERSION`]
+        /// The sender's [`WIRE_VERSION`].
         version: u32,
         volume: VolumeName,
         epoch: u64,
         active: NodeId,
         /// The replica's identity according to Raft.
         replica: ReplicaId,
-        /// Size of the device, bytes.
+        /// Size of the device.
         size_bytes: u64,
     },
     /// Secondary to primary, answers `Hello`: the epoch is accepted, and everything received before is stored.
@@ -222,7 +222,7 @@ pub enum Frame {
     /// Primary to secondary: a part of one extent as it is on the primary at this number, without any later write.
     Copy {
         seq: u64,
-        /// In the device, bytes.
+        /// The offset in the device, in bytes.
         offset: u64,
         len: u64,
         /// All bytes are zero, and none follow.
@@ -253,7 +253,7 @@ pub enum Frame {
     Ack {
         /// How many `Op` and `Copy` frames of this session are stored, at least in the page cache.
         frames: u64,
-        /// Everything up to this number of the primary's epoch is durable; 0: nothing yet.
+        /// Everything up to this number of the primary's epoch is durable. It is 0 while nothing is.
         durable: u64,
     },
     /// Primary to secondary, five times per replica timeout; answered with an `Ack`.
@@ -287,7 +287,7 @@ pub enum Frame {
     Progress(ScrubRecord),
     /// Primary to secondary: the device is longer from here on. A replica whose image can't grow refuses.
     Grow {
-        /// Its new size, bytes.
+        /// Its new size.
         size_bytes: u64,
     },
     /// Primary to secondary, during a resync: make everything up to here durable, then record this in the header.

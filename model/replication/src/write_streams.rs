@@ -7,7 +7,8 @@ use thermidor_model::replica::EXTENT_BYTES;
 
 /// Smaller writes are those of journals and databases, which take long to fill an extent, or are scattered.
 const WRITE_MIN_BYTES: u64 = 64 << 10;
-/// A write this close to the end of a stream continues it: ext4 leaves gaps between files, and writes overtake each other.
+/// A write this close to the end of a stream continues it: ext4 leaves gaps between files, and writes overtake
+/// each other.
 const GAP_MAX_BYTES: u64 = 8 * EXTENT_BYTES;
 /// How many streams are followed at once.
 const STREAMS_MAX: usize = 4;

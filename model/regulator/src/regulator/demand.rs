@@ -14,9 +14,10 @@ use thermidor_model::spec::ROOM_MAX_C;
 const BAND_K: f64 = 0.5;
 /// The share of the band that price and surplus use; the rest is for the controller's errors.
 const BAND_USED: f64 = 0.6;
-/// Frost protection begins this far above its temperature, and has full power at it, K.
+/// Frost protection begins this far above its temperature, and has full power at it.
 pub(super) const FROST_MARGIN_K: f64 = 0.5;
-/// How long stored heat lasts in a room and in a tank, hours.
+
+/// How long stored heat lasts in a room and in a tank.
 const ROOM_KEEPS_H: u16 = 4;
 const TANK_KEEPS_H: u16 = 12;
 
@@ -27,6 +28,7 @@ impl Regulator {
         let targets = Targets::new(&spec, inputs, self.absent_s >= ABSENT_S);
         decision.target_c = targets.in_s(0.0);
         let window_pauses = self.observe(inputs, &targets, decision);
+
         let pause =
             if inputs.off { Some(Activity::Off) } else { window_pauses.then_some(Activity::WindowOpen) };
         let paused = HeatOrder { activity: pause.unwrap_or_default(), ..HeatOrder::default() };
@@ -34,6 +36,7 @@ impl Regulator {
         let Some(temperature_c) = decision.temperature_c else {
             return self.fallback(inputs, &targets, target_c, pause.is_some()).unwrap_or(paused);
         };
+
         let store = self.store(temperature_c + self.unreported_k());
         let mut order = self.for_comfort(inputs, &targets, &store, target_c, pause.is_some());
         let outlook_w = self.outlook_w(inputs, &targets, &store, target_c);
@@ -41,6 +44,7 @@ impl Regulator {
         if pause.is_some() {
             order = HeatOrder { heat_w: order.heat_w.min(0.0), ..paused };
         }
+
         let frost_w = self.controller.power_w() * (1.0 + (FROST_C - temperature_c) / FROST_MARGIN_K).min(1.0);
         if frost_w > 0.0 && self.makes_heat {
             let heat_w = order.heat_w.max(frost_w);
@@ -55,7 +59,8 @@ impl Regulator {
         order
     }
 
-    /// Heat that a slow sensor has not shown yet must not be given twice. A test of the sensor must not be made up for.
+    /// Heat that a slow sensor has not shown yet must not be given twice. A test of the sensor must not be made up
+    /// for.
     fn unreported_k(&self) -> f64 {
         let is_tested = self.plausibility.wants_test(self.reckoning.as_ref());
         if self.makes_heat && !is_tested { self.room.unreported_k() } else { 0.0 }
@@ -71,34 +76,37 @@ impl Regulator {
             }
             return false;
         }
+
         let step_k = self.plausibility.step_k();
         let cadence = &self.plausibility.cadence;
-        let pauses = self.window.pauses(inputs, temperature_c, step_k.min(0.5), cadence.every_s());
+        let pauses = self.window.pauses(inputs, temperature_c, step_k.min(0.5), cadence.interval_s());
+
         let heat_w = inputs.computer_w + inputs.element_w;
-        match temperature_c.filter(|_| self.doubt.is_none()) {
-            Some(room_c) => {
-                let wanted_w = if self.wanted_heat { heat_w } else { 0.0 };
-                self.last_trusted.renew(inputs, room_c, decision.target_c, wanted_w);
-            }
-            None => self.last_trusted.grow_older(inputs),
+        if self.doubt.is_none()
+            && let Some(room_c) = temperature_c
+        {
+            let wanted_w = if self.wanted_heat { heat_w } else { 0.0 };
+            self.last_trusted.renew(inputs, room_c, decision.target_c, wanted_w);
+        } else {
+            self.last_trusted.grow_older(inputs);
         }
 
         self.room.set_sensor(step_k, cadence.is_fresh());
         self.room.follow_heat(heat_w, temperature_c, inputs.seconds);
-        let is_doubtful = self
-            .plausibility
-            .is_doubtful(self.reckoning.as_ref().filter(|it| Some(it.reading_c()) == temperature_c));
-        match temperature_c.filter(|_| !self.window.disturbs() && !is_doubtful) {
-            Some(c) => {
+        let reckoning = self.reckoning.as_ref().filter(|room| Some(room.reading_c()) == temperature_c);
+        let is_doubtful = self.plausibility.is_doubtful(reckoning);
+        match temperature_c {
+            Some(c) if !self.window.disturbs() && !is_doubtful => {
                 self.room.observe(c, inputs.outdoor_c, heat_w, inputs.seconds, inputs.minute_of_day);
                 let capacity_j_per_k = self.wary_room(c, None).capacity_j_per_k;
                 self.balance.observe(c, inputs.outdoor_c, heat_w, capacity_j_per_k, inputs.seconds);
             }
-            None => {
+            _ => {
                 self.room.gap();
                 self.balance.gap();
             }
         }
+
         if let Some(loss_w_per_k) = self.room.learned().and_then(|room| room.loss_w_per_k) {
             self.controller.set_loss(loss_w_per_k);
         }
@@ -123,11 +131,13 @@ impl Regulator {
         let with_element_w = if element_helps { heat_w } else { 0.0 };
         let activity = if heat_w > 0.0 { activity } else { Activity::Idle };
         let mut order = HeatOrder { heat_w, with_element_w, activity, held_c: Some(aim_c) };
-        self.stored = false;
+
+        self.stored_surplus = false;
         if !self.makes_heat || is_paused {
             self.preheating.cancel();
             return order;
         }
+
         let spec = &*self.spec;
         let reading = (inputs.seconds, self.plausibility.step_k());
         let mean_w =
@@ -139,6 +149,7 @@ impl Regulator {
             let activity = if activity == Activity::Disinfecting { activity } else { Activity::Preheating };
             order = HeatOrder { heat_w, with_element_w: heat_w, activity, ..order };
         }
+
         order.held_c = self.preheating.goal_c().or(order.held_c);
         if inputs.surplus_w > 0.0 && target_c > FROST_C {
             self.add_surplus(inputs, store, target_c, &mut order);
@@ -146,7 +157,7 @@ impl Regulator {
         order
     }
 
-    /// The temperature for the controller, °C, the reason for it, and whether the element may help to reach it.
+    /// The temperature for the controller, in °C, the reason for it, and whether the element may help to reach it.
     fn aim(
         &mut self,
         inputs: &Inputs<'_>,
@@ -164,9 +175,11 @@ impl Regulator {
             PriceLevel::Usual => (target_c, Activity::Heating),
             PriceLevel::Dear => (target_c - self.leeway_k(), Activity::Heating),
         };
+
         let is_room = self.tank.is_none();
-        let Some(tank) = self.tank.as_mut().filter(|_| self.makes_heat) else {
-            return (if is_room { aim_c.min(ROOM_MAX_C) } else { aim_c }, activity, true);
+        let tank = match &mut self.tank {
+            Some(tank) if self.makes_heat => tank,
+            _ => return (if is_room { aim_c.min(ROOM_MAX_C) } else { aim_c }, activity, true),
         };
         let needs = tank.needs(&self.spec, inputs, targets, (store, target_c), price);
         let activity = if needs.disinfects { Activity::Disinfecting } else { activity };
@@ -179,7 +192,7 @@ impl Regulator {
 
     fn controlled_w(&mut self, inputs: &Inputs<'_>, temperature_c: f64, aim_c: f64, is_paused: bool) -> f64 {
         // The integral waits while something else decides the heat.
-        let waits = self.makes_heat && (is_paused || self.stored || self.preheating.has_begun());
+        let waits = self.makes_heat && (is_paused || self.stored_surplus || self.preheating.has_begun());
         let is_held_back = inputs.element_fault.is_some() || self.element_waits;
         let element_share = if is_held_back { 0.0 } else { self.element.share() };
         let sample = Sample {
@@ -200,18 +213,21 @@ impl Regulator {
         };
         let missing_k = top_c - store.temperature_c;
         let holding_w = (store.holding_w - self.room.sun_w()).min(self.controller.power_w());
-        let room_for_w = holding_w + GAIN_PER_K * self.controller.power_w() * missing_k;
+        let storable_w = holding_w + GAIN_PER_K * self.controller.power_w() * missing_k;
+
         let free_w = inputs.steady_w + inputs.surplus_w;
-        let heat_w = room_for_w.min(free_w);
+        let heat_w = storable_w.min(free_w);
         let all_w = strongest_w(&self.spec, inputs, self.limit_w);
         if missing_k < -self.leeway_k() / 2.0 || heat_w <= 0.0 {
             return;
         }
+
         if free_w >= all_w * if self.element.is_on() { 0.9 } else { 1.0 } {
-            (order.with_element_w, order.held_c) = (order.with_element_w.max(room_for_w), None);
+            order.with_element_w = order.with_element_w.max(storable_w);
+            order.held_c = None;
         }
         if heat_w > order.heat_w {
-            self.stored = true;
+            self.stored_surplus = true;
             order.heat_w = heat_w;
             if order.activity != Activity::Disinfecting {
                 order.activity = Activity::Storing;
@@ -232,6 +248,7 @@ impl Regulator {
             // The sun will not shine for all of the time.
             None => store.holding_w - self.room.sun_w() / 2.0,
         };
+
         let limit_w = DEMAND_MAX * self.controller.power_w();
         let store = HeatStore { holding_w, ..*store };
         self.outlook.mean_w(targets, target_c, &store, inputs.seconds).clamp(-limit_w, limit_w)

@@ -11,9 +11,10 @@ use thermidor_model::heat::{Activity, Decision, Doubt, Inputs, Mode};
 
 const HOUR_S: f64 = 3600.0;
 const DAY_S: f64 = 24.0 * HOUR_S;
-/// Frost protection holds this temperature, °C.
+
+/// Frost protection holds this temperature.
 const SAFE_C: f64 = FROST_C + FROST_MARGIN_K;
-/// A room needs no heat when it is less than this colder outdoors, K.
+/// A room needs no heat when it is less than this colder outdoors.
 const MILD_K: f64 = 3.0;
 /// An unseen room gets at most this share of the radiator's power, or all that the computer gives.
 const CAP_SHARE: f64 = 0.5;
@@ -23,17 +24,20 @@ const FROST_SHARE: f64 = 0.5;
 const FROST_GAIN: f64 = 4.0;
 /// An element is usually this many times as strong as its room needs.
 const ELEMENT_OVERSIZE: f64 = 2.0;
-/// The fastest that an unheated room is expected to cool, K/h.
+
+/// The fastest that an unheated room is expected to cool.
 const COOLING_K_PER_H: f64 = 0.5;
 /// A room that got less than this share of the radiator's power counts as unheated.
 const UNHEATED_SHARE: f64 = 0.02;
-/// An unheated room that was at least this warm, °C, rules frost out for so long, s.
+/// Pairs of a temperature and a time: an unheated room that was at least that warm rules frost out for that long.
 const FROST_FREE: [(f64, f64); 2] = [(18.0, 3.0 * DAY_S), (22.0, 30.0 * DAY_S)];
-/// While the heat is off, a plug that reads this much is taken to be in a room without frost, °C.
+/// While the heat is off, a plug that reads this much is taken to be in a room without frost.
 const WARM_PLUG_C: f64 = 18.0;
-/// For this long a tank's last temperature tells whether it needs heat, s.
+
+/// For this long a tank's last temperature tells whether it needs heat.
 const TANK_KNOWN_S: f64 = 3.0 * DAY_S;
-/// A warmer room is more likely a cold one in °F, °C.
+
+/// A warmer room is more likely a cold one in °F.
 const LIKELY_MAX_C: f64 = 40.0;
 /// A lower reading is more likely a heated room in °C than a frozen one in °F.
 const LIKELY_MIN_F: f64 = 25.0;
@@ -70,7 +74,8 @@ impl Regulator {
         (may_be_winter && reading_c >= lowest_f).then_some(Doubt::AmbiguousUnit)
     }
 
-    /// The order without a reading; `None` if no heat is needed. `is_paused`: only frost protection is allowed.
+    /// Returns the order without a reading, or `None` if no heat is needed. While `is_paused`, only frost protection
+    /// is allowed.
     pub(super) fn fallback(
         &self,
         inputs: &Inputs<'_>,
@@ -95,7 +100,7 @@ impl Regulator {
         Some(HeatOrder { heat_w, with_element_w, activity: Activity::Fallback, held_c: None })
     }
 
-    /// Only the computer heats, and no more than the tank loses.
+    /// The heat for a tank without a reading. Only the computer heats, and no more than the tank loses.
     fn tank_fallback_w(&self, tank: &HotWater, inputs: &Inputs<'_>, kept_c: f64) -> Option<f64> {
         let is_needed = match self.plausibility.last_believed() {
             Some((last_c, _)) if last_c < kept_c + MILD_K => true,
@@ -128,7 +133,7 @@ impl Regulator {
         by_weather.into_iter().chain(is_blind.then(|| self.blind_frost_w())).reduce(f64::max)
     }
 
-    /// The least heat while the reading is in doubt, W; `None` if it is not, or if there can be no frost.
+    /// The least heat while the reading is in doubt. Returns `None` if it is not, or if there can be no frost.
     pub(super) fn doubted_frost_w(&self, inputs: &Inputs<'_>, decision: &Decision) -> Option<f64> {
         let reading_c = decision.temperature_c?;
         if !self.makes_heat || decision.target_c.is_none() || self.is_simulated() {
@@ -156,7 +161,8 @@ impl Regulator {
     /// Frost protection for a room whose reading seems to be a cold one in °F.
     fn fahrenheit_frost_w(&self, inputs: &Inputs<'_>, reading_f: f64) -> Option<f64> {
         match inputs.outdoor_c {
-            // `outdoor:` is likely to have the room's unit. It may also be right, so a person's word for summer counts.
+            // `outdoor:` is likely to have the room's unit. It may also be right, so a person's word for summer
+            // counts.
             Some(outdoor) if outdoor >= FROST_C => {
                 let may_be_winter = !inputs.off && inputs.mode.mode != Mode::Summer;
                 if may_be_winter { self.frost_by_weather_w(to_celsius(outdoor), None) } else { None }
@@ -178,13 +184,14 @@ impl Regulator {
         }
     }
 
-    /// `room_c` is the reckoned temperature, if there is one.
+    /// Frost protection by the outdoor temperature. `room_c` is the room's reckoned temperature, if there is one.
     fn frost_by_weather_w(&self, outdoor_c: f64, room_c: Option<f64>) -> Option<f64> {
         // A reading that is too high teaches a loss that is too low.
         let known_loss = match self.doubt {
             Some(_) => self.spec.heating.room.map(|room| room.loss_w_per_k),
             None => self.frost_loss_w_per_k,
         };
+
         let heat_w = match known_loss {
             Some(loss_w_per_k) => {
                 let missing_k = SAFE_C - room_c.unwrap_or(SAFE_C);
@@ -199,7 +206,7 @@ impl Regulator {
         (outdoor_c < FROST_C).then_some(heat_w)
     }
 
-    /// Without the weather, it is taken to be as cold as it was, and 0 °C at best.
+    /// Frost protection without the weather, which is taken to be as cold as it was, and 0 °C at best.
     fn blind_frost_w(&self) -> f64 {
         let as_before_w = FROST_SHARE * self.last_trusted.heat_w.min(self.cap_w());
         let at_zero_w = self.frost_loss_w_per_k.unwrap_or(0.0) * SAFE_C;
@@ -248,7 +255,8 @@ fn to_celsius(fahrenheit: f64) -> f64 {
     (fahrenheit - FREEZING_F) / 1.8
 }
 
-/// A room in °F that cools from 41 to 39 has not become more plausible, nor has one that freezes while it is cold outdoors.
+/// Whether a reading may still be in °F. A room in °F that cools from 41 to 39 has not become more plausible, nor has
+/// one that freezes while it is cold outdoors.
 fn may_still_be_fahrenheit(inputs: &Inputs<'_>, last_f: f64, reading: f64) -> bool {
     let is_converted = (reading - to_celsius(last_f)).abs() < (reading - last_f).abs();
     let may_be_frozen = match inputs.outdoor_c {

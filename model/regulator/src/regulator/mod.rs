@@ -1,5 +1,5 @@
-//! One radiator's thermostat: it checks the readings, finds the heat that is wanted (`demand`), and divides that between
-//! computer and element within the limits (`supply`).
+//! One radiator's thermostat: it checks the readings, finds the heat that is wanted (`demand`), and divides that
+//! between computer and element within the limits (`supply`).
 
 mod demand;
 mod fallback;
@@ -29,19 +29,21 @@ use thermidor_model::heat::{Activity, Decision, Disbelief, Doubt, HeatFault, Inp
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{Heats, RadiatorSpec, SensorSpec};
 
-/// How long a demand is kept unless it changes much, s.
+/// How long a demand is kept unless it changes much.
 const HOLD_S: f64 = 300.0;
-/// For how long a reading of the kernel stands in for a bad one, s.
+/// For how long a reading of the kernel stands in for a bad one.
 const STALE_S: f64 = 120.0;
-/// Assumed heat capacity per heat loss, until it is learned, s: 2.4 MJ/K with 18 W/K.
+/// Assumed heat capacity per heat loss, until it is learned: 2.4 MJ/K with 18 W/K.
 const TIME_CONSTANT_S: f64 = 2.4e6 / 18.0;
-/// The home is away once nobody was there for this long, s: telephones sleep, and people fetch bread.
+
+/// The home is away once nobody was there for this long: telephones sleep, and people fetch bread.
 const ABSENT_S: f64 = 900.0;
+
 /// An element that is on for this share of the time has given so much that a room must not go on cooling.
 const FULL_SHARE: f64 = 0.7;
-/// A room that reads this far below its target is one that the element should warm, K.
+/// A room that reads this far below its target is one that the element should warm.
 const BELOW_K: f64 = 0.15;
-/// The same where heat is held back by a guess, which may itself let the room cool, K.
+/// Replaces [`BELOW_K`] where heat is held back by a guess, which may itself let the room cool.
 const GUESSED_BELOW_K: f64 = 1.5;
 
 /// What a regulator keeps over a restart. The learned room changes every quarter of an hour: store it now and then.
@@ -67,8 +69,8 @@ impl Memory {
         self.disinfected_ms
     }
 
-    /// Whether it has news for `stored` that a power cut must not lose: a disinfection, a switch of the element, or a
-    /// sensor that is condemned, lost or doubted.
+    /// Whether this memory has news for `stored` that a power cut must not lose: a disinfection, a switch of the
+    /// element, or a sensor that is condemned, lost or doubted.
     pub fn is_urgent(&self, stored: &Self) -> bool {
         self.disinfected_ms != stored.disinfected_ms
             || self.element != stored.element
@@ -79,29 +81,30 @@ impl Memory {
     }
 }
 
+/// One radiator's thermostat. Each call of [`Self::step`] turns its readings into a decision.
 #[derive(Debug, Clone)]
 pub struct Regulator {
     spec: Arc<RadiatorSpec>,
-    /// Whether it has an element or was seen to have filler. Without either it only tells its demand.
+    /// Whether the radiator has an element or was seen to have filler. Without either it only reports its demand.
     makes_heat: bool,
     absent_s: f64,
-    /// The computer's limit in this step, W.
+    /// The computer's limit in this step.
     limit_w: f64,
     /// Whether the last step stored surplus.
-    stored: bool,
+    stored_surplus: bool,
     plausibility: Plausibility,
     outdoors: Outdoors,
-    /// Of a room, once it has had a reading.
+    /// What the room should have done since its reading changed. `None` for a tank, and before the first reading.
     reckoning: Option<Reckoning>,
-    /// The room's temperature if it is known, else the coldest that it can be since it was, °C.
+    /// The room's temperature if it is known, else the coldest that it can be since it was.
     unseen_c: Option<f64>,
-    /// The known loss when the reading last changed, W/K. What is learned after that may come from a stuck sensor.
+    /// The known loss when the reading last changed. What is learned after that may come from a stuck sensor.
     frost_loss_w_per_k: Option<f64>,
     overheating: Overheating,
     controller: Controller,
     room: RoomEstimator,
     balance: HeatBalance,
-    /// Of a room.
+    /// What was known when the sensor was last trusted. Only rooms use it.
     last_trusted: LastTrusted,
     /// Whether the last step asked for heat.
     wanted_heat: bool,
@@ -115,7 +118,7 @@ pub struct Regulator {
     prices: PriceComparison,
     outlook: Outlook,
     element: ElementCycle,
-    /// Whether the house had no room for it in the last step.
+    /// Whether the house's limit had no room for the element in the last step.
     element_waits: bool,
     cold_room: ColdRoom,
 }
@@ -124,32 +127,36 @@ pub struct Regulator {
 #[derive(Debug, Clone, Copy, Default)]
 struct HeatOrder {
     heat_w: f64,
-    /// The element may help up to this much heat in all, W.
+    /// The element may help up to this much heat in all.
     with_element_w: f64,
     activity: Activity,
-    /// The temperature that the heat is to hold, °C; `None`: something else decides the heat.
+    /// The temperature that the heat is to hold, or `None` if something else decides the heat.
     held_c: Option<f64>,
 }
 
 impl Regulator {
     pub fn new(spec: &RadiatorSpec, memory: Memory) -> Self {
         let full_w = (spec.power_w + element_w(spec)).max(1.0);
-        let assumed = (full_w * LOSS_PER_W, full_w * LOSS_PER_W * TIME_CONSTANT_S);
-        let (loss_w_per_k, capacity_j_per_k) =
-            spec.heating.room.map_or(assumed, |room| (room.loss_w_per_k, room.capacity_kj_per_k * 1e3));
+        let (loss_w_per_k, capacity_j_per_k) = match spec.heating.room {
+            Some(room) => (room.loss_w_per_k, room.capacity_kj_per_k * 1e3),
+            None => (full_w * LOSS_PER_W, full_w * LOSS_PER_W * TIME_CONSTANT_S),
+        };
         let mut controller = Controller::new(full_w, HOLD_S);
         controller.set_loss(loss_w_per_k);
+
         let tank = match spec.heats {
             Heats::Room => None,
             Heats::Water { tank_l } => Some(HotWater::new(spec, tank_l, memory.disinfected_ms)),
         };
         let stale_s = spec.sensor.as_ref().and_then(SensorSpec::stale_s).map_or(STALE_S, |s| s as f64);
+        let learned_room = if tank.is_none() { memory.room } else { None };
+
         Self {
             spec: Arc::new(spec.clone()),
             makes_heat: spec.heating.element.is_some(),
             absent_s: 0.0,
             limit_w: 0.0,
-            stored: false,
+            stored_surplus: false,
             plausibility: Plausibility::new(tank.is_some(), stale_s, memory.sensor),
             outdoors: Outdoors::default(),
             reckoning: None,
@@ -157,7 +164,7 @@ impl Regulator {
             frost_loss_w_per_k: None,
             overheating: Overheating::default(),
             controller,
-            room: RoomEstimator::new(loss_w_per_k, capacity_j_per_k, memory.room.filter(|_| tank.is_none())),
+            room: RoomEstimator::new(loss_w_per_k, capacity_j_per_k, learned_room),
             balance: memory.balance,
             last_trusted: memory.last_trusted,
             wanted_heat: false,
@@ -198,17 +205,19 @@ impl Regulator {
         }
     }
 
-    /// A room's heat loss, W/K, and heat capacity, kJ/K, once both are learned.
+    /// A room's heat loss, in W/K, and heat capacity, in kJ/K, once both are learned.
     pub fn learned(&self) -> Option<(f64, f64)> {
         let room = self.room.learned()?;
         Some((room.loss_w_per_k?, room.capacity_kj_per_k))
     }
 
-    /// A silent sensor is not among the faults: whoever reads it knows why, and reports that.
+    /// Decides the heat for one step. A silent sensor is not among the faults: whoever reads it knows why, and reports
+    /// that.
     pub fn step(&mut self, inputs: &Inputs<'_>) -> Decision {
-        let inputs = &self.usable(inputs);
+        let inputs = &self.sanitize(inputs);
         self.makes_heat |= inputs.reachable_w > inputs.steady_w + 0.5;
         self.absent_s = if inputs.anybody_home == Some(false) { self.absent_s + inputs.seconds } else { 0.0 };
+
         let mut decision = Decision::default();
         decision.temperature_c = self.believe(inputs, &mut decision.faults);
         if let Some(reading_c) = decision.temperature_c {
@@ -234,7 +243,7 @@ impl Regulator {
         decision
     }
 
-    /// What was reported stays so while the temperature is unknown.
+    /// Reports a room that cools or may freeze. What was reported stays so while the temperature is unknown.
     fn judge_room(&mut self, inputs: &Inputs<'_>, is_tested: bool, decision: &mut Decision) {
         let has_element = self.spec.heating.element.is_some();
         if let Some(temperature_c) = decision.temperature_c {
@@ -244,26 +253,28 @@ impl Regulator {
             );
             let was_full = self.reckoning.is_some_and(|room| room.was_full() && !room.knows_weather());
             let is_sinking = self.cold_room.is_sinking(temperature_c, decision.target_c, was_full);
-            let gives_all = match has_element {
-                true if inputs.element_fault.is_some() || self.element_waits => false,
+            let gives_all = if !has_element {
+                self.makes_heat && decision.computer_w >= inputs.reachable_w.min(decision.limit_w)
+            } else if inputs.element_fault.is_some() || self.element_waits {
+                false
+            } else {
+                let is_mostly_on = inputs.element_w > 0.0 && self.element.share() >= FULL_SHARE;
                 // Heat that is held back for want of a new reading should have warmed the room already.
-                true => {
-                    (inputs.element_w > 0.0 && self.element.share() >= FULL_SHARE)
-                        || (decision.target_c > Some(temperature_c + self.below_k(inputs))
-                            && self.has_had_its_fill(inputs))
-                        || is_sinking
-                }
-                false => self.makes_heat && decision.computer_w >= inputs.reachable_w.min(decision.limit_w),
+                let is_cold_despite_fill = decision.target_c > Some(temperature_c + self.below_k(inputs))
+                    && self.has_had_its_fill(inputs);
+                is_mostly_on || is_cold_despite_fill || is_sinking
             };
+
             let is_excused = self.cold_room.excuses(temperature_c, decision.target_c, is_tested);
             let has_full_heat = is_heating && gives_all && !is_excused;
             let reading = (temperature_c, self.plausibility.cadence.is_fresh());
             self.cold_room.observe(reading, decision.target_c, has_full_heat, inputs.seconds);
         }
+
         decision.faults.extend(self.cold_room.faults(has_element));
     }
 
-    /// How far below its target a room must be before heat that is held back counts as full heat, K.
+    /// How far below its target a room must be before heat that is held back counts as full heat.
     fn below_k(&self, inputs: &Inputs<'_>) -> f64 {
         let is_new = self.balance.is_young() && (inputs.outdoor_c.is_none() || self.is_slow());
         if is_new || self.is_blind(inputs.outdoor_c) { GUESSED_BELOW_K } else { BELOW_K }
@@ -277,16 +288,15 @@ impl Regulator {
         })
     }
 
-    /// What is no number counts as unknown. The weather says nothing about a tank.
-    fn usable<'a>(&mut self, inputs: &Inputs<'a>) -> Inputs<'a> {
+    /// Returns the inputs without values that are no number or out of range. The weather says nothing about a tank.
+    fn sanitize<'a>(&mut self, inputs: &Inputs<'a>) -> Inputs<'a> {
         let within = |value: Option<f64>, low: f64, high: f64| value.filter(|v| (low..=high).contains(v));
         let amount = |value: f64| within(Some(value), 0.0, 1e9).unwrap_or(0.0);
+        let outdoor_c = self.outdoors.believe(inputs.outdoor_c, amount(inputs.seconds));
+
         Inputs {
             seconds: amount(inputs.seconds),
-            outdoor_c: self
-                .outdoors
-                .believe(inputs.outdoor_c, amount(inputs.seconds))
-                .filter(|_| self.tank.is_none()),
+            outdoor_c: if self.tank.is_none() { outdoor_c } else { None },
             case_c: within(inputs.case_c, -30.0, f64::MAX),
             override_c: within(inputs.override_c, -100.0, 100.0),
             computer_w: amount(inputs.computer_w),
@@ -304,6 +314,7 @@ impl Regulator {
             self.tank.as_ref().zip(self.plausibility.last_believed()).map(|(tank, (c, _))| tank.store(c));
         let expected_k =
             tank.map_or(0.0, |tank| (heat_w - tank.holding_w) * inputs.seconds / tank.capacity_j_per_k);
+
         if let Some(reckoning) = &mut self.reckoning {
             reckoning.follow(heat_w, inputs.outdoor_c, inputs.seconds);
         }
@@ -315,10 +326,10 @@ impl Regulator {
         ) {
             _ if self.is_simulated() => inputs.temperature_c.filter(|c| c.is_finite()),
             Ok(temperature_c) => temperature_c,
-            Err(why) => {
-                faults.push(HeatFault::Disbelieved(why));
-                // What it has said before may have been wrong for hours.
-                self.unseen_c.take_if(|c| why == Disbelief::Stuck && *c > FROST_C + 1.0);
+            Err(reason) => {
+                faults.push(HeatFault::Disbelieved(reason));
+                // What the sensor has reported before may have been wrong for hours.
+                self.unseen_c.take_if(|c| reason == Disbelief::Stuck && *c > FROST_C + 1.0);
                 None
             }
         }

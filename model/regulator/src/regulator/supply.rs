@@ -7,11 +7,11 @@ use crate::limits::{
 use thermidor_model::heat::{Activity, Decision, ElementFault, HeatFault, Inputs};
 
 /// An element is large if all heat is this many times the computer's.
-const LARGE: f64 = 5.0;
-/// A large element goes on this far below the aim, and off this far above it, K.
+const LARGE_ELEMENT_FACTOR: f64 = 5.0;
+/// A large element goes on this far below the aim, and off this far above it.
 const ON_K: f64 = 0.145;
 const OFF_K: f64 = 0.5;
-/// A room that is to be this much warmer than it should have been yet is heated up, not held, K.
+/// A room that is to be this much warmer than it should have been yet is heated up, not held.
 const RAISED_K: f64 = 0.45;
 
 impl Regulator {
@@ -28,17 +28,19 @@ impl Regulator {
                 stops_element: case_holds_element(&self.spec),
             });
         }
+
         let alone_w = computing_w(inputs, allowance.computer_w);
         let both_w = strongest_w(&self.spec, inputs, allowance.computer_w);
         self.lengthen_cycles(alone_w, both_w, &mut order, decision);
+
         let reserve_k = self.reserve_k(decision.target_c);
         if let Some(room) = &mut self.reckoning {
             room.meet_reserve(reserve_k);
         }
         let mut is_full =
             decision.temperature_c.is_some() && self.doubt_sensor(both_w, reserve_k, &mut order);
-        if let Some(frost_w) =
-            self.doubted_frost_w(inputs, decision).filter(|w| *w > order.with_element_w.max(0.0))
+        if let Some(frost_w) = self.doubted_frost_w(inputs, decision)
+            && frost_w > order.with_element_w.max(0.0)
         {
             order.heat_w = order.heat_w.max(frost_w);
             order.with_element_w = frost_w;
@@ -47,7 +49,7 @@ impl Regulator {
         }
 
         let wants_element = order.with_element_w > alone_w;
-        let element_may = both_w > alone_w
+        let element_is_allowed = both_w > alone_w
             && allowance.stop.is_none()
             && !is_full
             && decision.target_c.is_some()
@@ -57,17 +59,22 @@ impl Regulator {
                 _ if allowance.case_is_unknown && case_holds_element(&self.spec) => false,
                 _ => decision.temperature_c.is_some() || wants_element,
             };
-        let share = if element_may { (order.with_element_w - alone_w) / (both_w - alone_w) } else { 0.0 };
-        let element_is_due = self.element.is_due(share, inputs) && element_may;
-        // One that was shed goes on asking during its rest, or those before it in the list would take its place.
+
+        let share =
+            if element_is_allowed { (order.with_element_w - alone_w) / (both_w - alone_w) } else { 0.0 };
+        let element_is_due = self.element.is_due(share, inputs) && element_is_allowed;
+        // An element that was shed goes on asking during its rest, or those before it in the list would take its
+        // place.
         self.element_waits = inputs.house_is_full && (element_is_due || (self.element_waits && share > 0.0));
         decision.element_waits = self.element_waits;
+
         // The computer makes room on the socket first, and the element waits until that is measured.
         let is_on = element_is_due && !inputs.house_is_full && element_fits(&self.spec, inputs.computer_w);
         self.element.switch(is_on, inputs.unix_ms);
         decision.element_on = self.element.is_on();
         decision.element_rests =
             share > 0.0 && !element_is_due && !self.element_waits && inputs.element_fault.is_none();
+
         decision.limit_w = allowance.computer_w;
         if (element_is_due && !inputs.house_is_full)
             || inputs.element_w > 0.0
@@ -76,7 +83,8 @@ impl Regulator {
             decision.limit_w = decision.limit_w.min(beside_element_w(&self.spec));
         }
         decision.computer_w = order.heat_w.clamp(0.0, decision.limit_w);
-        let element_heats = decision.element_on || (element_may && wants_element);
+
+        let element_heats = decision.element_on || (element_is_allowed && wants_element);
         decision.activity = match allowance.stop {
             Some(stop) if self.makes_heat => stop,
             _ if allowance.case_is_hot && self.makes_heat && !element_heats => Activity::TooHot,
@@ -89,9 +97,10 @@ impl Regulator {
     /// works like a thermostat whose band lies mostly above the aim, and the computer goes on between its cycles.
     fn lengthen_cycles(&self, alone_w: f64, both_w: f64, order: &mut HeatOrder, decision: &mut Decision) {
         let (Some(aim_c), Some(room)) = (order.held_c, &self.reckoning) else { return };
-        if both_w < LARGE * alone_w.max(1.0) {
+        if both_w < LARGE_ELEMENT_FACTOR * alone_w.max(1.0) {
             return;
         }
+
         let likely_c = room.likely_c(self.hidden_k());
         let losing_w = self.room.holding_w(aim_c) - self.room.sun_w();
         let is_short = losing_w.max(order.heat_w) > alone_w;
@@ -100,6 +109,7 @@ impl Regulator {
         } else {
             likely_c <= aim_c - ON_K && is_short
         };
+
         order.with_element_w = if is_on { both_w } else { 0.0 };
         if is_on || (losing_w > alone_w && likely_c < aim_c + 2.0 * OFF_K) {
             order.heat_w = order.heat_w.max(losing_w).max(alone_w);
@@ -131,13 +141,16 @@ impl Regulator {
         if self.is_simulated() {
             return false;
         }
+
         let room = self.reckoning.as_ref();
         let mut most_w = room.map_or(f64::INFINITY, |room| room.most_w(both_w, reserve_k));
         if self.tests_sensor(order) {
             let usual_w = order.heat_w.min(both_w).min(room.map_or(both_w, |room| room.holding_w().max(0.0)));
             most_w = most_w.min(usual_w * self.plausibility.test_share(room));
         }
-        (order.heat_w, order.with_element_w) = (order.heat_w.min(most_w), order.with_element_w.min(most_w));
+        order.heat_w = order.heat_w.min(most_w);
+        order.with_element_w = order.with_element_w.min(most_w);
+
         self.reckoning.is_some_and(|room| room.most_w(both_w, reserve_k) == 0.0)
     }
 }

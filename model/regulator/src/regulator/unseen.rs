@@ -8,37 +8,39 @@ use crate::store::HeatStore;
 use crate::targets::FROST_C;
 use thermidor_model::heat::Inputs;
 
-/// A room of which nothing is known is taken to be a small one, W/K.
+/// A room of which nothing is known is taken to be a small one.
 const SMALL_LOSS_W_PER_K: f64 = 10.0;
-/// Without `outdoor:`, a heated room is taken to be this much warmer than outdoors, K.
+/// Without `outdoor:`, a heated room is taken to be this much warmer than outdoors.
 const USUAL_ABOVE_K: f64 = 15.0;
 /// A room's air passes heat to its walls this many times as well as the room loses it.
 const AIR_TO_WALLS: f64 = 12.0;
-/// No heat lifts the air further above the walls, K/W.
+/// No heat lifts the air further above the walls.
 const AIR_MAX_K_PER_W: f64 = 0.006;
 /// A learned heat capacity counts up to this many times the usual one.
-const HEAVIEST: f64 = 1.6;
-/// A sensor whose reports are further apart is slow, s.
-const SELDOM_S: f64 = 1800.0;
-/// A sensor with larger steps may keep its reading for long although it reports often, K.
+const CAPACITY_FACTOR_MAX: f64 = 1.6;
+
+/// A sensor whose reports are further apart is slow.
+const SLOW_INTERVAL_S: f64 = 1800.0;
+/// A sensor with larger steps may keep its reading for long although it reports often.
 const FINE_K: f64 = 0.45;
-/// How far a room may cool unseen, beyond the sensor's rounding, between quick reports and between slow ones, K.
+/// How far a room may cool unseen, beyond the sensor's rounding, between quick reports and between slow ones.
 const QUICK_HIDES_K: f64 = 0.3;
 const SLOW_HIDES_K: f64 = 3.0;
-/// A fall from one report to the next that is more than a room's usual swing, K.
+/// A fall from one report to the next that is more than a room's usual swing.
 const FALL_K: f64 = 1.05;
+
 /// After such a fall in its first days, a room is taken to need only this share of the heat that it has got.
 const YOUNG_SHARE: f64 = 0.7;
 /// Without a reading, a room is taken to cool faster than was learned. A factor on the heat capacity.
 const CAPACITY_SHARE: f64 = 0.6;
 
 impl Regulator {
-    /// The loss as learned or declared, W/K.
+    /// The loss as learned or declared.
     fn stated_loss_w_per_k(&self) -> Option<f64> {
         self.learned().map(|(loss, _)| loss).or(self.spec.heating.room.map(|room| room.loss_w_per_k))
     }
 
-    /// The loss by which frost is kept away, W/K; `None`: it is only a guess from the power.
+    /// The loss by which frost is kept away, or `None` if there is only a guess from the power.
     fn known_loss_w_per_k(&self) -> Option<f64> {
         // The sun and the people that have helped may stay away.
         match (self.stated_loss_w_per_k(), self.balance.net_loss_w_per_k()) {
@@ -55,7 +57,7 @@ impl Regulator {
 
     /// Whether the reading has lately changed only seldom.
     pub(super) fn is_slow(&self) -> bool {
-        self.plausibility.cadence.every_s() > SELDOM_S
+        self.plausibility.cadence.interval_s() > SLOW_INTERVAL_S
     }
 
     /// Whether an element heats by a slow sensor alone. What is learned from that may lack the air's lift altogether.
@@ -66,14 +68,17 @@ impl Regulator {
             && self.plausibility.step_k() < FINE_K
     }
 
-    /// The part of the unseen rise that is left to the weather, K.
+    /// The part of the unseen rise that is left to the weather.
     pub(super) fn reserve_k(&self, target_c: Option<f64>) -> f64 {
-        let room = self.reckoning.filter(|_| self.spec.heating.element.is_some() && !self.is_simulated());
-        room.zip(target_c).map_or(0.0, |(room, target_c)| room.reserve_k(target_c))
+        if self.spec.heating.element.is_none() || self.is_simulated() {
+            return 0.0;
+        }
+
+        self.reckoning.zip(target_c).map_or(0.0, |(room, target_c)| room.reserve_k(target_c))
     }
 
-    /// A fall of the reading calls for much heat. A slow sensor has not shown how fast the air follows that, and a coarse
-    /// one takes days to show how little heat the room needs.
+    /// A fall of the reading calls for much heat. A slow sensor has not shown how fast the air follows that, and a
+    /// coarse one takes days to show how little heat the room needs.
     fn warier_after(&self, change_k: f64, outdoor_c: Option<f64>, mut room: HeatStore) -> HeatStore {
         let is_young = self.balance.is_young();
         let has_fallen = change_k < -FALL_K;
@@ -88,7 +93,8 @@ impl Regulator {
         room
     }
 
-    /// How far the room can be below its reading, K. Only a learned room is heated for a fall that no report has shown yet.
+    /// How far the room can be below its reading. Only a learned room is heated for a fall that no report has shown
+    /// yet.
     pub(super) fn hidden_k(&self) -> f64 {
         let is_reckoned = self.is_slow() && self.room.learned().is_some();
         self.plausibility.step_k() / 2.0 + if is_reckoned { SLOW_HIDES_K } else { QUICK_HIDES_K }
@@ -101,6 +107,7 @@ impl Regulator {
         let least = self.stated_loss_w_per_k().unwrap_or(SMALL_LOSS_W_PER_K / 2.0);
         let loss_w_per_k =
             self.known_loss_w_per_k().map_or(by_heat.max(SMALL_LOSS_W_PER_K), |loss| loss.max(least));
+
         let above_k = outdoor_c.map(|outdoor_c| temperature_c - outdoor_c);
         let holding_w = match (self.balance.mean_w(), above_k.zip(self.balance.above_k())) {
             (Some(mean_w), weather) => {
@@ -108,15 +115,15 @@ impl Regulator {
             }
             (None, _) => loss_w_per_k * above_k.unwrap_or(USUAL_ABOVE_K),
         };
+
         let declared_j_per_k = self.spec.heating.room.map(|room| room.capacity_kj_per_k * 1e3);
-        let usual = (
-            declared_j_per_k.unwrap_or(loss_w_per_k * TIME_CONSTANT_S),
-            self.usual_air_k_per_w(loss_w_per_k),
-        );
-        let (capacity_j_per_k, air_k_per_w) = self
-            .room
-            .learned()
-            .map_or(usual, |room| ((room.capacity_kj_per_k * 1e3).min(HEAVIEST * usual.0), room.air_k_per_w));
+        let usual_j_per_k = declared_j_per_k.unwrap_or(loss_w_per_k * TIME_CONSTANT_S);
+        let (capacity_j_per_k, air_k_per_w) = match self.room.learned() {
+            Some(room) => {
+                ((room.capacity_kj_per_k * 1e3).min(CAPACITY_FACTOR_MAX * usual_j_per_k), room.air_k_per_w)
+            }
+            None => (usual_j_per_k, self.usual_air_k_per_w(loss_w_per_k)),
+        };
         HeatStore { temperature_c, capacity_j_per_k, loss_w_per_k, holding_w, air_k_per_w, lift_k: 0.0 }
     }
 
@@ -128,10 +135,11 @@ impl Regulator {
 
     pub(super) fn follow_unseen(&mut self, inputs: &Inputs<'_>, reading_c: Option<f64>) {
         let before_c = self.reckoning.map(|reckoning| reckoning.reading_c());
-        let changed_c = reading_c.filter(|_| reading_c != before_c);
+        let changed_c = if reading_c == before_c { None } else { reading_c };
         if changed_c.is_some() || before_c.is_none() {
             self.frost_loss_w_per_k = self.known_loss_w_per_k();
         }
+
         if let Some(reading_c) = changed_c {
             let change = (before_c.map_or(0.0, |c| reading_c - c), self.plausibility.step_k());
             let room =
@@ -139,7 +147,8 @@ impl Regulator {
             let now = Reckoning::new(room, inputs.outdoor_c, self.room.recent_w(), change);
             self.reckoning = Some(self.reckoning.map_or(now, |before| now.after(&before)));
         }
-        // As if it had neither sun nor people.
+
+        // Without a reading, the room is reckoned as if it had neither sun nor people.
         let reckoned = || {
             let temperature_c = self.unseen_c.unwrap_or(FROST_C + FROST_MARGIN_K);
             let capacity_j_per_k = CAPACITY_SHARE * self.wary_room(temperature_c, None).capacity_j_per_k;

@@ -11,7 +11,8 @@ fn has(rig: &Rig<'_>, fault: HeatFault) -> bool {
 /// A small computer beside a large heater, in winter, after three days.
 fn winter(sensor_step_k: f64) -> Rig<'static> {
     let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 35.0, ..salon() }, 1500.0), 19.0);
-    (rig.around_c, rig.sensor_step_k) = (0.0, sensor_step_k);
+    rig.around_c = 0.0;
+    rig.sensor_step_k = sensor_step_k;
     for _ in 0..3 * 1440 {
         assert_eq!(rig.minute(|_| {}).faults, []);
     }
@@ -33,10 +34,12 @@ fn an_unplugged_heater_is_reported_within_three_hours_and_until_the_room_warms()
             has(&rig, COOLING)
         });
         assert!(reported, "{step_k}: {:?}", rig.decision);
+
         for _ in 0..1440 {
             unplugged(&mut rig);
             assert!(has(&rig, COOLING), "{:?}", rig.decision);
         }
+
         assert!(rig.minutes_until(|_| {}, |rig| !has(rig, COOLING)) < 60);
     }
 }
@@ -48,8 +51,12 @@ fn a_room_below_frost_protection_is_reported_until_it_is_back_there() {
         assert!(!has(&rig, HeatFault::MayFreeze));
         unplugged(&mut rig);
     }
-    (0..180).for_each(|_| unplugged(&mut rig));
+
+    for _ in 0..180 {
+        unplugged(&mut rig);
+    }
     assert!(has(&rig, HeatFault::MayFreeze), "{:?}", rig.decision);
+
     rig.minutes_until(|_| {}, |rig| !has(rig, HeatFault::MayFreeze));
     assert!(rig.room.temperature_c > 6.9);
 }

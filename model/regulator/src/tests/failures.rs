@@ -16,9 +16,11 @@ fn one_bad_reading_changes_nothing_even_if_it_stands_for_an_hour() {
         let mut twin = settled(with_element(salon(), 1000.0));
         let last_c = rig.decision.temperature_c;
         for _ in 0..60 {
-            let lied =
-                rig.minute(|told| (told.temperature_c, told.outdoor_c) = (Some(lie_c), Some(lie_c + 20.0)));
-            assert_eq!(lied, twin.minute(|told| told.temperature_c = last_c), "{lie_c}");
+            let lied = rig.minute(|inputs| {
+                inputs.temperature_c = Some(lie_c);
+                inputs.outdoor_c = Some(lie_c + 20.0);
+            });
+            assert_eq!(lied, twin.minute(|inputs| inputs.temperature_c = last_c), "{lie_c}");
         }
         assert_eq!(rig.minute(|_| {}), twin.minute(|_| {}));
     }
@@ -28,12 +30,13 @@ fn one_bad_reading_changes_nothing_even_if_it_stands_for_an_hour() {
 fn a_second_bad_reading_or_one_that_lasts_stays_the_same_fault() {
     for (lie_c, second_c, after_minutes) in [(0.0, 0.1, 1), (85.0, 84.0, 1), (85.0, 85.0, 65)] {
         let mut rig = settled(salon());
-        rig.minute(|told| told.temperature_c = Some(lie_c));
-        let lie = |told: &mut Inputs<'_>| told.temperature_c = Some(second_c);
+        rig.minute(|inputs| inputs.temperature_c = Some(lie_c));
+        let lie = |inputs: &mut Inputs<'_>| inputs.temperature_c = Some(second_c);
         assert_eq!(rig.minutes_until(lie, |rig| rig.decision.temperature_c.is_none()), after_minutes);
-        let told = rig.decision.faults.clone();
-        assert_eq!((told.len(), rig.decision.activity), (1, Activity::Fallback));
-        assert!((0..10).all(|_| rig.minute(lie).faults == told));
+
+        let faults = rig.decision.faults.clone();
+        assert_eq!((faults.len(), rig.decision.activity), (1, Activity::Fallback));
+        assert!((0..10).all(|_| rig.minute(lie).faults == faults));
         assert_eq!(rig.minute(|_| {}).faults, []);
     }
 }
@@ -46,12 +49,14 @@ fn one_reading_above_the_limit_of_a_tank_or_a_case_stops_the_heat_at_once() {
     );
     tank.inputs.override_c = Some(55.0);
     assert!(tank.minute(|_| {}).element_on);
+
     for hot_c in [85.0, 1e6] {
-        assert_eq!(tank.minute(|told| told.temperature_c = Some(hot_c)).activity, Activity::TooHot);
+        assert_eq!(tank.minute(|inputs| inputs.temperature_c = Some(hot_c)).activity, Activity::TooHot);
         assert_eq!(tank.heat_w(), 0.0);
         assert!(tank.minute(|_| {}).computer_w > 0.0);
     }
-    assert_eq!(settled(salon()).minute(|told| told.case_c = Some(85.0)).computer_w, 0.0);
+
+    assert_eq!(settled(salon()).minute(|inputs| inputs.case_c = Some(85.0)).computer_w, 0.0);
 }
 
 #[test]
@@ -65,9 +70,10 @@ fn a_new_level_that_lasts_is_believed() {
 fn a_stuck_sensor_is_found_before_the_room_is_hot_or_freezes() {
     for stuck_c in [17.0, 19.0, 21.0] {
         let mut rig = settled(with_element(salon(), 1000.0));
-        let stuck = |told: &mut Inputs<'_>| told.temperature_c = Some(stuck_c);
+        let stuck = |inputs: &mut Inputs<'_>| inputs.temperature_c = Some(stuck_c);
         assert!(rig.minutes_until(stuck, |rig| !rig.decision.faults.is_empty()) <= 12 * 60 + 1);
         assert!((14.0..25.0).contains(&rig.room.temperature_c), "{stuck_c}: {}", rig.room.temperature_c);
+
         rig.hours_with(3, stuck);
         assert_eq!(rig.decision.activity, Activity::Fallback);
         assert!(rig.minutes_until(|_| {}, |rig| rig.decision.faults.is_empty()) <= 60);
@@ -90,7 +96,7 @@ fn a_room_that_is_held_well_is_not_taken_for_a_stuck_sensor() {
 fn the_element_takes_over_from_a_filler_that_fails_and_gives_way_again() {
     let mut rig = settled(with_element(salon(), 1000.0));
     assert!((0..600).all(|_| !rig.minute(|_| {}).element_on));
-    assert_between(rig.hours_with(12, |told| told.reachable_w = 0.0), 18.7, 19.6);
+    assert_between(rig.hours_with(12, |inputs| inputs.reachable_w = 0.0), 18.7, 19.6);
     rig.hours(1);
     assert!((0..600).all(|_| !rig.minute(|_| {}).element_on));
 }
@@ -98,7 +104,7 @@ fn the_element_takes_over_from_a_filler_that_fails_and_gives_way_again() {
 #[test]
 fn a_filler_that_comes_back_does_not_overheat_the_room() {
     let mut rig = settled(salon());
-    assert!(rig.hours_with(12, |told| told.reachable_w = 0.0).0 < 16.0);
+    assert!(rig.hours_with(12, |inputs| inputs.reachable_w = 0.0).0 < 16.0);
     assert!(rig.hours(36).1 < 19.5);
     assert_between(rig.hours(1), 18.8, 19.2);
 }
@@ -126,7 +132,7 @@ fn an_element_gets_one_rest_however_often_the_daemon_restarts() {
     assert_eq!(minutes, [false, false, false, false, false, true]);
 
     // A clock that has lost its time does not make the rest longer.
-    rig.minute(|told| told.house_is_full = true);
+    rig.minute(|inputs| inputs.house_is_full = true);
     rig.restart();
     rig.inputs.unix_ms = 0;
     assert_eq!(rig.minutes_until(|_| {}, |rig| rig.decision.element_on), 6);
@@ -154,11 +160,11 @@ fn a_wall_clock_that_jumps_by_years_does_not_disturb_a_room() {
 #[test]
 fn nothing_that_is_set_lets_a_room_freeze() {
     let settings: [fn(&mut Inputs<'_>); 5] = [
-        |told| told.off = true,
-        |told| told.override_c = Some(0.0),
-        |told| told.mode.mode = Mode::Holiday,
-        |told| told.mode.mode = Mode::Summer,
-        |told| told.window_open = Some(true),
+        |inputs| inputs.off = true,
+        |inputs| inputs.override_c = Some(0.0),
+        |inputs| inputs.mode.mode = Mode::Holiday,
+        |inputs| inputs.mode.mode = Mode::Summer,
+        |inputs| inputs.window_open = Some(true),
     ];
     for set in settings {
         let mut rig = Rig::new(salon(), 7.2);
@@ -169,7 +175,7 @@ fn nothing_that_is_set_lets_a_room_freeze() {
 
 #[test]
 fn a_sensor_that_says_zero_for_good_does_not_bake_the_room() {
-    let zero = |told: &mut Inputs<'_>| told.temperature_c = Some(0.0);
+    let zero = |inputs: &mut Inputs<'_>| inputs.temperature_c = Some(0.0);
     let mut rig = settled(with_element(salon(), 1000.0));
     assert!(rig.hours_with(24, zero).1 < 19.2);
 
@@ -189,11 +195,12 @@ fn a_dead_sensor_does_not_let_a_room_freeze_if_the_weather_is_known() {
         gains_w: 0.0,
         year_kwh: None,
     });
+
     for (spec, off) in [(salon(), false), (salon(), true), (weak, false)] {
         let mut rig = Rig::new(spec, 10.0);
         rig.around_c = -10.0;
         assert_between(
-            rig.hours_with(96, |told| (told.temperature_c, told.off) = (None, off)),
+            rig.hours_with(96, |inputs| (inputs.temperature_c, inputs.off) = (None, off)),
             FROST_C,
             10.5,
         );
@@ -205,8 +212,10 @@ fn an_element_whose_plug_fails_does_not_wind_the_controller_up() {
     let demand_w = |fault: Option<ElementFault>| {
         let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 150.0, ..salon() }, 500.0), 18.8);
         for _ in 0..45 {
-            rig.minute(|told| {
-                (told.temperature_c, told.element_w, told.element_fault) = (Some(18.8), 0.0, fault)
+            rig.minute(|inputs| {
+                inputs.temperature_c = Some(18.8);
+                inputs.element_w = 0.0;
+                inputs.element_fault = fault;
             });
         }
         rig.decision.demand_w.unwrap()
@@ -222,7 +231,7 @@ fn an_element_that_may_be_on_keeps_its_place_on_the_socket() {
     spec.heating.socket_w = Some(1200.0);
     let mut rig = Rig::new(spec, 22.0);
     for (fault, limit_w) in [(ElementFault::MayBeOn, 180.0), (ElementFault::StaysOff, 500.0)] {
-        assert_eq!(rig.minute(|told| told.element_fault = Some(fault)).limit_w.round(), limit_w);
+        assert_eq!(rig.minute(|inputs| inputs.element_fault = Some(fault)).limit_w.round(), limit_w);
     }
 }
 
@@ -230,10 +239,13 @@ fn an_element_that_may_be_on_keeps_its_place_on_the_socket() {
 fn when_one_part_after_another_fails_the_limits_hold_and_the_room_does_not_freeze() {
     let mut spec = with_element(salon(), 1000.0);
     let night = thermidor_model::backup::Window { from: 22 * 60, to: 7 * 60 };
-    (spec.heating.limit_w, spec.heating.socket_w) = (Some(400.0), Some(1300.0));
-    (spec.heating.quiet, spec.heating.fallback_w) = (vec![(night, 60.0)], Some(350.0));
+    spec.heating.limit_w = Some(400.0);
+    spec.heating.socket_w = Some(1300.0);
+    spec.heating.quiet = vec![(night, 60.0)];
+    spec.heating.fallback_w = Some(350.0);
     let mut rig = settled(spec);
     rig.around_c = -10.0;
+
     let day = |rig: &mut Rig<'static>, what: &str, fault: fn(&mut Inputs<'_>)| {
         for _ in 0..1440 {
             let limit_w = if night.holds(rig.inputs.minute_of_day) { 60.0 } else { 400.0 };
@@ -242,19 +254,25 @@ fn when_one_part_after_another_fails_the_limits_hold_and_the_room_does_not_freez
             assert!((FROST_C..=30.0).contains(&rig.room.temperature_c), "{what}: {:?}", rig.room);
         }
     };
+
     rig.room.loss_w_per_k *= 2.0;
     day(&mut rig, "the room loses twice its heat", |_| {});
     rig.room.loss_w_per_k /= 2.0;
-    day(&mut rig, "the sensor lies", |told| told.temperature_c = Some(85.0));
-    day(&mut rig, "the broker is away", |told| (told.temperature_c, told.outdoor_c) = (None, None));
+
+    day(&mut rig, "the sensor lies", |inputs| inputs.temperature_c = Some(85.0));
+    day(&mut rig, "the broker is away", |inputs| (inputs.temperature_c, inputs.outdoor_c) = (None, None));
+
     rig.regulator = Regulator::new(&rig.spec, Memory::default());
     day(&mut rig, "the controller has forgotten all", |_| {});
+
     // Filler and element end with the daemon, and systemd starts it again.
     rig.room.step(0.0, rig.around_c, 600.0);
-    (rig.inputs.computer_w, rig.inputs.element_w) = (0.0, 0.0);
+    rig.inputs.computer_w = 0.0;
+    rig.inputs.element_w = 0.0;
     rig.restart();
     day(&mut rig, "the daemon was away", |_| {});
-    day(&mut rig, "filler makes nothing", |told| told.reachable_w = 0.0);
+
+    day(&mut rig, "filler makes nothing", |inputs| inputs.reachable_w = 0.0);
     day(&mut rig, "all works again", |_| {});
     assert_between(rig.hours(6), 18.0, 20.0);
 }

@@ -14,15 +14,16 @@ fn mini_pc(room_c: f64) -> Rig<'static> {
     rig
 }
 
-fn without_outdoors(told: &mut Inputs<'_>) {
-    told.outdoor_c = None;
+fn without_outdoors(inputs: &mut Inputs<'_>) {
+    inputs.outdoor_c = None;
 }
 
-fn without_any_sensor(told: &mut Inputs<'_>) {
-    (told.temperature_c, told.outdoor_c) = (None, None);
+fn without_any_sensor(inputs: &mut Inputs<'_>) {
+    inputs.temperature_c = None;
+    inputs.outdoor_c = None;
 }
 
-/// The mean heat of these hours, W.
+/// The mean heat of these hours.
 fn mean_w<'a>(rig: &mut Rig<'a>, hours: u32, tamper: impl Fn(&mut Inputs<'a>)) -> f64 {
     let each_minute = (0..hours * 60).map(|_| {
         rig.minute(&tamper);
@@ -31,7 +32,7 @@ fn mean_w<'a>(rig: &mut Rig<'a>, hours: u32, tamper: impl Fn(&mut Inputs<'a>)) -
     each_minute.sum::<f64>() / f64::from(hours * 60)
 }
 
-/// Both the recent heat and its measurement depend on where in its cycle the element is.
+/// Allows a wide margin, because both the recent heat and its measurement depend on where in its cycle the element is.
 #[track_caller]
 fn assert_about(heat_w: f64, expected_w: f64) {
     assert!((heat_w - expected_w).abs() <= 0.15 * expected_w + 10.0, "{heat_w} W instead of {expected_w} W");
@@ -40,10 +41,10 @@ fn assert_about(heat_w: f64, expected_w: f64) {
 #[test]
 fn a_room_keeps_its_heat_for_a_day_and_is_then_only_kept_from_freezing() {
     for knows_weather in [true, false] {
-        let weather = move |told: &mut Inputs<'_>| told.outdoor_c = knows_weather.then_some(0.0);
-        let dead = move |told: &mut Inputs<'_>| {
-            weather(told);
-            told.temperature_c = None;
+        let weather = move |inputs: &mut Inputs<'_>| inputs.outdoor_c = knows_weather.then_some(0.0);
+        let dead = move |inputs: &mut Inputs<'_>| {
+            weather(inputs);
+            inputs.temperature_c = None;
         };
         let mut rig = mini_pc(19.0);
         rig.hours_with(72, weather);
@@ -58,10 +59,11 @@ fn a_room_keeps_its_heat_for_a_day_and_is_then_only_kept_from_freezing() {
 #[test]
 fn a_cold_room_gets_the_heater_up_to_the_cap_also_if_outdoors_reads_in_fahrenheit() {
     for outdoor_c in [None, Some(23.0)] {
-        let dead = move |told: &mut Inputs<'_>| (told.temperature_c, told.outdoor_c) = (None, outdoor_c);
+        let dead =
+            move |inputs: &mut Inputs<'_>| (inputs.temperature_c, inputs.outdoor_c) = (None, outdoor_c);
         let mut rig = mini_pc(9.0);
         for _ in 0..10 {
-            rig.minute(|told| told.outdoor_c = outdoor_c);
+            rig.minute(|inputs| inputs.outdoor_c = outdoor_c);
         }
 
         assert_about(mean_w(&mut rig, 24, dead), CAP_W);
@@ -91,16 +93,16 @@ fn a_restart_forgets_neither_the_heat_nor_how_long_the_sensor_has_been_dead() {
 fn a_sensor_that_never_gave_a_reading_leaves_the_floor_except_in_summer() {
     let settings: [(Setting, f64); 5] = [
         (|_| {}, FLOOR_W),
-        (|told| told.mode.mode = Mode::Holiday, FLOOR_W),
-        (|told| told.mode.mode = Mode::Summer, 0.0),
-        (|told| told.off = true, 0.0),
-        (|told| told.outdoor_c = Some(18.0), 0.0),
+        (|inputs| inputs.mode.mode = Mode::Holiday, FLOOR_W),
+        (|inputs| inputs.mode.mode = Mode::Summer, 0.0),
+        (|inputs| inputs.off = true, 0.0),
+        (|inputs| inputs.outdoor_c = Some(18.0), 0.0),
     ];
     for (set, heat_w) in settings {
         let mut rig = mini_pc(12.0);
-        let dead = |told: &mut Inputs<'_>| {
-            without_any_sensor(told);
-            set(told);
+        let dead = |inputs: &mut Inputs<'_>| {
+            without_any_sensor(inputs);
+            set(inputs);
         };
         assert_about(mean_w(&mut rig, 72, dead), heat_w);
     }
@@ -119,7 +121,7 @@ fn a_room_that_was_warm_without_heat_gets_none_for_weeks() {
 
 #[test]
 fn off_and_holidays_end_the_kept_heat_but_not_frost_protection() {
-    let settings: [Setting; 2] = [|told| told.off = true, |told| told.mode.mode = Mode::Holiday];
+    let settings: [Setting; 2] = [|inputs| inputs.off = true, |inputs| inputs.mode.mode = Mode::Holiday];
     for set in settings {
         let mut rig = mini_pc(19.0);
         rig.hours_with(48, without_outdoors);
@@ -157,9 +159,9 @@ fn the_element_of_a_tank_stays_off() {
 #[test]
 fn a_room_that_reads_in_fahrenheit_is_reported_and_kept_from_freezing() {
     for (room_c, outdoor_c) in [(5.0, None), (5.0, Some(-10.0)), (2.0, Some(-10.0))] {
-        let in_fahrenheit = move |told: &mut Inputs<'_>| {
-            told.temperature_c = told.temperature_c.map(|c| 32.0 + 1.8 * c);
-            told.outdoor_c = outdoor_c;
+        let in_fahrenheit = move |inputs: &mut Inputs<'_>| {
+            inputs.temperature_c = inputs.temperature_c.map(|c| 32.0 + 1.8 * c);
+            inputs.outdoor_c = outdoor_c;
         };
         let mut rig = mini_pc(room_c);
         rig.around_c = -10.0;
@@ -175,9 +177,9 @@ fn a_room_that_reads_in_fahrenheit_is_reported_and_kept_from_freezing() {
 }
 
 fn fahrenheit_with(outdoor_c: Option<f64>) -> impl Fn(&mut Inputs<'_>) + Copy {
-    move |told| {
-        told.temperature_c = told.temperature_c.map(|c| 32.0 + 1.8 * c);
-        told.outdoor_c = outdoor_c;
+    move |inputs| {
+        inputs.temperature_c = inputs.temperature_c.map(|c| 32.0 + 1.8 * c);
+        inputs.outdoor_c = outdoor_c;
     }
 }
 
@@ -210,16 +212,16 @@ fn a_room_just_above_32_f_gets_the_floor_without_outdoors_also_after_a_restart()
 fn a_room_that_is_first_read_in_a_heat_wave_gets_little_heat_or_none() {
     let settings: [(Setting, f64); 4] = [
         (|_| {}, 38.0),
-        (|told| told.off = true, 33.0),
-        (|told| told.mode.mode = Mode::Summer, 33.0),
-        (|told| told.outdoor_c = Some(32.0), 33.0),
+        (|inputs| inputs.off = true, 33.0),
+        (|inputs| inputs.mode.mode = Mode::Summer, 33.0),
+        (|inputs| inputs.outdoor_c = Some(32.0), 33.0),
     ];
     for (set, most_c) in settings {
         let mut rig = mini_pc(33.0);
         rig.around_c = 32.0;
-        let (_, highest_c) = rig.hours_with(120, |told| {
-            without_outdoors(told);
-            set(told);
+        let (_, highest_c) = rig.hours_with(120, |inputs| {
+            without_outdoors(inputs);
+            set(inputs);
         });
         assert!(highest_c <= most_c, "{highest_c} instead of {most_c}");
     }
@@ -260,7 +262,7 @@ fn the_doubt_about_fahrenheit_ends_with_the_right_unit_or_where_no_room_can_be_f
         assert_eq!(rig.regulator.memory().doubted_f, Some(41.0));
 
         rig.restart();
-        rig.minute(|told| (told.temperature_c, told.outdoor_c) = (Some(reading), outdoor_c));
+        rig.minute(|inputs| (inputs.temperature_c, inputs.outdoor_c) = (Some(reading), outdoor_c));
         assert_eq!(rig.regulator.memory().doubted_f, None, "{reading}");
     }
 }
@@ -278,9 +280,9 @@ fn a_room_that_has_warmed_to_41_c_gets_no_heat_also_after_a_restart() {
 
 #[test]
 fn the_temperature_of_a_plug_does_not_let_its_room_freeze() {
-    let in_plug = |told: &mut Inputs<'_>| {
-        told.temperature_c = told.temperature_c.map(|c| c + 20.0);
-        told.may_measure_plug = true;
+    let in_plug = |inputs: &mut Inputs<'_>| {
+        inputs.temperature_c = inputs.temperature_c.map(|c| c + 20.0);
+        inputs.may_measure_plug = true;
     };
     let mut rig = mini_pc(8.0);
     rig.around_c = -10.0;
@@ -294,16 +296,18 @@ fn with_the_heat_off_a_plug_gets_heat_only_at_a_sign_of_frost() {
     for (room_c, outdoor_c, is_heated) in [(25.0, None, false), (12.0, None, true), (25.0, Some(-10.0), true)]
     {
         let mut rig = mini_pc(room_c);
-        (rig.around_c, rig.inputs.off) = (room_c, true);
+        rig.around_c = room_c;
+        rig.inputs.off = true;
 
-        let heat_w = mean_w(&mut rig, 3, |told| (told.may_measure_plug, told.outdoor_c) = (true, outdoor_c));
+        let heat_w =
+            mean_w(&mut rig, 3, |inputs| (inputs.may_measure_plug, inputs.outdoor_c) = (true, outdoor_c));
         assert_eq!(heat_w > 0.0, is_heated, "{heat_w} W at {room_c} with {outdoor_c:?}");
     }
 }
 
 #[test]
 fn the_test_of_a_stuck_sensor_does_not_let_a_room_freeze() {
-    let stuck = |told: &mut Inputs<'_>| told.temperature_c = Some(8.0);
+    let stuck = |inputs: &mut Inputs<'_>| inputs.temperature_c = Some(8.0);
     let mut rig = mini_pc(8.0);
     rig.around_c = -10.0;
     rig.inputs.override_c = Some(8.0);
@@ -316,7 +320,7 @@ fn the_test_of_a_stuck_sensor_does_not_let_a_room_freeze() {
 #[test]
 fn a_sensor_that_sticks_above_the_target_rules_frost_out_only_in_a_room_that_needed_no_heat() {
     fn stuck_at(reading_c: f64) -> impl Fn(&mut Inputs<'_>) {
-        move |told| (told.temperature_c, told.outdoor_c) = (Some(reading_c), None)
+        move |inputs| (inputs.temperature_c, inputs.outdoor_c) = (Some(reading_c), None)
     }
 
     let mut heated = mini_pc(19.0);
@@ -341,7 +345,7 @@ fn after_one_cold_reading(room_c: f64) -> Rig<'static> {
     rig
 }
 
-/// As `apply` does it.
+/// Changes the target as `apply` does.
 fn set_target(rig: &mut Rig<'_>, target_c: f64) {
     rig.spec.comfort = Some(ComfortSpec { target_c, schedule: Vec::new() });
     let memory = Memory { element: LastSwitch::Unknown, ..rig.regulator.memory() };
@@ -375,6 +379,7 @@ fn the_kept_heat_goes_on_where_off_has_interrupted_it() {
     for off_minutes in [1, 9] {
         // A colder room would soon get frost protection, also while it is off.
         let mut rig = after_one_cold_reading(14.0);
+
         let mut given_w = Vec::new();
         for minute in 0..600 {
             rig.inputs.off = minute % (off_minutes + 6) < off_minutes;

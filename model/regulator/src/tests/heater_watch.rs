@@ -13,13 +13,13 @@ const ALL: [NodeId; 3] = [1, 2, 3];
 
 /// What was done, and by which radiator.
 #[derive(Debug, PartialEq)]
-enum Deed {
+enum Action {
     Off(NodeId),
     Mailed(NodeId, HeaterNotice),
     Noted(NodeId, HeaterNotice),
     SentDirectly(NodeId, HeaterNotice),
 }
-use Deed::{Mailed, Noted, SentDirectly};
+use Action::{Mailed, Noted, SentDirectly};
 
 struct Watchers {
     state: State,
@@ -38,6 +38,7 @@ impl Watchers {
         let home = &mut state.declared.as_mut().unwrap().spec;
         home.heating.filler = vec![FillerSpec::Load];
         *home.radiators.get_mut("salon").unwrap() = salon;
+
         let watches = ALL.map(|id| (id, HeaterWatch::default())).into();
         let mut all = Self {
             state,
@@ -62,47 +63,60 @@ impl Watchers {
         Self::of(spec)
     }
 
-    /// No two clocks agree.
+    /// The time by one radiator's clock. No two clocks agree.
     fn clock_ms(&self, radiator: NodeId) -> i64 {
         self.now_ms + radiator as i64 * 7_777_777
     }
 
-    fn run(&mut self, seconds: u32, alive: &[NodeId]) -> Vec<Deed> {
-        let mut deeds = Vec::new();
+    fn run(&mut self, seconds: u32, alive: &[NodeId]) -> Vec<Action> {
+        let mut actions = Vec::new();
         for _ in 0..seconds / 2 {
             self.now_ms += 2000;
             for &me in alive {
-                let is_reached =
-                    |to: &NodeId| alive.contains(to) && !self.cut.contains(&(me.min(*to), me.max(*to)));
-                let answer = |to: NodeId| (to, Some(self.watches[&to].news(self.clock_ms(to))));
-                let answers = HeaterWatch::to_ask(&self.state, me).into_iter().filter(is_reached).map(answer);
-                let answers = answers.collect();
-                let at_ms = self.clock_ms(me);
-                let watch = self.watches.get_mut(&me).unwrap();
-                watch.hear(&self.state, at_ms, answers);
-                let duties = watch.duties(&self.state, me);
-                for id in duties.switch_off.into_iter().filter(|_| self.reach_the_plug.contains(&me)) {
-                    watch.note_off(id, at_ms);
-                    deeds.push(Deed::Off(me));
-                }
-                for (id, HeaterMessage { notice, event, is_direct_all_clear }) in duties.announce {
-                    let fact = Fact::from(event);
-                    let is_mail = fact.weight() == Weight::Mail;
-                    let is_direct = is_direct_all_clear || (is_mail && !self.has_majority);
-                    watch.note_announced(id, at_ms, notice, is_direct);
-                    if is_direct {
-                        deeds.push(SentDirectly(me, notice));
-                    } else if is_mail {
-                        assert!(!self.mailed.contains(&fact), "it would be held back");
-                        self.mailed.push(fact);
-                        deeds.push(Mailed(me, notice));
-                    } else {
-                        deeds.push(Noted(me, notice));
-                    }
-                }
+                self.poll_peers(me, alive);
+                self.do_duties(me, &mut actions);
             }
         }
-        deeds
+        actions
+    }
+
+    fn poll_peers(&mut self, me: NodeId, alive: &[NodeId]) {
+        let is_reached = |to: &NodeId| alive.contains(to) && !self.cut.contains(&(me.min(*to), me.max(*to)));
+        let respond = |to: NodeId| (to, Some(self.watches[&to].news(self.clock_ms(to))));
+        let reached = HeaterWatch::to_ask(&self.state, me).into_iter().filter(is_reached);
+        let responses = reached.map(respond).collect();
+
+        let at_ms = self.clock_ms(me);
+        self.watches.get_mut(&me).unwrap().hear(&self.state, at_ms, responses);
+    }
+
+    fn do_duties(&mut self, me: NodeId, actions: &mut Vec<Action>) {
+        let at_ms = self.clock_ms(me);
+        let watch = self.watches.get_mut(&me).unwrap();
+        let duties = watch.duties(&self.state, me);
+
+        if self.reach_the_plug.contains(&me) {
+            for id in duties.switch_off {
+                watch.note_off(id, at_ms);
+                actions.push(Action::Off(me));
+            }
+        }
+
+        for (id, HeaterMessage { notice, event, is_direct_all_clear }) in duties.announce {
+            let fact = Fact::from(event);
+            let is_mail = fact.weight() == Weight::Mail;
+            let is_direct = is_direct_all_clear || (is_mail && !self.has_majority);
+            watch.note_announced(id, at_ms, notice, is_direct);
+            if is_direct {
+                actions.push(SentDirectly(me, notice));
+            } else if is_mail {
+                assert!(!self.mailed.contains(&fact), "it would be held back");
+                self.mailed.push(fact);
+                actions.push(Mailed(me, notice));
+            } else {
+                actions.push(Noted(me, notice));
+            }
+        }
     }
 
     fn silent_heaters(&self) -> Vec<SilentHeater> {
@@ -115,8 +129,9 @@ fn each_silence_brings_one_off_and_one_mail_and_a_restart_brings_none() {
     let mut home = Watchers::with_plug("plug.lan");
     assert_eq!(home.run(6, &[2, 3]), []);
     assert_eq!(home.run(60, &ALL), []);
+
     for is_reported in [false, true] {
-        assert_eq!(home.run(10, &[2, 3]), [Deed::Off(2)]);
+        assert_eq!(home.run(10, &[2, 3]), [Action::Off(2)]);
         assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, SentOff)]);
         home.watches.insert(2, HeaterWatch::default());
         assert_eq!(home.run(3600, &[2, 3]), [], "the other one remembers");
@@ -141,7 +156,7 @@ fn each_silence_brings_one_off_and_one_mail_and_a_restart_brings_none() {
 fn the_last_radiator_does_it_alone_also_if_it_has_just_started() {
     let mut home = Watchers::with_plug("plug.lan");
     home.watches.insert(3, HeaterWatch::default());
-    assert_eq!(home.run(3600, &[3]), [Deed::Off(3), Mailed(3, SentOff)]);
+    assert_eq!(home.run(3600, &[3]), [Action::Off(3), Mailed(3, SentOff)]);
 }
 
 #[test]
@@ -151,7 +166,7 @@ fn off_is_tried_by_all_until_it_has_succeeded() {
     assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, MayBeOn)]);
     assert_eq!(home.silent_heaters(), [SilentHeater::PlugUnreachable]);
     home.reach_the_plug = vec![3];
-    assert_eq!(home.run(3600, &[2, 3]), [Deed::Off(3), Noted(2, SentOff)]);
+    assert_eq!(home.run(3600, &[2, 3]), [Action::Off(3), Noted(2, SentOff)]);
 }
 
 #[test]
@@ -165,9 +180,9 @@ fn a_radiator_that_any_other_hears_is_not_silent() {
 fn an_off_from_before_the_radiator_was_last_heard_does_not_count() {
     let mut home = Watchers::with_plug("plug.lan");
     home.cut = vec![(1, 3), (2, 3)];
-    assert_eq!(home.run(20, &ALL), [Deed::Off(3)]);
+    assert_eq!(home.run(20, &ALL), [Action::Off(3)]);
     home.cut.clear();
-    assert_eq!(home.run(20, &[2, 3]), [Deed::Off(2)]);
+    assert_eq!(home.run(20, &[2, 3]), [Action::Off(2)]);
 }
 
 #[test]
@@ -198,7 +213,7 @@ fn a_room_that_filler_heats_is_told_of_later_and_one_that_nothing_heats_never() 
 fn a_power_cut_that_was_announced_brings_an_off_but_no_mail() {
     let mut home = Watchers::with_plug("plug.lan");
     home.state.members.get_mut(&1).unwrap().off = Some(Off { until_ms: None, power_off: true });
-    assert_eq!(home.run(3600, &[2, 3]), [Deed::Off(2), Noted(2, SentOff)]);
+    assert_eq!(home.run(3600, &[2, 3]), [Action::Off(2), Noted(2, SentOff)]);
     assert_eq!(home.silent_heaters(), []);
 }
 
@@ -219,10 +234,10 @@ fn only_a_warning_that_was_sent_directly_gets_a_direct_all_clear() {
 
     home.reach_the_plug = vec![3];
     home.has_majority = true;
-    assert_eq!(home.run(60, &[3]), [Deed::Off(3), Noted(3, SentOff)]);
+    assert_eq!(home.run(60, &[3]), [Action::Off(3), Noted(3, SentOff)]);
     home.watches.insert(2, HeaterWatch::default());
     assert_eq!(home.run(60, &ALL), [SentDirectly(2, Back)]);
 
-    assert_eq!(home.run(60, &[2, 3]), [Deed::Off(3), Mailed(2, SentOff)]);
+    assert_eq!(home.run(60, &[2, 3]), [Action::Off(3), Mailed(2, SentOff)]);
     assert_eq!(home.run(60, &ALL), [Mailed(2, Back)]);
 }

@@ -5,6 +5,15 @@ use proptest::prelude::*;
 use thermidor_model::RadiatorName;
 use thermidor_model::spec::{HomeSpec, HouseLimit};
 
+#[derive(Default)]
+struct Meter {
+    /// The time between two reports.
+    interval_s: f64,
+    /// The last reading.
+    surplus_w: Option<f64>,
+    reported_s: f64,
+}
+
 struct House {
     home: HomeSpec,
     limit: HouseLimit,
@@ -12,39 +21,38 @@ struct House {
     draws: [Draw; 3],
     rounds: [DrawRound; 3],
     cut_off: Option<usize>,
-    /// What the rest of the house takes, if it has a meter, W.
+    /// What the rest of the house takes, if it has a meter.
     oven_w: Option<f64>,
-    /// The meter reports so often, s; then its last reading, W, and the time of that, s.
-    meter: (f64, Option<f64>, f64),
+    meter: Meter,
     now_s: f64,
 }
 
 impl House {
-    /// The first is shed first.
+    /// A house whose first radiator is shed first.
     fn new(limit_w: f64) -> Self {
         let mut home = thermidor_model::testing::home_spec(3);
-        home.radiators
-            .values_mut()
-            .for_each(|spec| *spec = with_element(RadiatorSpec { power_w: 100.0, ..salon() }, 1000.0));
+        for spec in home.radiators.values_mut() {
+            *spec = with_element(RadiatorSpec { power_w: 100.0, ..salon() }, 1000.0);
+        }
         let limit = HouseLimit { limit_w, shed: home.radiators.keys().cloned().collect() };
         let draws = [Draw { computer_w: 100.0, ..Draw::default() }; 3];
-        let (shares, rounds) = Default::default();
+
         let mut house = Self {
             home,
             limit,
-            shares,
+            shares: Default::default(),
             draws,
-            rounds,
+            rounds: Default::default(),
             cut_off: None,
             oven_w: None,
-            meter: (0.0, None, 0.0),
+            meter: Meter::default(),
             now_s: 100.0,
         };
-        (0..3).for_each(|me| house.ask(me));
+        (0..3).for_each(|me| house.poll(me));
         house
     }
 
-    fn ask(&mut self, me: usize) {
+    fn poll(&mut self, me: usize) {
         self.now_s += 0.3;
         let heard = |other: usize| -> (RadiatorName, _) {
             let is_cut = self.cut_off.is_some_and(|cut| cut == me || cut == other);
@@ -58,17 +66,19 @@ impl House {
 
     fn step(&mut self, me: usize) {
         self.now_s += 0.3;
-        if self.now_s - self.meter.2 >= self.meter.0 {
+        if self.now_s - self.meter.reported_s >= self.meter.interval_s {
             // No real meter reads the same twice.
             let bought_w = self.oven_w.map(|oven_w| oven_w + self.heating_w() - self.now_s / 1e6);
-            self.meter = (self.meter.0, bought_w.map(|watts| -watts), self.now_s);
+            self.meter.surplus_w = bought_w.map(|watts| -watts);
+            self.meter.reported_s = self.now_s;
         }
-        let surplus_w = self.meter.1;
+
+        let surplus_w = self.meter.surplus_w;
         let own = (&self.limit.shed[me], self.draws[me]);
         let is_on =
             self.shares[me].allows((&self.home, &self.limit), own, &self.rounds[me], surplus_w, self.now_s);
-        (self.draws[me].element_w, self.draws[me].holds) =
-            (if is_on { 1000.0 } else { 0.0 }, self.shares[me].holds());
+        self.draws[me].element_w = if is_on { 1000.0 } else { 0.0 };
+        self.draws[me].holds = self.shares[me].holds();
     }
 
     fn heating_w(&self) -> f64 {
@@ -79,7 +89,7 @@ impl House {
     fn settled(&mut self, wants: [bool; 3]) -> [bool; 3] {
         self.draws.iter_mut().zip(wants).for_each(|(draw, wants)| draw.wants = wants);
         for me in (0..3).cycle().take(120) {
-            self.ask(me);
+            self.poll(me);
             self.step(me);
         }
         self.draws.map(|draw| draw.element_w > 0.0)
@@ -109,7 +119,8 @@ fn with_a_meter_an_oven_sheds_heaters_and_the_sun_makes_room() {
 #[test]
 fn a_meter_that_reports_every_five_minutes_admits_no_heater_too_many() {
     let mut house = House::new(3500.0);
-    (house.oven_w, house.meter) = (Some(2000.0), (300.0, None, -300.0));
+    house.oven_w = Some(2000.0);
+    house.meter = Meter { interval_s: 300.0, surplus_w: None, reported_s: -300.0 };
     for _ in 0..20 {
         assert_eq!(house.settled([true; 3]), [false, false, true]);
     }
@@ -129,14 +140,17 @@ fn no_room_freezes_for_a_heater_that_never_fits_a_silent_meter_or_a_dead_radiato
     house.now_s += 900.0;
     assert_eq!(house.settled([true; 3]), [false, false, true]);
 
-    (house.cut_off, house.oven_w) = (Some(0), Some(50.0));
+    house.cut_off = Some(0);
+    house.oven_w = Some(50.0);
     house.home.radiators.values_mut().last().unwrap().heating.element.as_mut().unwrap().power_w = 2000.0;
     house.settled([true; 3]);
     assert_eq!(house.settled([false, true, true]), [false, true, false]);
 
     for (may_freeze, oven_w, heats) in [(false, None, false), (true, None, true), (false, Some(50.0), true)] {
         let mut house = House::new(1400.0);
-        (house.cut_off, house.oven_w, house.draws[0].may_freeze) = (Some(2), oven_w, may_freeze);
+        house.cut_off = Some(2);
+        house.oven_w = oven_w;
+        house.draws[0].may_freeze = may_freeze;
         house.draws[0].is_urgent = true;
         house.settled([true, false, false]);
         assert_eq!(house.settled([true, false, false]), [heats, false, false]);
@@ -147,9 +161,9 @@ fn no_room_freezes_for_a_heater_that_never_fits_a_silent_meter_or_a_dead_radiato
 fn a_room_without_its_sensor_may_freeze_only_once_it_should_be_near_frost() {
     let mut rig = Rig::new(with_element(salon(), 1000.0), 19.0);
     rig.hours(48);
-    rig.hours_with(2, |told| told.temperature_c = None);
+    rig.hours_with(2, |inputs| inputs.temperature_c = None);
     assert!(!rig.regulator.may_freeze());
-    rig.hours_with(96, |told| told.temperature_c = None);
+    rig.hours_with(96, |inputs| inputs.temperature_c = None);
     assert!(rig.regulator.may_freeze(), "{:?}", rig.room);
 }
 
@@ -157,9 +171,9 @@ fn a_room_without_its_sensor_may_freeze_only_once_it_should_be_near_frost() {
 fn an_element_waits_for_the_house_and_the_room_does_not_overshoot_afterwards() {
     let mut rig = Rig::new(with_element(RadiatorSpec { power_w: 100.0, ..salon() }, 1000.0), 18.0);
     assert!(rig.minute(|_| {}).element_on);
-    assert!(!rig.minute(|told| told.house_is_full = true).element_on);
-    assert!((0..10).all(|_| rig.minute(|told| told.house_is_full = true).element_waits));
-    rig.hours_with(3, |told| told.house_is_full = true);
+    assert!(!rig.minute(|inputs| inputs.house_is_full = true).element_on);
+    assert!((0..10).all(|_| rig.minute(|inputs| inputs.house_is_full = true).element_waits));
+    rig.hours_with(3, |inputs| inputs.house_is_full = true);
     assert!(rig.decision.element_waits && rig.heat_w() == 100.0, "{:?}", rig.decision);
     assert!(rig.hours(12).1 < 19.8);
 }
@@ -173,11 +187,11 @@ proptest! {
     ) {
         let mut house = House::new(limit_w);
         house.cut_off = cut_off;
-        (0..3).for_each(|me| house.ask(me));
+        (0..3).for_each(|me| house.poll(me));
         for (me, event) in events {
             match event {
                 0 => house.draws[me].wants ^= true,
-                1 | 2 => house.ask(me),
+                1 | 2 => house.poll(me),
                 _ => house.step(me),
             }
             prop_assert!(house.heating_w() <= limit_w, "{:?}", house.draws);

@@ -30,7 +30,7 @@ fn moment(minute: usize) -> Inputs<'static> {
     thermidor_model::testing::without_readings(minute, 300.0, 500.0)
 }
 
-/// 500 W for 19 °C.
+/// A room with a computer of 500 W and a target of 19 °C.
 fn salon() -> RadiatorSpec {
     let comfort = Some(ComfortSpec { target_c: 19.0, schedule: Vec::new() });
     RadiatorSpec {
@@ -42,7 +42,7 @@ fn salon() -> RadiatorSpec {
     }
 }
 
-/// 17 °C from 22:00 to 07:00.
+/// The salon, with a target of 17 °C from 22:00 to 07:00.
 fn salon_with_setback() -> RadiatorSpec {
     let night = ComfortSpan { from_minute: 22 * 60, until_minute: 7 * 60, target_c: 17.0, days: None };
     RadiatorSpec { comfort: Some(ComfortSpec { target_c: 19.0, schedule: vec![night] }), ..salon() }
@@ -83,16 +83,18 @@ impl<'a> Rig<'a> {
         }
     }
 
-    /// One minute, in which `tamper` may change what the regulator is told.
+    /// Runs one minute, in which `tamper` may change the regulator's inputs.
     fn minute(&mut self, tamper: impl FnOnce(&mut Inputs<'a>)) -> &Decision {
         let read_c = (self.room.temperature_c / self.sensor_step_k).round() * self.sensor_step_k;
-        let mut told = Inputs { temperature_c: Some(read_c), outdoor_c: Some(self.around_c), ..self.inputs };
-        tamper(&mut told);
-        self.decision = self.regulator.step(&told);
-        self.inputs.computer_w = self.decision.computer_w.min(told.reachable_w).max(told.steady_w);
+        let mut given = Inputs { temperature_c: Some(read_c), outdoor_c: Some(self.around_c), ..self.inputs };
+        tamper(&mut given);
+        self.decision = self.regulator.step(&given);
+
+        self.inputs.computer_w = self.decision.computer_w.min(given.reachable_w).max(given.steady_w);
         self.inputs.element_w =
             if self.decision.element_on { super::limits::element_w(&self.spec) } else { 0.0 };
         self.room.step(self.heat_w(), self.around_c, 60.0);
+
         self.inputs.unix_ms += 60_000;
         self.inputs.minute_of_day = (self.inputs.minute_of_day + 1) % 1440;
         self.inputs.weekday = (self.inputs.weekday + u16::from(self.inputs.minute_of_day == 0)) % 7;
@@ -115,7 +117,7 @@ impl<'a> Rig<'a> {
         self.hours_with(hours, |_| {})
     }
 
-    /// The minutes until something holds; it must within ten days.
+    /// Runs until `holds` is true, and returns the minutes that it took. Panics after ten days.
     #[track_caller]
     fn minutes_until(&mut self, tamper: impl Fn(&mut Inputs<'a>), holds: impl Fn(&Self) -> bool) -> u32 {
         let minute = (1..=14_400).find(|_| {
@@ -133,7 +135,7 @@ impl<'a> Rig<'a> {
         assert!(self.inputs.minute_of_day.abs_diff(7 * 60) <= 10, "minute {}", self.inputs.minute_of_day);
     }
 
-    /// With its memory as it comes back from a file.
+    /// Restarts the regulator with its memory as it comes back from a file.
     fn restart(&mut self) {
         let stored = serde_json::to_string(&self.regulator.memory()).unwrap();
         self.regulator = Regulator::new(&self.spec, serde_json::from_str(&stored).unwrap());

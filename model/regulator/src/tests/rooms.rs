@@ -6,13 +6,17 @@ use thermidor_model::backup::Window;
 #[test]
 fn a_radiator_without_filler_tells_the_demand_of_the_plain_controller() {
     let mut rig = Rig::new(salon_with_setback(), 18.0);
-    (rig.inputs.steady_w, rig.inputs.reachable_w, rig.inputs.computer_w) = (8.0, 8.0, 8.0);
+    rig.inputs.steady_w = 8.0;
+    rig.inputs.reachable_w = 8.0;
+    rig.inputs.computer_w = 8.0;
+
     let mut controller = Controller::new(500.0, 300.0);
     for minute in 0..1440 {
         let target_c = if (420..1320).contains(&minute) { 19.0 } else { 17.0 };
         let temperature_c = rig.room.temperature_c;
         let sample = Sample { temperature_c, target_c, outdoor_c: None, heat_w: 8.0, seconds: 60.0 };
-        let decision = rig.minute(|told| (told.outdoor_c, told.temperature_c) = (None, Some(temperature_c)));
+        let decision =
+            rig.minute(|inputs| (inputs.outdoor_c, inputs.temperature_c) = (None, Some(temperature_c)));
         assert_eq!((decision.demand_w, decision.faults.len()), (controller.demand_w(sample), 0));
     }
 }
@@ -21,7 +25,7 @@ fn a_radiator_without_filler_tells_the_demand_of_the_plain_controller() {
 fn a_radiator_without_sensor_or_comfort_makes_no_heat() {
     let spec = with_element(salon(), 1000.0);
     let mut blind = Rig::new(RadiatorSpec { sensor: None, ..spec.clone() }, 5.0);
-    assert_between(blind.hours_with(1, |told| told.temperature_c = None), 5.0, 5.0);
+    assert_between(blind.hours_with(1, |inputs| inputs.temperature_c = None), 5.0, 5.0);
     assert_between(Rig::new(RadiatorSpec { comfort: None, ..spec }, 5.0).hours(1), 5.0, 5.0);
 }
 
@@ -29,11 +33,15 @@ fn a_radiator_without_sensor_or_comfort_makes_no_heat() {
 fn a_room_that_is_not_as_assumed_is_learned_in_two_days_and_kept_over_a_restart() {
     for (loss, capacity) in [(10.0, 900.0), (24.0, 4000.0)] {
         let mut rig = Rig::new(salon_with_setback(), 18.0);
-        (rig.room.loss_w_per_k, rig.room.capacity_j_per_k, rig.sensor_step_k) = (loss, capacity * 1e3, 0.1);
+        rig.room.loss_w_per_k = loss;
+        rig.room.capacity_j_per_k = capacity * 1e3;
+        rig.sensor_step_k = 0.1;
+
         for hour in 0..48 {
             rig.around_c = 5.0 - 4.0 * (f64::from(hour) / 24.0 * std::f64::consts::TAU).cos();
             rig.hours(1);
         }
+
         rig.restart();
         let learned = rig.regulator.learned().unwrap();
         assert!(
@@ -71,6 +79,7 @@ fn modes_and_absence_lower_the_target_and_an_override_too() {
         rig.hours(1);
         (first_c, rig.decision.target_c.unwrap())
     };
+
     assert_eq!(target(Mode::Home, None, Some(false)), (19.0, 16.0));
     assert_eq!(target(Mode::Home, Some(22.0), Some(true)), (22.0, 22.0));
     assert_eq!(target(Mode::Away, Some(22.0), None), (16.0, 16.0));
@@ -94,8 +103,9 @@ fn an_open_window_pauses_heating_for_half_an_hour_at_most() {
         let mut rig = Rig::new(salon(), 19.0);
         rig.sensor_step_k = 0.1;
         rig.hours(2);
+
         rig.room.loss_w_per_k = 300.0;
-        let open = |told: &mut Inputs<'_>| told.window_open = window_open;
+        let open = |inputs: &mut Inputs<'_>| inputs.window_open = window_open;
         assert!(rig.minutes_until(open, |rig| rig.decision.activity == Activity::WindowOpen) <= 10);
         assert_eq!(rig.heat_w(), 0.0);
         assert_eq!(rig.minutes_until(open, |rig| rig.heat_w() > 0.0), 30);
@@ -117,6 +127,7 @@ fn heat_is_made_when_it_is_cheap_and_the_band_holds() {
         };
         (0..4 * 1440).map(minute).sum::<f64>()
     };
+
     assert!(cost(&night) < 0.97 * cost(&Prices::Unknown));
 }
 
@@ -125,10 +136,11 @@ fn the_outlook_has_the_sign_of_the_demand_and_sees_the_morning_coming() {
     let outlook = |at_c, override_c| {
         let mut rig = Rig::new(salon(), at_c);
         rig.minute(|_| {});
-        rig.minute(|told| told.override_c = override_c).outlook_w.unwrap()
+        rig.minute(|inputs| inputs.override_c = override_c).outlook_w.unwrap()
     };
     assert!((outlook(19.0, None) - 18.0 * 14.0).abs() < 5.0);
     assert!(outlook(17.0, None) > 500.0 && outlook(23.0, None) < 0.0 && outlook(19.0, Some(15.0)) < 0.0);
+
     let mut rig = Rig::new(salon_with_setback(), 17.0);
     rig.inputs.reachable_w = 0.0;
     rig.around_c = 17.0;

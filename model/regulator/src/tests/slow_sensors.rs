@@ -11,11 +11,12 @@ fn range_c(spec: &RadiatorSpec, hours: u64, step_ms: u64, report_minutes: u64, s
     let mut read_c = 19.0;
     let mut heat_w = (0.0, 0.0);
     let mut range = (f64::MAX, f64::MIN);
+
     for unix_ms in (0..2 * hours * HOUR_MS).step_by(step_ms as usize) {
         if unix_ms.is_multiple_of(report_minutes * 60_000) {
             read_c = (room.air_c() / step_k).round() * step_k;
         }
-        let told = Inputs {
+        let inputs = Inputs {
             unix_ms,
             seconds: step_ms as f64 / 1e3,
             temperature_c: Some(read_c),
@@ -25,9 +26,11 @@ fn range_c(spec: &RadiatorSpec, hours: u64, step_ms: u64, report_minutes: u64, s
             reachable_w: spec.power_w,
             ..moment((unix_ms / 60_000) as usize)
         };
-        let decision = regulator.step(&told);
+
+        let decision = regulator.step(&inputs);
         heat_w = (decision.computer_w, if decision.element_on { element_w(spec) } else { 0.0 });
-        room.step(heat_w.0 + heat_w.1, 2.0, told.seconds);
+        room.step(heat_w.0 + heat_w.1, 2.0, inputs.seconds);
+
         if unix_ms >= hours * HOUR_MS && decision.target_c == Some(19.0) {
             assert!(decision.activity != Activity::WindowOpen && decision.faults.is_empty(), "{decision:?}");
             range = (room.air_c().min(range.0), room.air_c().max(range.1));
@@ -63,7 +66,7 @@ fn a_reading_that_flickers_does_not_end_the_pause_for_a_window() {
     let mut rig = Rig::new(salon(), 19.0);
     rig.hours(1);
     for read_c in [17.5, 17.4, 17.5, 17.4, 17.3] {
-        assert_eq!(rig.minute(|told| told.temperature_c = Some(read_c)).activity, Activity::WindowOpen);
+        assert_eq!(rig.minute(|inputs| inputs.temperature_c = Some(read_c)).activity, Activity::WindowOpen);
     }
-    assert_eq!(rig.minute(|told| told.temperature_c = Some(17.5)).activity, Activity::Heating);
+    assert_eq!(rig.minute(|inputs| inputs.temperature_c = Some(17.5)).activity, Activity::Heating);
 }

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// The meter in every step of 2 s, which the radiators see 30 s late. Each takes what `takes` makes of its share.
+/// Returns the meter's reading in every step of 2 s. The radiators see it 30 s late, and each takes what `takes`
+/// makes of its share.
 fn meter(sun_w: f64, among: usize, takes: impl Fn(usize, f64) -> f64) -> Vec<f64> {
     let mut shares = vec![0.0; among];
     let mut export = vec![sun_w; 15];
@@ -39,7 +40,7 @@ fn a_silent_meter_shows_no_surplus() {
 #[test]
 fn a_room_stores_a_surplus_within_its_band() {
     let mut rig = Rig::new(with_element(salon(), 1000.0), 19.0);
-    let (_, highest_c) = rig.hours_with(8, |told| told.surplus_w = 3000.0);
+    let (_, highest_c) = rig.hours_with(8, |inputs| inputs.surplus_w = 3000.0);
     assert!((19.2..=19.5).contains(&highest_c), "{highest_c}");
     assert_between(rig.hours(8), 18.8, 19.5);
 }

@@ -8,7 +8,7 @@ fn tank(tank_l: f64, power_w: f64) -> RadiatorSpec {
     RadiatorSpec { heats: Heats::Water { tank_l }, power_w, comfort, ..salon() }
 }
 
-/// At its target, and disinfected just now.
+/// A tank that is at its target, and was disinfected just now.
 fn clean(spec: RadiatorSpec) -> Rig<'static> {
     let mut rig = Rig::new(spec, 52.0);
     let memory = Memory { disinfected_ms: Some(rig.inputs.unix_ms), ..Memory::default() };
@@ -107,9 +107,9 @@ fn a_surplus_heats_the_tank_further_and_buys_nothing() {
 #[test]
 fn a_tank_whose_sensor_is_silent_or_stuck_does_not_boil() {
     let mut rig = clean(with_element(tank(200.0, 400.0), 2000.0));
-    assert!(rig.hours_with(5, |told| told.temperature_c = None).1 <= 52.0);
+    assert!(rig.hours_with(5, |inputs| inputs.temperature_c = None).1 <= 52.0);
     rig.room.temperature_c = 42.0;
-    assert!(rig.hours_with(24, |told| told.temperature_c = Some(42.0)).1 < 66.0);
+    assert!(rig.hours_with(24, |inputs| inputs.temperature_c = Some(42.0)).1 < 66.0);
     assert_eq!((rig.heat_w(), rig.decision.faults.len()), (40.0, 1));
 }
 
@@ -119,7 +119,7 @@ fn restarts_do_not_give_a_stuck_sensor_the_same_heat_again() {
         let mut rig = clean(with_element(tank(200.0, 400.0), 2000.0));
         rig.room.temperature_c = 42.0;
         for _ in 0..12 {
-            assert!(rig.hours_with(1, |told| told.temperature_c = Some(stuck_c)).1 < 66.0);
+            assert!(rig.hours_with(1, |inputs| inputs.temperature_c = Some(stuck_c)).1 < 66.0);
             rig.restart();
         }
         rig.minutes_until(|_| {}, |rig| rig.decision.activity == Activity::Heating);
@@ -130,9 +130,10 @@ fn restarts_do_not_give_a_stuck_sensor_the_same_heat_again() {
 fn a_probe_that_has_slipped_out_does_not_boil_the_tank() {
     let mut rig = clean(with_element(tank(200.0, 400.0), 2000.0));
     rig.hours(1);
-    let air = |told: &mut Inputs<'_>| {
-        let hour = f64::from(told.minute_of_day) / 60.0;
-        told.temperature_c = Some(18.0 + 2.0 * (hour / 24.0 * std::f64::consts::TAU).sin());
+
+    let air = |inputs: &mut Inputs<'_>| {
+        let hour = f64::from(inputs.minute_of_day) / 60.0;
+        inputs.temperature_c = Some(18.0 + 2.0 * (hour / 24.0 * std::f64::consts::TAU).sin());
     };
     assert!(rig.hours_with(5, air).1 < 75.0);
     assert_eq!(rig.decision.faults[0], HeatFault::Disbelieved(Disbelief::Loose));
@@ -146,6 +147,7 @@ fn a_bath_that_empties_a_small_tank_is_no_fault_for_a_slow_sensor() {
         let mut rig = clean(with_element(tank(80.0, 300.0), 2000.0));
         let mut water = crate::simulation::Tank::new(80.0, 52.0, 1.1);
         let mut read_c = 52.0;
+
         for minute in 0..720 {
             if (60..75).contains(&minute) {
                 water.draw(10.0, 10.0);
@@ -153,7 +155,8 @@ fn a_bath_that_empties_a_small_tank_is_no_fault_for_a_slow_sensor() {
             if minute % report_minutes == 0 {
                 read_c = (water.layers_c()[0] * 10.0).round() / 10.0;
             }
-            let decision = rig.minute(|told| told.temperature_c = Some(read_c));
+
+            let decision = rig.minute(|inputs| inputs.temperature_c = Some(read_c));
             assert_eq!(decision.faults, [], "{report_minutes}: minute {minute}");
             water.step(rig.heat_w(), 18.0, 60.0);
             assert!(

@@ -22,7 +22,7 @@ pub enum DeviceOp {
 /// The result of a proposal. At most one proposal is under way.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ProposalResult {
-    /// Applied; the new set version.
+    /// The command was applied, and the set has this version now.
     Set(u64),
     Refused,
     /// No answer (timeout, no leader, change of leader): the command may still be applied, even much later.
@@ -41,7 +41,7 @@ pub enum PrimaryEvent {
     /// A session to a replica is connected; the primary then sends `Hello`.
     Connected {
         replica: NodeId,
-        /// Never used before.
+        /// An id that was never used before.
         session: u64,
     },
     /// A frame arrived from a replica.
@@ -58,14 +58,14 @@ pub enum PrimaryEvent {
     Compared {
         replica: NodeId,
         session: u64,
-        /// By extent, the pieces whose local hash differs from the given one. Equal extents may be left out.
+        /// By extent, the chunks whose local hash differs from the given one. Equal extents may be left out.
         differing: BTreeMap<u64, Pieces>,
     },
     /// The volume's record, each time the local Raft node applies a change of it.
     Config(Volume),
     /// The device should grow, and this disk has space for that.
     Grow {
-        /// Its new size, bytes.
+        /// Its new size.
         size_bytes: u64,
     },
     /// This disk could not read all of an extent, but can read others.
@@ -80,7 +80,7 @@ pub enum PrimaryEvent {
     /// The end of the service's lease. Read it before every batch of events. From then on the primary pauses, until a
     /// later end continues the same epoch.
     Lease {
-        /// CLOCK_BOOTTIME ms; 0: the epoch is over on this radiator.
+        /// The end in CLOCK_BOOTTIME milliseconds, or 0 if the epoch is over on this radiator.
         until_ms: u64,
     },
     /// The file system is unmounted: make everything durable everywhere, then return [`PrimaryEffect::Detached`].
@@ -115,7 +115,7 @@ pub struct FetchedExtent {
     pub request: u64,
     pub from: NodeId,
     pub extent: u64,
-    /// BLAKE3 of the bytes; `None`: they could not be read.
+    /// The BLAKE3 hash of the bytes, or `None` if they could not be read.
     pub hash: Option<[u8; 32]>,
 }
 
@@ -141,9 +141,11 @@ pub enum PrimaryEffect {
     Close {
         replica: NodeId,
         session: u64,
+        #[deprecated = "why=>reason"]
         why: String,
     },
-    /// Compare these extents with the local image, as it was at any time since the `AskHashes` for them. Answered by [`PrimaryEvent::Compared`].
+    /// Compare these extents with the local image, as it was at any time since the `AskHashes` for them. Answered by
+    /// [`PrimaryEvent::Compared`].
     Compare {
         replica: NodeId,
         session: u64,
@@ -168,10 +170,11 @@ pub enum PrimaryEffect {
     Propose(Command),
     /// Sent once: from now on every request gets EIO. Close the sessions, stop the service here, ask for a failover.
     Fenced {
+        #[deprecated = "why=>reason"]
         why: String,
     },
-    /// Answers [`PrimaryEvent::Detach`]: everything is durable on every member of the in-sync set. From now on every request
-    /// gets EIO, as after [`PrimaryEffect::Fenced`]. Close the sessions and release the lease.
+    /// Answers [`PrimaryEvent::Detach`]: everything is durable on every member of the in-sync set. From now on every
+    /// request gets EIO, as after [`PrimaryEffect::Fenced`]. Close the sessions and release the lease.
     Detached,
 }
 
@@ -199,9 +202,9 @@ pub enum CannotServe {
 pub struct Progress {
     /// Whether the replica is connected, and has proved its identity.
     pub connected: bool,
-    /// Whether flushes wait for it.
+    /// Whether flushes wait for the replica.
     pub counted: bool,
-    /// How it was or is resynced in this session.
+    /// How the replica was or is resynced in this session.
     pub grade: Option<ResyncMode>,
     /// Extents that are still to be compared or copied.
     pub extents_left: u64,
@@ -211,7 +214,7 @@ pub struct Progress {
     pub extents_copied: u64,
     /// Average speed of the resync in this session, bytes a second; 0 once nothing is left.
     pub bytes_per_s: u64,
-    /// Estimated time until nothing is left, s; `None`: unknown yet.
+    /// The estimated time until nothing is left, or `None` if it is not known yet.
     pub seconds_left: Option<u64>,
     /// The replica has durably everything up to this number of the epoch.
     pub durable_seq: u64,

@@ -10,7 +10,7 @@ use thermidor_model::state::Volume;
 
 /// A replica that was dropped joins again only if it makes a flush durable within this fraction (1/2) of the flush
 /// timeout. A disk that is only slow would otherwise delay every flush by that timeout.
-const PROMPT: u64 = 2;
+const JOIN_TIMEOUT_DIVISOR: u64 = 2;
 
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Proposed {
@@ -21,12 +21,12 @@ pub(super) struct Proposed {
 }
 
 impl Primary {
-    /// Whether it is in the set, or perhaps is.
+    /// Whether the replica is in the set, or perhaps is.
     pub(super) fn is_member(&self, node: NodeId) -> bool {
         self.config.in_sync.contains(&node) || self.maybe_in.is_some_and(|(maybe, _)| maybe == node)
     }
 
-    /// Whether flushes wait for it.
+    /// Whether flushes wait for the replica.
     pub(super) fn is_awaited(&self, node: NodeId) -> bool {
         if !self.rules.drop_through_raft && self.must_be_dropped(node) {
             return false;
@@ -40,12 +40,13 @@ impl Primary {
             if !peer.proved && self.waits_for_members() {
                 return peer.failed;
             }
+
             let silent = self.is_overdue(peer, peer.heard_ms, self.limits.replica_timeout_ms);
-            let owes = self.flushes.front().is_some_and(|flush| {
+            let owes_flush = self.flushes.front().is_some_and(|flush| {
                 let since_ms = flush.since_ms.max(peer.compared_ms);
                 flush.seq > peer.durable && self.is_overdue(peer, since_ms, self.limits.flush_timeout_ms)
             });
-            peer.failed || silent || owes
+            peer.failed || silent || owes_flush
         })
     }
 
@@ -60,8 +61,8 @@ impl Primary {
         self.now_ms >= since_ms + timeout_ms && (was_renewed || !self.rules.drop_when_renewed)
     }
 
-    /// The volume's record has changed.
-    pub(super) fn configured(&mut self, volume: Volume) {
+    /// Handles a change of the volume's record.
+    pub(super) fn handle_config(&mut self, volume: Volume) {
         if volume.epoch > self.config.epoch {
             return self.fence(format!("epoch {} has begun", volume.epoch));
         }
@@ -71,15 +72,16 @@ impl Primary {
         if volume.active != Some(self.me) || !volume.in_sync.contains(&self.me) {
             return self.fence("this radiator is no longer the active one".into());
         }
+
         let before = std::mem::take(&mut self.config.in_sync);
         self.config = Volume { size_bytes: self.config.size_bytes, ..volume };
         self.set_changed(&before);
     }
 
-    /// The result of the proposal.
-    pub(super) fn answered(&mut self, answer: &ProposalResult) {
+    /// Handles the result of the proposal that is under way.
+    pub(super) fn handle_proposal_result(&mut self, result: &ProposalResult) {
         let Some(proposed) = self.proposed.take() else { return };
-        let done = match answer {
+        let done = match result {
             ProposalResult::Set(_) => true,
             ProposalResult::Refused => !self.rules.act_on_applied,
             ProposalResult::Unknown => {
@@ -89,6 +91,7 @@ impl Primary {
                 false
             }
         };
+
         if !done {
             self.propose_after_ms = self.now_ms + self.limits.propose_again_ms;
         } else if self.config.set_version == proposed.set_was {
@@ -98,7 +101,7 @@ impl Primary {
             } else {
                 self.config.in_sync.remove(&proposed.node);
             }
-            if let ProposalResult::Set(version) = answer {
+            if let ProposalResult::Set(version) = result {
                 self.config.set_version = *version;
             }
             self.set_changed(&before);
@@ -109,12 +112,16 @@ impl Primary {
         let version = self.config.set_version;
         self.maybe_in = self.maybe_in.filter(|(_, set_was)| version == *set_was);
         self.renew_peers();
+
         let mut torn = Vec::new();
         let members = &self.config.in_sync;
         for (node, peer) in &mut self.peers {
             let member = members.contains(node);
             peer.joining &= !member;
-            if let Some(stream) = peer.stream.as_mut().filter(|_| !member && before.contains(node)) {
+            if !member
+                && before.contains(node)
+                && let Some(stream) = &mut peer.stream
+            {
                 // A flush that it made durable as a member does not count for joining again.
                 stream.settle = None;
             }
@@ -127,6 +134,7 @@ impl Primary {
                 torn.push((*node, session));
             }
         }
+
         for (node, session) in torn {
             self.send(node, session, Frame::Begin { torn: true });
         }
@@ -134,24 +142,25 @@ impl Primary {
 
     /// Proposes the next change, one at a time.
     pub(super) fn propose_set_change(&mut self) {
-        self.join_those_ready();
+        self.await_ready_replicas();
         if let Some(proposed) = self.proposed {
             if self.now_ms < proposed.at_ms + self.limits.flush_timeout_ms {
                 return;
             }
-            self.answered(&ProposalResult::Unknown);
+            self.handle_proposal_result(&ProposalResult::Unknown);
         }
         if self.now_ms < self.propose_after_ms {
             return;
         }
+
         let set_was = self.config.set_version;
         let lost = self.config.in_sync.iter().find(|node| **node != self.me && self.must_be_dropped(**node));
-        let next = match self.maybe_in {
-            Some((node, _)) => Some((node, true)),
-            None => {
-                let out = lost.copied().or_else(|| self.replica_with_later_writes());
-                out.map(|node| (node, false)).or_else(|| self.joined_replica().map(|node| (node, true)))
-            }
+        let next = if let Some((node, _)) = self.maybe_in {
+            Some((node, true))
+        } else if let Some(node) = lost.copied().or_else(|| self.replica_with_later_writes()) {
+            Some((node, false))
+        } else {
+            self.joined_replica().map(|node| (node, true))
         };
         if let Some((node, join)) = next {
             self.propose(Proposed { node, join, set_was, at_ms: self.now_ms });
@@ -160,8 +169,8 @@ impl Primary {
 
     /// Flushes start to wait for each replica that lacks nothing more and was not slow, so that it has the last flush
     /// too.
-    fn join_those_ready(&mut self) {
-        let prompt_ms = self.limits.flush_timeout_ms / PROMPT;
+    fn await_ready_replicas(&mut self) {
+        let join_timeout_ms = self.limits.flush_timeout_ms / JOIN_TIMEOUT_DIVISOR;
         let nodes: Vec<NodeId> = self.peers.keys().copied().collect();
         for node in nodes {
             let member = self.config.in_sync.contains(&node);
@@ -171,8 +180,9 @@ impl Primary {
             let Some(stream) = peer.stream.as_mut().filter(|stream| !member && stream.is_complete()) else {
                 continue;
             };
+
             let settled = stream.settle.is_some_and(|settle| peer.durable >= settle);
-            let late = settled && !was_joining && self.now_ms > stream.settle_ms + prompt_ms;
+            let late = settled && !was_joining && self.now_ms > stream.settle_ms + join_timeout_ms;
             if late || was_joining && lost {
                 // Its next flush will show whether it is fast enough.
                 stream.settle = None;
@@ -196,14 +206,16 @@ impl Primary {
         ready.map(|(node, _)| *node)
     }
 
-    /// A replica outside the set that was refused because of its later writes, which is not recorded yet. While members
-    /// are still waited for, one of them may have these writes too, and serve instead.
+    /// A replica outside the set that was refused because of its later writes, which is not recorded yet. While
+    /// members are still waited for, one of them may have these writes too, and serve instead.
     fn replica_with_later_writes(&self) -> Option<NodeId> {
         if self.in_doubt() {
             return None;
         }
-        let told = |node: &NodeId| self.config.passed_over.get(node).is_some_and(|other| other.is_later);
-        let later = |(node, peer): &(&NodeId, &Peer)| peer.is_later && !self.is_member(**node) && !told(node);
+        let is_recorded =
+            |node: &NodeId| self.config.passed_over.get(node).is_some_and(|other| other.is_later);
+        let later =
+            |(node, peer): &(&NodeId, &Peer)| peer.is_later && !self.is_member(**node) && !is_recorded(node);
         self.peers.iter().find(later).map(|(node, _)| *node)
     }
 
@@ -216,7 +228,7 @@ impl Primary {
             self.maybe_in = Some((node, set_was));
             Command::JoinSet { volume, epoch, set_was, node, id: peer.id }
         } else {
-            // It is recorded again only if the replica is refused again.
+            // The later writes are recorded again only if the replica is refused again.
             let later = std::mem::take(&mut peer.is_later);
             let unheard = self.doubt_until_ms.is_some() && !peer.proved && !peer.failed;
             let passed_over_at = (later || unheard).then_some(self.base);

@@ -16,10 +16,10 @@ pub use event::{
 pub use scrub::spot_check::SpotCheckProgress;
 
 use super::local_image::{LocalEvent, LocalImage};
-use super::messages::{Frame, Image, Op};
+use super::messages::{Frame, Image, ImageHeader, Op};
 use super::{Limits, Rules};
 use in_sync_set::Proposed;
-use peer::Peer;
+use peer::{Peer, SessionProgress};
 use requests::Flush;
 use scrub::Scrub;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,12 +29,12 @@ use thermidor_model::replica::{EXTENT_BYTES, Position};
 use thermidor_model::state::Volume;
 
 /// Pings per replica timeout, and at rest per flush timeout.
-const PINGS: u64 = 5;
+const PINGS_PER_TIMEOUT: u64 = 5;
 
 /// The first number of every epoch. It stands for the extents that were marked when the epoch began.
 const TAIL: u64 = 1;
 
-/// After so long without a write the device counts as idle, ms.
+/// After so long without a write the device counts as idle.
 const IDLE_MS: u64 = 50;
 
 /// The primary of one volume, for one epoch.
@@ -65,8 +65,8 @@ pub struct Primary {
     /// recorded it.
     base: Position,
     base_members: Position,
-    /// Until then members that have not answered in this epoch are waited for: they may have writes that this disk has
-    /// lost. `None`: the image was known to be current.
+    /// Until this time the primary waits for members that have not answered in this epoch: they may have writes that
+    /// this disk has lost. `None` if the image was known to be current.
     doubt_until_ms: Option<u64>,
     /// Whether the header on disk belongs to this epoch.
     of_its_epoch: bool,
@@ -119,6 +119,37 @@ impl Outbox {
     }
 }
 
+/// Checks that `me` is the active radiator, and that its image can begin the epoch.
+fn check_can_serve(
+    me: NodeId,
+    volume: &VolumeName,
+    config: &Volume,
+    header: &ImageHeader,
+) -> Result<(), CannotServe> {
+    if config.active != Some(me) || !config.in_sync.contains(&me) {
+        return Err(CannotServe::NotActive);
+    }
+
+    let expected = config.replicas.get(&me);
+    if expected != Some(&header.replica) || header.volume != *volume {
+        return Err(CannotServe::Foreign {
+            found: format!("{} of {}", header.replica, header.volume),
+            expected: expected.map_or_else(|| "none".into(), |id| format!("{id} of {volume}")),
+        });
+    }
+
+    if header.failed {
+        return Err(CannotServe::Failed);
+    }
+    if header.torn {
+        return Err(CannotServe::Torn);
+    }
+    if header.promised >= config.epoch {
+        return Err(CannotServe::EpochUsed { epoch: config.epoch, promised: header.promised });
+    }
+    Ok(())
+}
+
 impl Primary {
     /// Begins an epoch with this radiator's image.
     pub fn start(
@@ -133,7 +164,7 @@ impl Primary {
         Self::with_rules(me, volume, config, image, lease_until_ms, limits, Rules::default(), now_ms)
     }
 
-    /// For tests that switch off a rule.
+    /// Like [`Self::start`], for tests that switch off a rule.
     #[allow(clippy::too_many_arguments)] // everything an epoch begins from
     pub fn with_rules(
         me: NodeId,
@@ -146,30 +177,14 @@ impl Primary {
         now_ms: u64,
     ) -> Result<(Self, Vec<PrimaryEffect>), CannotServe> {
         let header = &image.header;
-        if config.active != Some(me) || !config.in_sync.contains(&me) {
-            return Err(CannotServe::NotActive);
-        }
-        let expected = config.replicas.get(&me);
-        if expected != Some(&header.replica) || header.volume != *volume {
-            return Err(CannotServe::Foreign {
-                found: format!("{} of {}", header.replica, header.volume),
-                expected: expected.map_or_else(|| "none".into(), |id| format!("{id} of {volume}")),
-            });
-        }
-        if header.failed {
-            return Err(CannotServe::Failed);
-        }
-        if header.torn {
-            return Err(CannotServe::Torn);
-        }
-        if header.promised >= config.epoch {
-            return Err(CannotServe::EpochUsed { epoch: config.epoch, promised: header.promised });
-        }
+        check_can_serve(me, volume, config, header)?;
+
         let last_change = image.marked.iter().map(|extent| (*extent, TAIL)).collect();
         let base = header.latest_position();
         let base_members = header.past.members;
-        let asks = image.opened_ms.is_some() && rules.ask_the_others;
-        let doubt_until_ms = asks.then_some(now_ms + limits.doubt_ms);
+        let asks_others = image.opened_ms.is_some() && rules.ask_the_others;
+        let doubt_until_ms = asks_others.then_some(now_ms + limits.doubt_ms);
+
         let mut local = LocalImage::new(image, TAIL, &limits, &rules);
         local.header.promised = config.epoch;
         if local.header.line == 0 {
@@ -177,11 +192,13 @@ impl Primary {
             local.header.line = config.epoch;
         }
         if !rules.prove_epoch {
-            (local.header.epoch, local.header.durable_seq, local.header.past.asked_seq) =
-                (config.epoch, 0, 0);
+            local.header.epoch = config.epoch;
+            local.header.durable_seq = 0;
+            local.header.past.asked_seq = 0;
         }
         local.save_header();
-        let mut active = Self {
+
+        let mut primary = Self {
             me,
             volume: volume.clone(),
             limits,
@@ -222,15 +239,17 @@ impl Primary {
             scrub: Scrub::default(),
             out: Outbox::default(),
         };
-        active.renew_peers();
+
+        primary.renew_peers();
         for node in config.in_sync.iter() {
-            if let Some(peer) = active.peers.get_mut(node) {
+            if let Some(peer) = primary.peers.get_mut(node) {
                 peer.base_in_set = true;
             }
         }
-        active.advance();
-        let effects = active.out.take();
-        Ok((active, effects))
+
+        primary.advance();
+        let effects = primary.out.take();
+        Ok((primary, effects))
     }
 
     /// Whether reads are allowed: the lease is valid, and nothing has failed.
@@ -276,10 +295,10 @@ impl Primary {
     /// The progress of every other replica.
     pub fn progress(&self) -> BTreeMap<NodeId, Progress> {
         let extents = self.extents();
-        let of = |(node, peer): (&NodeId, &Peer)| {
+        let progress_of = |(node, peer): (&NodeId, &Peer)| {
             let stream = peer.stream.as_ref();
             let speed = stream.map(|s| s.resync_progress(extents, self.now_ms));
-            let (extents_total, bytes_per_s, seconds_left) = speed.unwrap_or_default();
+            let SessionProgress { extents_total, bytes_per_s, seconds_left } = speed.unwrap_or_default();
             let progress = Progress {
                 extents_total,
                 extents_copied: stream.map_or(0, |s| s.copied),
@@ -293,10 +312,10 @@ impl Primary {
             };
             (*node, progress)
         };
-        self.peers.iter().map(of).collect()
+        self.peers.iter().map(progress_of).collect()
     }
 
-    /// Until when no tick is needed, unless another event comes. `None`: something is in progress.
+    /// Until when no tick is needed, unless another event comes. Returns `None` if something is in progress.
     pub fn sleeps_until_ms(&self) -> Option<u64> {
         let next_scrub_ms = self.next_scrub_ms().unwrap_or(u64::MAX);
         self.is_settled().then(|| self.next_ping_ms().min(self.lease_until_ms).min(next_scrub_ms))
@@ -312,6 +331,7 @@ impl Primary {
                 peer.session.is_none()
             }
         };
+
         // A flush without changes is answered at once, and an idle volume gets two a second.
         let only_flushes_wait = self.waiting.iter().all(|(_, op)| matches!(op, DeviceOp::Flush));
         let is_durable = self.changed <= self.all_durable && only_flushes_wait && self.flushes.is_empty();
@@ -325,7 +345,8 @@ impl Primary {
             && self.peers.iter().all(is_settled)
     }
 
-    /// Whether it is settled, nothing was written for a while, and every member has answered the last ping and scrub.
+    /// Whether the primary is settled, nothing was written for a while, and every member has answered the last ping
+    /// and scrub.
     fn is_at_rest(&self) -> bool {
         !self.is_write_recent()
             && self.is_settled()
@@ -334,12 +355,12 @@ impl Primary {
     }
 
     fn is_write_recent(&self) -> bool {
-        self.now_ms < self.changed_ms + self.limits.flush_timeout_ms / PINGS
+        self.now_ms < self.changed_ms + self.limits.flush_timeout_ms / PINGS_PER_TIMEOUT
     }
 
     fn next_ping_ms(&self) -> u64 {
         let at_rest_ms = if self.is_at_rest() { self.limits.flush_timeout_ms } else { 0 };
-        self.pinged_ms + self.limits.replica_timeout_ms.max(at_rest_ms) / PINGS
+        self.pinged_ms + self.limits.replica_timeout_ms.max(at_rest_ms) / PINGS_PER_TIMEOUT
     }
 
     pub fn handle(&mut self, now_ms: u64, event: PrimaryEvent) -> Vec<PrimaryEffect> {
@@ -351,10 +372,12 @@ impl Primary {
                 peer.heard_ms = self.now_ms;
             }
         }
+
         if let PrimaryEvent::Lease { until_ms } = event {
             self.lease_until_ms = until_ms;
         }
         self.follow_lease();
+
         match event {
             PrimaryEvent::Device { request, op } => self.waiting.push_back((request, op)),
             PrimaryEvent::Local(LocalEvent::Full { error }) if self.rules.full_passes => {
@@ -365,28 +388,29 @@ impl Primary {
                 self.disk_failed(error)
             }
             PrimaryEvent::Local(event @ LocalEvent::Scrubbed { id, found, holes_after }) => {
-                self.answered_locally(&event);
-                self.extent_scrubbed(self.me, id, found, holes_after);
+                self.handle_local_event(&event);
+                self.handle_scrubbed(self.me, id, found, holes_after);
             }
-            PrimaryEvent::Local(event) => self.answered_locally(&event),
-            PrimaryEvent::Connected { replica, session } => self.connected(replica, session),
-            PrimaryEvent::Frame { replica, session, frame } => self.frame(replica, session, frame),
-            PrimaryEvent::Closed { replica, session } => self.closed(replica, session),
+            PrimaryEvent::Local(event) => self.handle_local_event(&event),
+            PrimaryEvent::Connected { replica, session } => self.handle_connected(replica, session),
+            PrimaryEvent::Frame { replica, session, frame } => self.handle_frame(replica, session, frame),
+            PrimaryEvent::Closed { replica, session } => self.handle_closed(replica, session),
             PrimaryEvent::Compared { replica, session, differing } => {
-                self.compared(replica, session, &differing)
+                self.handle_compared(replica, session, &differing)
             }
-            PrimaryEvent::Config(volume) => self.configured(volume),
+            PrimaryEvent::Config(volume) => self.handle_config(volume),
             PrimaryEvent::Grow { size_bytes } => self.grow(size_bytes),
             PrimaryEvent::Unreadable { extent, given, error } => self.handle_unreadable(extent, given, error),
-            PrimaryEvent::Answered(answer) => self.answered(&answer),
+            PrimaryEvent::Answered(result) => self.handle_proposal_result(&result),
             PrimaryEvent::Detach => self.detach(),
             PrimaryEvent::Scrub { record, pace, wall_ms } => self.begin_to_scrub(record, pace, wall_ms),
             PrimaryEvent::Check => self.scrub_now(),
             PrimaryEvent::SpotCheck(extents) => self.begin_spot_check(&extents),
             PrimaryEvent::Distrust { extent } => self.scrub.distrusted = Some(extent),
-            PrimaryEvent::Fetched(fetched) => self.fetched(fetched),
+            PrimaryEvent::Fetched(fetched) => self.handle_fetched(fetched),
             PrimaryEvent::Lease { .. } | PrimaryEvent::Tick => {}
         }
+
         self.advance();
         self.out.take()
     }
@@ -400,6 +424,7 @@ impl Primary {
         if self.local.opened_ms.is_some() && self.started && !self.fenced && !self.in_doubt() {
             self.local.opened_ms = None;
         }
+
         if self.fenced {
             self.fail_all_requests();
         } else if self.started && self.is_paused() {
@@ -414,6 +439,7 @@ impl Primary {
             self.continue_scrub();
             self.continue_spot_check();
         }
+
         let mut out = Vec::new();
         self.local.start_ready(&mut out);
         self.out.extend(out.into_iter().map(PrimaryEffect::Local));
@@ -431,42 +457,42 @@ impl Primary {
         if self.now_ms < self.next_ping_ms() {
             return;
         }
+
         self.pinged_ms = self.now_ms;
-        let mut to = Vec::new();
+        let mut live = Vec::new();
         let mut dead = Vec::new();
         for (node, peer) in &self.peers {
             let Some(session) = peer.session else { continue };
             if self.now_ms >= peer.alive_ms + self.limits.flush_timeout_ms {
                 dead.push(*node);
             } else if peer.stream.is_some() {
-                to.push((*node, session));
+                live.push((*node, session));
             }
         }
+
         for node in dead {
             self.close(node, "nothing comes from it");
         }
-        for (node, session) in to {
+        for (node, session) in live {
             self.send(node, session, Frame::Ping);
         }
     }
 
-    /// Every request fails from now on.
-    fn fence(&mut self, why: String) {
+    /// Makes every request fail from now on.
+    fn fence(&mut self, reason: String) {
         if !self.fenced {
             self.fenced = true;
             self.paused_since_ms = None;
             self.local.drop_queued();
-            self.out.push(PrimaryEffect::Fenced { why });
+            self.out.push(PrimaryEffect::Fenced { why: reason });
         }
     }
 
     fn disk_failed(&mut self, error: String) {
         self.fence(format!("the disk here failed: {error}"));
-        self.local.failed();
+        self.local.record_failure();
     }
-}
 
-impl Primary {
     /// Every replica receives the new size in the stream, before any write beyond the old end. A replica whose image
     /// can't grow refuses, and leaves the set through Raft. So what is flushed beyond the old end is on every member.
     /// Nothing is stored here before the image durably has the new size.
@@ -475,6 +501,7 @@ impl Primary {
         if self.fenced || size_bytes <= had_bytes {
             return;
         }
+
         self.config.size_bytes = size_bytes;
         self.local.resize(size_bytes);
         self.extend_scrub(had_bytes / EXTENT_BYTES);
@@ -482,6 +509,7 @@ impl Primary {
             // Replicas that connect later get the new size in their `Hello`.
             return;
         }
+
         let greeted = self.peers.iter().filter_map(|(node, peer)| Some((*node, peer.session?)));
         let greeted: Vec<_> = greeted.collect();
         for (node, session) in greeted {

@@ -1,14 +1,14 @@
-//! The pause between the end of a lease and its renewal. The primary keeps its sessions alive, but answers nothing, and
-//! begins no request, resync, scrub or change of the in-sync set.
+//! The pause between the end of a lease and its renewal. The primary keeps its sessions alive, but answers
+//! nothing, and begins no request, resync, scrub or change of the in-sync set.
 
 use super::{Primary, PrimaryEffect};
 use thermidor_model::lease;
 use thermidor_model::timing::Timing;
 
-/// How long a session may take to work again once its link is back, ms: TCP repeats packets at growing intervals.
+/// How long a session may take to work again once its link is back: TCP repeats packets at growing intervals.
 pub(super) const RECONNECT_MS: u64 = 2_000;
 
-/// How long members keep their place after an outage of this length, ms. A short outage is probably an election, for
+/// How long members keep their place after an outage of this length. A short outage is probably an election, for
 /// example after a member's death, so flushes must not wait long for that member.
 fn grace_ms(outage_ms: u64) -> u64 {
     lease::grace_ms(outage_ms, &Timing::default()) + outage_ms.min(RECONNECT_MS)
@@ -29,7 +29,7 @@ impl Primary {
         self.now_ms += passed_ms;
     }
 
-    /// Pauses, goes on or ends, as the lease says.
+    /// Pauses, resumes or fences the primary, according to its lease.
     pub(super) fn follow_lease(&mut self) {
         let until_ms = self.lease_until_ms;
         if until_ms == 0 || self.now_ms >= until_ms.saturating_add(self.limits.pause_max_ms) {

@@ -19,24 +19,24 @@ pub(super) struct Peer {
     /// The highest acknowledged number that is stored there, perhaps only in the page cache. Only a broken rule uses
     /// it.
     pub received: u64,
-    /// It was in the in-sync set when the epoch began: only marked extents can differ.
+    /// Whether the replica was in the in-sync set when the epoch began. Then only marked extents can differ.
     pub base_in_set: bool,
-    /// It has answered in this epoch, and its image is the right one.
+    /// Whether the replica has answered in this epoch, and its image is the right one.
     pub proved: bool,
     pub failed: bool,
-    /// It was refused because it has later writes than the image that is served.
+    /// Whether the replica was refused because it has later writes than the image that is served.
     pub is_later: bool,
-    /// It came with writes that the image here has never had, or has lost. Its positions and checkpoints up to this
-    /// number are not this primary's.
+    /// Set if the replica came with writes that the image here has never had, or has lost. Its positions and
+    /// checkpoints up to this number are not this primary's.
     pub foreign_seq: Option<u64>,
     pub heard_ms: u64,
-    /// When its session began or last delivered a frame.
+    /// When the replica's session began or last delivered a frame.
     pub alive_ms: u64,
-    /// When extents of it were last compared. Until that is over it can't answer a flush.
+    /// When extents of the replica were last compared. Until that is over it can't answer a flush.
     pub compared_ms: u64,
-    /// After a pause, its time to answer begins only then.
+    /// After a pause, the replica's time to answer begins only at this moment.
     pub grace_until_ms: u64,
-    /// Flushes wait for it already, but its addition to the set is not proposed yet.
+    /// Whether flushes wait for the replica already, although its addition to the set is not proposed yet.
     pub joining: bool,
 }
 
@@ -61,7 +61,7 @@ impl Peer {
         }
     }
 
-    /// Its link works, so it needs only the time that a session takes to recover from a cut.
+    /// Shortens the grace once the link works: the replica then needs only the time that a session takes to recover.
     pub fn shorten_grace(&mut self, now_ms: u64) {
         self.grace_until_ms = self.grace_until_ms.min(now_ms + RECONNECT_MS);
     }
@@ -74,20 +74,30 @@ impl Peer {
 
 /// A frame that was sent, and is not stored there yet.
 #[derive(Debug, Clone, Copy, Hash)]
-pub(super) struct Sent {
+pub(super) struct SentFrame {
     pub seq: u64,
     pub bytes: u64,
     pub copy: bool,
 }
 
+/// How far the resync of one session has come.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct SessionProgress {
+    pub extents_total: u64,
+    /// The average speed since the session began.
+    pub bytes_per_s: u64,
+    pub seconds_left: Option<u64>,
+}
+
+/// The operations and the resync that one session carries to a replica.
 #[derive(Debug, Clone, Default, Hash)]
 pub(super) struct Stream {
-    pub sent: VecDeque<Sent>,
+    pub sent: VecDeque<SentFrame>,
     pub in_flight: u64,
     /// The part of `in_flight` that is copies.
     pub copying_bytes: u64,
     pub frames_acked: u64,
-    /// The pieces to copy, by extent.
+    /// The chunks to copy, by extent.
     pub dirty: BTreeMap<u64, Pieces>,
     /// Extents to compare, and to copy if they differ.
     pub unknown: BTreeSet<u64>,
@@ -97,24 +107,26 @@ pub(super) struct Stream {
     pub asked: Option<(BTreeSet<u64>, u64)>,
     pub torn: bool,
     pub grade: Option<ResyncMode>,
-    /// When the session began, ms, and how many extents were to be resynced then.
-    pub began: (u64, u64),
+    /// When the session began.
+    pub began_ms: u64,
+    /// How many extents were to be resynced when the session began.
+    pub initial_extents: u64,
     pub copied: u64,
     /// The checkpoint at which this session resumed, with its own progress since.
     pub checkpoint: Checkpoint,
     /// The extent at which this session resumed, or sent its last checkpoint.
     pub checkpoint_extent: u64,
-    /// Comparisons and copies of extents since then.
+    /// Comparisons and copies of extents since `checkpoint_extent` was set.
     pub done_since_checkpoint: u64,
     /// Bytes that may be copied before the device has written more.
     pub credit: i64,
-    /// When the last copy was sent, ms.
+    /// When the last copy was sent.
     pub copied_ms: u64,
-    /// Its map belongs to another line: it has to adopt this primary's at the end of the resync.
-    pub teach: bool,
+    /// Whether the replica's map belongs to another line, so that it has to adopt this primary's when the resync ends.
+    pub needs_map: bool,
     /// The first flush after nothing was left to compare or copy. Once it is durable there, the resync has ended.
     pub settle: Option<u64>,
-    /// When that flush was sent, ms. 0 for members, and for a replica that joins: it no longer matters.
+    /// When the flush `settle` was sent. It is 0 for members and for a replica that joins, where it no longer matters.
     pub settle_ms: u64,
 }
 
@@ -127,7 +139,7 @@ impl Stream {
             || self.asked.as_ref().is_some_and(|(asked, _)| asked.contains(&extent))
     }
 
-    /// Has these extents copied completely.
+    /// Schedules these extents to be copied completely.
     pub fn copy_whole(&mut self, extents: impl IntoIterator<Item = u64>) {
         self.dirty.extend(extents.into_iter().map(|extent| (extent, Pieces::ALL)));
     }
@@ -166,22 +178,25 @@ impl Stream {
             + self.compare_from.map_or(0, |from| extents.saturating_sub(from))
     }
 
-    /// Extents to resync in all, average speed in bytes a second, and seconds left.
-    pub fn resync_progress(&self, extents: u64, now_ms: u64) -> (u64, u64, Option<u64>) {
-        let left = self.extents_left(extents);
-        let total = self.began.1.max(left);
-        if left == 0 {
-            return (total, 0, Some(0));
+    /// Returns the progress of the resync, in a volume of `extents`.
+    pub fn resync_progress(&self, extents: u64, now_ms: u64) -> SessionProgress {
+        let extents_left = self.extents_left(extents);
+        let extents_total = self.initial_extents.max(extents_left);
+        if extents_left == 0 {
+            return SessionProgress { extents_total, bytes_per_s: 0, seconds_left: Some(0) };
         }
-        let took_ms = now_ms.saturating_sub(self.began.0).max(1);
-        let bytes_per_s = (total - left).saturating_mul(EXTENT_BYTES).saturating_mul(1000) / took_ms;
-        let bytes_left = left.saturating_mul(EXTENT_BYTES);
-        (total, bytes_per_s, (bytes_per_s > 0).then(|| bytes_left.div_ceil(bytes_per_s)))
+
+        let elapsed_ms = now_ms.saturating_sub(self.began_ms).max(1);
+        let bytes_done = (extents_total - extents_left).saturating_mul(EXTENT_BYTES);
+        let bytes_per_s = bytes_done.saturating_mul(1000) / elapsed_ms;
+        let bytes_left = extents_left.saturating_mul(EXTENT_BYTES);
+        let seconds_left = (bytes_per_s > 0).then(|| bytes_left.div_ceil(bytes_per_s));
+        SessionProgress { extents_total, bytes_per_s, seconds_left }
     }
 
     /// Records a sent frame.
     pub fn record_sent(&mut self, seq: u64, bytes: u64, copy: bool) {
-        self.sent.push_back(Sent { seq, bytes, copy });
+        self.sent.push_back(SentFrame { seq, bytes, copy });
         self.in_flight += bytes;
         if copy {
             self.copying_bytes += bytes;

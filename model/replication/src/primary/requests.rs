@@ -5,13 +5,13 @@ use super::super::messages::{Frame, Op};
 use super::{DeviceOp, Primary, PrimaryEffect};
 
 /// Size of an operation in the ring in addition to its bytes, because a discard has none.
-const RING_ENTRY: u64 = 128;
+const RING_ENTRY_BYTES: u64 = 128;
 
 /// A flush that is not answered yet.
 #[derive(Debug, Clone, Hash)]
 pub(super) struct Flush {
     pub seq: u64,
-    /// The kernel's request; `None`: the flush is internal.
+    /// The kernel's request, or `None` if the flush is internal.
     pub request: Option<u64>,
     pub detach: bool,
     pub since_ms: u64,
@@ -22,20 +22,21 @@ impl Primary {
     pub(super) fn process_requests(&mut self) {
         while let Some((request, op)) = self.waiting.front().copied() {
             match op {
-                DeviceOp::Flush => self.flush_asked(request),
+                DeviceOp::Flush => self.handle_flush_request(request),
                 DeviceOp::Change(op) if self.can_start(&op) => self.change(request, op),
                 DeviceOp::Change(_) => break,
             }
             self.waiting.pop_front();
         }
+
         if !self.waiting.is_empty() && self.local.needs_flush() && self.flushes.is_empty() {
             self.flush(None, false);
         }
     }
 
     fn can_start(&self, op: &Op) -> bool {
-        let held =
-            [self.held, self.scrub.blocked_extent()].into_iter().flatten().any(|x| op.extents().contains(&x));
+        let held_extents = [self.held, self.scrub.blocked_extent()];
+        let held = held_extents.into_iter().flatten().any(|extent| op.extents().contains(&extent));
         let full = self.peers.iter().any(|(node, peer)| {
             let in_flight = peer.stream.as_ref().map_or(0, |s| s.in_flight);
             self.is_awaited(*node) && in_flight > 0 && in_flight + op.payload() > self.limits.window_bytes
@@ -47,20 +48,24 @@ impl Primary {
         self.seq += 1;
         let seq = self.seq;
         self.out.push(PrimaryEffect::Number { request, seq });
+
         self.changed = seq;
         self.changed_ms = self.now_ms;
         self.give_credit(op.payload());
         for extent in op.extents() {
             self.last_change.insert(extent, seq);
         }
+
         let nodes: Vec<_> = self.peers.keys().copied().collect();
         for node in nodes {
             self.stream_change(node, seq, op);
         }
+
         self.ring.push_back((seq, op));
-        self.ring_bytes += op.payload() + RING_ENTRY;
+        self.ring_bytes += op.payload() + RING_ENTRY_BYTES;
         self.local.store(seq, seq, op, true);
         self.unanswered.insert(seq, request);
+
         // The `Store` must be returned before the ring forgets the bytes.
         let mut out = Vec::new();
         self.local.start_ready(&mut out);
@@ -68,7 +73,8 @@ impl Primary {
         self.trim_ring(0);
     }
 
-    /// An idle device keeps only the writes with which a replica could still resume. The others would take memory for good.
+    /// An idle device keeps only the writes with which a replica could still resume. The others would take memory for
+    /// good.
     pub(super) fn trim_idle_ring(&mut self) {
         if self.is_write_recent() {
             return;
@@ -85,16 +91,17 @@ impl Primary {
             && seq < queued
             && (seq <= needless || self.ring_bytes > self.limits.ring_bytes)
         {
-            self.ring_bytes -= op.payload() + RING_ENTRY;
+            self.ring_bytes -= op.payload() + RING_ENTRY_BYTES;
             self.ring_after = seq;
             self.ring.pop_front();
         }
+
         if self.ring_after != before {
             self.out.push(PrimaryEffect::Forget { up_to: self.ring_after });
         }
     }
 
-    fn flush_asked(&mut self, request: u64) {
+    fn handle_flush_request(&mut self, request: u64) {
         if self.flushes.is_empty() && self.changed <= self.durable_everywhere() {
             self.out.push(PrimaryEffect::Reply { request, ok: true });
         } else {
@@ -108,31 +115,34 @@ impl Primary {
         let seq = self.seq;
         self.flushes.push_back(Flush { seq, request, detach, since_ms: self.now_ms });
         self.local.sync(seq);
+
         let all_durable = self.local.clean;
         let everywhere = self.local.everywhere;
-        let mut to = Vec::new();
-        let mut teach = Vec::new();
+        let mut flush_receivers = Vec::new();
+        let mut map_receivers = Vec::new();
         for (node, peer) in &mut self.peers {
             if let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut())
                 && stream.is_complete()
             {
-                if stream.settle.is_none() && stream.teach {
-                    teach.push((*node, session));
+                if stream.settle.is_none() && stream.needs_map {
+                    map_receivers.push((*node, session));
                 }
                 if stream.settle.is_none() {
                     let member = self.config.in_sync.contains(node);
-                    (stream.settle, stream.settle_ms) = (Some(seq), if member { 0 } else { self.now_ms });
+                    stream.settle = Some(seq);
+                    stream.settle_ms = if member { 0 } else { self.now_ms };
                 }
-                to.push((*node, session));
+                flush_receivers.push((*node, session));
             }
         }
-        for (node, session) in teach {
+
+        for (node, session) in map_receivers {
             let noted = self.local.map().chain(self.local.marks()).collect();
             let line = self.local.header.line;
             let replicas = Some(self.local.header.past.replicas);
             self.send(node, session, Frame::Map { line, noted, replicas });
         }
-        for (node, session) in to {
+        for (node, session) in flush_receivers {
             self.send(node, session, Frame::Flush { seq, all_durable, everywhere });
         }
     }
@@ -143,14 +153,15 @@ impl Primary {
         }
     }
 
-    pub(super) fn answered_locally(&mut self, event: &LocalEvent) {
-        if let Some(seq) = self.local.answered(event) {
+    pub(super) fn handle_local_event(&mut self, event: &LocalEvent) {
+        if let Some(seq) = self.local.handle_event(event) {
             self.local_durable = self.local_durable.max(seq);
             if self.local.header.epoch == self.config.epoch {
                 self.local.header.durable_seq = self.local_durable;
             }
             self.local.durable = self.local_durable;
         }
+
         if let LocalEvent::Stored { id } = event
             && let Some(request) = self.unanswered.remove(id)
         {
@@ -177,24 +188,26 @@ impl Primary {
         if self.detaching && self.waiting.is_empty() && !self.flushes.iter().any(|f| f.detach) {
             self.flush(None, true);
         }
+
         let durable = self.durable_everywhere();
         self.all_durable = self.all_durable.max(durable);
         if self.is_of_its_epoch() {
-            self.note_durable(durable);
+            self.record_durable(durable);
         }
         self.answer_flushes(durable);
     }
 
-    /// Whether the header on disk says that the image belongs to this epoch. That begins once every member has the data
-    /// that is served: an image that was put back to an older state must not look newer because it served for a moment.
-    /// Until then no replica is informed of what all have.
+    /// Whether the header on disk says that the image belongs to this epoch. That begins once every member has the
+    /// data that is served: an image that was put back to an older state must not look newer because it served for a
+    /// moment. Until then no replica is informed of what all have.
     fn is_of_its_epoch(&mut self) -> bool {
         let header = &mut self.local.header;
         if header.epoch != self.config.epoch {
             if self.all_durable == 0 {
                 return false;
             }
-            (header.epoch, header.durable_seq) = (self.config.epoch, self.local_durable);
+            header.epoch = self.config.epoch;
+            header.durable_seq = self.local_durable;
             header.past.asked_seq = self.seq;
             self.local.save_header();
         }
@@ -202,8 +215,8 @@ impl Primary {
         self.of_its_epoch
     }
 
-    /// Marks and map entries are no longer needed for what every replica has.
-    fn note_durable(&mut self, durable: u64) {
+    /// Records what every replica has, for which marks and map entries are no longer needed.
+    fn record_durable(&mut self, durable: u64) {
         self.local.clean = self.local.clean.max(durable);
         let durable_there = self.peers.values().map(|peer| peer.durable);
         let everywhere = durable_there.fold(self.local_durable, u64::min);

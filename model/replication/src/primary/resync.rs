@@ -1,5 +1,5 @@
-//! Sessions, and resync: from the ring of recent writes, from the extents that may differ, or by comparing all extents.
-//! The device can be written meanwhile.
+//! Sessions, and resync: from the ring of recent writes, from the extents that may differ, or by comparing all
+//! extents. The device can be written meanwhile.
 
 use super::super::checkpoint::{Checkpoint, CheckpointStep};
 use super::super::messages::{Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
@@ -11,7 +11,7 @@ use thermidor_model::name::NodeId;
 use thermidor_model::replica::ResyncMode;
 use thermidor_model::replica::{EXTENT_BYTES, Position};
 
-/// Most bytes that copies may be ahead of the device's own writes.
+/// The most bytes that copies may be ahead of the device's own writes.
 const CREDIT_MAX: i64 = 4 * EXTENT_BYTES as i64;
 
 impl Primary {
@@ -28,6 +28,7 @@ impl Primary {
             self.close(node, "it is no longer a replica of the volume");
             self.peers.remove(&node);
         }
+
         for (node, id) in replicas {
             if node != self.me {
                 self.peers.entry(node).or_insert_with(|| Peer::new(id, self.now_ms));
@@ -35,16 +36,16 @@ impl Primary {
         }
     }
 
-    pub(super) fn close(&mut self, node: NodeId, why: &str) {
+    pub(super) fn close(&mut self, node: NodeId, reason: &str) {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.stream = None;
         peer.joining = false;
         if let Some(session) = peer.session.take() {
-            self.out.push(PrimaryEffect::Close { replica: node, session, why: why.into() });
+            self.out.push(PrimaryEffect::Close { replica: node, session, why: reason.into() });
         }
     }
 
-    pub(super) fn connected(&mut self, node: NodeId, session: u64) {
+    pub(super) fn handle_connected(&mut self, node: NodeId, session: u64) {
         if !self.peers.contains_key(&node) || self.fenced {
             self.out.push(PrimaryEffect::Close {
                 replica: node,
@@ -53,6 +54,7 @@ impl Primary {
             });
             return;
         }
+
         self.close(node, "a newer session replaced it");
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.session = Some(session);
@@ -63,7 +65,7 @@ impl Primary {
         }
     }
 
-    pub(super) fn closed(&mut self, node: NodeId, session: u64) {
+    pub(super) fn handle_closed(&mut self, node: NodeId, session: u64) {
         if let Some(peer) = self.peers.get_mut(&node)
             && peer.session == Some(session)
         {
@@ -94,7 +96,7 @@ impl Primary {
         self.send(node, session, hello);
     }
 
-    pub(super) fn frame(&mut self, node: NodeId, session: u64, frame: Frame) {
+    pub(super) fn handle_frame(&mut self, node: NodeId, session: u64, frame: Frame) {
         let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.session == Some(session)) else {
             return;
         };
@@ -103,6 +105,7 @@ impl Primary {
             peer.heard_ms = self.now_ms;
             peer.shorten_grace(self.now_ms);
         }
+
         match frame {
             Frame::Present { mut header, marked, noted, past, checkpoint } => {
                 header.past = past.unwrap_or(ImageHistory::UNKNOWN);
@@ -123,7 +126,7 @@ impl Primary {
                 }
             }
             Frame::Scrubbed { seq, found, holes_after } => {
-                self.extent_scrubbed(node, seq, found, holes_after)
+                self.handle_scrubbed(node, seq, found, holes_after)
             }
             // Its bytes come as `Fetched`.
             Frame::Extent { .. } => {}
@@ -131,9 +134,9 @@ impl Primary {
                 self.close(node, "it knows a newer epoch");
                 self.fence(format!("epoch {epoch} has begun on another radiator"));
             }
-            Frame::Refused(why) => {
-                peer.failed |= why == SessionRefusal::Failed;
-                self.close(node, &why.to_string());
+            Frame::Refused(refusal) => {
+                peer.failed |= refusal == SessionRefusal::Failed;
+                self.close(node, &refusal.to_string());
             }
             Frame::Failed { error } => {
                 peer.failed = true;
@@ -149,7 +152,8 @@ impl Primary {
         self.fence(format!(
             "the image here is older than what it had acknowledged; radiator {node} has the later writes"
         ));
-        (self.local.header.torn, self.local.header.line) = (true, 0);
+        self.local.header.torn = true;
+        self.local.header.line = 0;
         self.local.save_header();
     }
 
@@ -166,7 +170,23 @@ impl Primary {
             && acknowledged.into_iter().flatten().any(|at| header.latest_position() < at)
     }
 
-    /// A replica presented its header: checks its identity, and decides what it lacks.
+    /// Whether a replica has writes that the image here lacked when this epoch began.
+    fn has_later_writes(&self, node: NodeId, peer: &Peer, header: &ImageHeader) -> bool {
+        let epoch = self.config.epoch;
+        let known = header.past.members;
+
+        // If the replica knows this epoch but has not answered in it yet, an earlier process on this radiator served
+        // it, and the disk here has lost that.
+        let was_served = !peer.proved && header.epoch == epoch;
+        // A replica that was passed over learns of later epochs only from the images that are served instead.
+        let passed_over = self.config.passed_over.get(&node);
+        let was_passed_over =
+            passed_over.is_some_and(|p| p.is_later || known.epoch < p.epoch && known > p.at);
+
+        was_passed_over || was_served || known.epoch < epoch && known > self.base
+    }
+
+    /// Checks the identity of a replica that has presented its header, and decides what it lacks.
     fn handle_header(
         &mut self,
         node: NodeId,
@@ -178,9 +198,11 @@ impl Primary {
         let epoch = self.config.epoch;
         let extents = self.extents();
         let in_set = self.is_member(node);
-        let doubts = self.in_doubt() && self.rules.copy_when_sure;
+        let is_in_doubt = self.in_doubt() && self.rules.copy_when_sure;
         let behind = self.peers.get(&node).is_some_and(|peer| self.is_behind(peer, header));
+        let later = self.peers.get(&node).is_some_and(|peer| self.has_later_writes(node, peer, header));
         let Some(peer) = self.peers.get_mut(&node) else { return };
+
         if header.failed {
             peer.failed = true;
             return self.close(node, "its disk failed");
@@ -191,14 +213,7 @@ impl Primary {
         if header.promised > epoch {
             return self.fence(format!("epoch {} has begun on another radiator", header.promised));
         }
-        // If the replica knows this epoch but has not answered in it yet, an earlier process on this radiator served
-        // it, and the disk here has lost that.
-        let known = header.past.members;
-        let served = !peer.proved && header.epoch == epoch;
-        let passed_over = self.config.passed_over.get(&node);
-        // A replica that was passed over learns of later epochs only from the images that are served instead.
-        let later = passed_over.is_some_and(|p| p.is_later || known.epoch < p.epoch && known > p.at);
-        let later = later || served || known.epoch < epoch && known > self.base;
+
         // Nobody can continue from a torn image, so it is compared in full.
         let foreign = later && header.torn && !in_set;
         if self.rules.yield_to_newer && later && !foreign {
@@ -208,13 +223,15 @@ impl Primary {
             peer.is_later = true;
             return self.close(node, "it has later writes than this radiator had when it started without it");
         }
+
         if behind && in_set {
             return self.close(node, "the image there is older than what it had acknowledged");
         }
-        if !in_set && doubts {
+        if !in_set && is_in_doubt {
             return self
                 .close(node, "this radiator waits for the members in sync, which may have later writes");
         }
+
         let checkpoint = header.checkpoint.as_ref().filter(|checkpoint| checkpoint.epoch == epoch);
         if !peer.proved && (foreign || checkpoint.is_some()) {
             // The numbers skip those of an earlier process, so that none of its can pass for one of this primary's.
@@ -224,36 +241,49 @@ impl Primary {
             self.seq = self.seq.max(checkpoint.map_or(0, Checkpoint::seq));
             peer.foreign_seq = Some(self.seq);
         }
+
         // A cut may have ended the full comparison before the image had a position from this primary.
         let still_foreign =
             peer.foreign_seq.is_some_and(|seq| header.latest_position() <= Position { epoch, seq });
-        (peer.proved, peer.failed) = (true, false);
+        peer.proved = true;
+        peer.failed = false;
         if behind {
-            // What it had acknowledged is lost.
-            (peer.durable, peer.received) = (0, 0);
+            // The replica has lost what it had acknowledged.
+            peer.durable = 0;
+            peer.received = 0;
         }
+
+        // Choose the cheapest resync that the header allows. `DESIGN.md` has the cases as a table.
         let same_line = header.line == self.local.header.line;
-        let mut stream = Stream { teach: !same_line, grade: Some(ResyncMode::Map), ..Stream::default() };
+        let mut stream = Stream { needs_map: !same_line, grade: Some(ResyncMode::Map), ..Stream::default() };
         let mut from_ring = None;
         if foreign || still_foreign {
-            (stream.grade, stream.compare_from) = (Some(ResyncMode::Compare), Some(0));
+            stream.grade = Some(ResyncMode::Compare);
+            stream.compare_from = Some(0);
         } else if header.epoch == epoch {
             let known = if self.rules.resume_from_durable { peer.durable } else { peer.received };
-            let held = header.durable_seq.max(known);
-            if held >= self.ring_after && !header.torn {
-                from_ring = Some(held);
+            let stored_seq = header.durable_seq.max(known);
+            if stored_seq >= self.ring_after && !header.torn {
+                from_ring = Some(stored_seq);
                 stream.grade = Some(ResyncMode::Ring);
             } else {
-                stream.copy_whole(self.last_change.iter().filter(|(_, s)| **s > held).map(|(x, _)| *x));
+                stream.copy_whole(
+                    self.last_change
+                        .iter()
+                        .filter(|(_, last_seq)| **last_seq > stored_seq)
+                        .map(|(extent, _)| *extent),
+                );
             }
         } else if peer.base_in_set && !header.torn && !behind {
             let tail = |seq: &u64| *seq == TAIL;
             let changed = self.last_change.iter();
-            stream.copy_whole(changed.clone().filter(|(_, s)| !tail(s)).map(|(x, _)| *x));
+            stream.copy_whole(
+                changed.clone().filter(|(_, last_seq)| !tail(last_seq)).map(|(extent, _)| *extent),
+            );
             if self.rules.copy_tail {
-                let mine = changed.filter(|(_, s)| tail(s)).map(|(x, _)| *x);
-                stream.unknown = mine.chain(marked.iter().copied()).collect();
-                stream.unknown.retain(|x| *x < extents && !stream.dirty.contains_key(x));
+                let ours = changed.filter(|(_, last_seq)| tail(last_seq)).map(|(extent, _)| *extent);
+                stream.unknown = ours.chain(marked.iter().copied()).collect();
+                stream.unknown.retain(|extent| *extent < extents && !stream.dirty.contains_key(extent));
             }
         } else if in_set {
             return self.close(node, "the image there is older than a member's");
@@ -261,12 +291,12 @@ impl Primary {
             && self.rules.copy_tail
             && (header.latest_position() >= self.local.header.past.replicas || !self.rules.prove_position)
         {
-            let changed = self.last_change.iter().filter(|(_, s)| **s != TAIL);
-            stream.copy_whole(changed.map(|(x, _)| *x));
-            let mine = self.local.map().chain(self.local.marks());
+            let changed = self.last_change.iter().filter(|(_, last_seq)| **last_seq != TAIL);
+            stream.copy_whole(changed.map(|(extent, _)| *extent));
+            let ours = self.local.map().chain(self.local.marks());
             let theirs = noted.within(extents).chain(marked.iter().copied());
-            stream.unknown = mine.chain(theirs).filter(|x| !stream.dirty.contains_key(x)).collect();
-            stream.unknown.retain(|x| *x < extents);
+            stream.unknown = ours.chain(theirs).filter(|extent| !stream.dirty.contains_key(extent)).collect();
+            stream.unknown.retain(|extent| *extent < extents);
         } else {
             stream.grade = Some(ResyncMode::Compare);
             stream.compare_from = Some(0);
@@ -294,16 +324,22 @@ impl Primary {
 
         stream.torn = !in_set && !stream.is_complete();
         let torn = stream.torn;
-        stream.began = (self.now_ms, stream.extents_left(extents));
+        stream.began_ms = self.now_ms;
+        stream.initial_extents = stream.extents_left(extents);
         stream.credit = CREDIT_MAX;
         peer.heard_ms = self.now_ms;
         peer.stream = Some(stream);
+
         self.send(node, session, Frame::Begin { torn });
-        if let Some(held) = from_ring {
-            let missed: Vec<_> = self.ring.iter().filter(|(seq, _)| *seq > held).copied().collect();
-            for (seq, op) in missed {
-                self.send_change(node, seq, op);
-            }
+        if let Some(stored_seq) = from_ring {
+            self.resend_from_ring(node, stored_seq);
+        }
+    }
+
+    fn resend_from_ring(&mut self, node: NodeId, after_seq: u64) {
+        let missed: Vec<_> = self.ring.iter().filter(|(seq, _)| *seq > after_seq).copied().collect();
+        for (seq, op) in missed {
+            self.send_change(node, seq, op);
         }
     }
 
@@ -313,10 +349,11 @@ impl Primary {
         let window = self.limits.window_bytes;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
+
         if op.extents().all(|extent| stream.lacks(extent)) {
             if self.rules.copy_written_pieces {
-                for (extent, pieces) in stream.dirty.range_mut(op.extents()) {
-                    *pieces |= Pieces::changed_by(&op, *extent);
+                for (extent, chunks) in stream.dirty.range_mut(op.extents()) {
+                    *chunks |= Pieces::changed_by(&op, *extent);
                 }
             }
             return;
@@ -324,7 +361,8 @@ impl Primary {
         if !counted && stream.in_flight > 0 && stream.in_flight + op.payload() > window {
             stream.copy_whole(op.extents());
             if !stream.torn || stream.settle.is_some() {
-                (stream.torn, stream.settle) = (true, None);
+                stream.torn = true;
+                stream.settle = None;
                 self.send(node, session, Frame::Begin { torn: true });
             }
             return;
@@ -339,18 +377,19 @@ impl Primary {
         self.send(node, session, Frame::Op { seq, op });
     }
 
-    pub(super) fn compared(&mut self, node: NodeId, session: u64, differing: &BTreeMap<u64, Pieces>) {
+    pub(super) fn handle_compared(&mut self, node: NodeId, session: u64, differing: &BTreeMap<u64, Pieces>) {
         let last_change = &self.last_change;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(stream) = peer.stream_of(session) else { return };
         let Some((asked, seq)) = stream.asked.take() else { return };
+
         stream.done_since_checkpoint += asked.len() as u64;
         for extent in asked {
             let is_changed = last_change.get(&extent).is_some_and(|last| *last > seq);
-            let pieces =
+            let chunks =
                 if is_changed { Pieces::ALL } else { differing.get(&extent).copied().unwrap_or_default() };
-            if pieces != Pieces::NONE {
-                *stream.dirty.entry(extent).or_default() |= pieces;
+            if chunks != Pieces::NONE {
+                *stream.dirty.entry(extent).or_default() |= chunks;
             }
         }
         peer.compared_ms = self.now_ms;
@@ -380,7 +419,8 @@ impl Primary {
         if stream.asked.is_some() || stream.dirty.len() > self.limits.compared_ahead_max {
             return;
         }
-        let mut ask = BTreeSet::new();
+
+        let mut requested = BTreeSet::new();
         let mut next = || {
             if let Some(extent) = stream.unknown.pop_first() {
                 return Some(extent);
@@ -389,18 +429,19 @@ impl Primary {
             stream.compare_from = (from + 1 < extents).then_some(from + 1);
             Some(from)
         };
-        while ask.len() < self.limits.hashes_max
+        while requested.len() < self.limits.hashes_max
             && let Some(extent) = next()
         {
             if self.local.has_unstored_change(extent) {
                 stream.dirty.insert(extent, Pieces::ALL);
             } else if stream.dirty.get(&extent) != Some(&Pieces::ALL) {
-                ask.insert(extent);
+                requested.insert(extent);
             }
         }
-        if !ask.is_empty() {
-            stream.asked = Some((ask.clone(), self.seq));
-            self.send(node, session, Frame::AskHashes { extents: ask.into_iter().collect() });
+
+        if !requested.is_empty() {
+            stream.asked = Some((requested.clone(), self.seq));
+            self.send(node, session, Frame::AskHashes { extents: requested.into_iter().collect() });
         }
     }
 
@@ -425,7 +466,7 @@ impl Primary {
         }
     }
 
-    /// The device writes `bytes`: resyncs may copy their share in addition.
+    /// Lets resyncs copy their share of the `bytes` that the device writes.
     pub(super) fn give_credit(&mut self, bytes: u64) {
         let share = self.limits.resync_percent.min(99);
         let credit = (bytes * share / (100 - share)) as i64;
@@ -442,6 +483,7 @@ impl Primary {
         loop {
             let Some(peer) = self.peers.get_mut(&node) else { return };
             let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
+
             let has_room = stream.copying_bytes.div_ceil(EXTENT_BYTES) < self.limits.copies_max as u64;
             if stream.dirty.is_empty() || !has_room {
                 return;
@@ -450,19 +492,21 @@ impl Primary {
             if !waited_for && stream.credit < 0 && !idle && !due {
                 return;
             }
+
             // An extent that is written all the time would never be free: new writes to it wait until the current ones
             // have ended.
             let free = stream.dirty.iter().find(|(extent, _)| !self.local.has_unstored_change(**extent));
-            let Some((&extent, &pieces)) = free else {
+            let Some((&extent, &chunks)) = free else {
                 self.held = stream.dirty.keys().next().copied();
                 return;
             };
+
             stream.dirty.remove(&extent);
             stream.copied += 1;
             stream.copied_ms = self.now_ms;
             stream.done_since_checkpoint += 1;
 
-            for run in pieces.runs(extent, self.config.size_bytes) {
+            for run in chunks.runs(extent, self.config.size_bytes) {
                 self.seq += 1;
                 let len = run.end - run.start;
                 // Copies made while the device was idle are not deducted later.

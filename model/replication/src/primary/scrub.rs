@@ -13,12 +13,13 @@ use thermidor_model::scrub::{
     ChecksumState, ExtentScan, Finding, Pace, Repair, ScrubRecord, Verdict, compare_scans,
 };
 
-/// Failed repairs of an extent before it is reported.
-const TRIES: u32 = 4;
-/// A pass waits at most so long for marks to go, ms.
-const TIDY_MAX_MS: u64 = 1_000;
-/// A scrub of an extent without a result after so long has failed, ms: a disk may retry a bad sector for half a minute.
-const LOOK_MAX_MS: u64 = 60_000;
+/// An extent is reported after this many failed repairs.
+const REPAIR_ATTEMPTS_MAX: u32 = 4;
+/// A pass waits at most so long for marks to go.
+const MARK_CLEANUP_TIMEOUT_MS: u64 = 1_000;
+/// The scrub of an extent has failed if it has no result after this long. A disk may retry a bad sector for half a
+/// minute.
+const SCRUB_TIMEOUT_MS: u64 = 60_000;
 
 /// The scrub of one extent by all members.
 #[derive(Debug, Clone, Hash)]
@@ -53,7 +54,7 @@ struct Suspect {
     at_ms: u64,
 }
 
-/// Waiting for marks to go before a pass.
+/// The wait for marks to go before a pass.
 #[derive(Debug, Clone, Copy, Hash)]
 struct MarkCleanup {
     since_ms: u64,
@@ -74,6 +75,7 @@ pub(super) struct Scrub {
     suspects: BTreeMap<u64, Suspect>,
     /// The suspect that is being scrubbed: no write to it begins.
     held: Option<u64>,
+    /// Whether writes wait for the held extent, as `Rules::hold_repaired` says.
     hold: bool,
     repairing: Option<PendingRepair>,
     /// Extents that no replica has completely, and the replicas that lack the unreadable part.
@@ -82,10 +84,12 @@ pub(super) struct Scrub {
     own_repairs: u64,
     spot_checks: u64,
     /// The interval to the next scrub counts from here: when the last one began, or when the first pass may.
-    looked_ms: u64,
+    last_scrub_ms: u64,
     mark_cleanup: Option<MarkCleanup>,
-    /// When progress was last recorded, and the next extent at that time.
-    noted: (u64, u64),
+    /// When progress was last recorded.
+    recorded_ms: u64,
+    /// The next extent of the pass when progress was last recorded.
+    recorded_next: u64,
 }
 
 impl Scrub {
@@ -104,13 +108,15 @@ impl Scrub {
         !self.in_flight.is_empty()
     }
 
-    /// Moves the pass beyond the holes that follow an extent on every member, but not beyond anything that is in doubt.
+    /// Moves the pass beyond the holes that follow an extent on every member, but not beyond anything that is in
+    /// doubt.
     fn skip_holes(&mut self, extent: u64, holes_after: u64) {
         let next = self.record.next;
         // The scrub may be from before the pass began anew.
         if next <= extent {
             return;
         }
+
         let end = (extent + 1).saturating_add(holes_after).min(self.record.extents);
         let in_doubt = self.record.open.keys().chain(self.lost.keys()).chain(&self.distrusted).copied();
         let end = in_doubt.filter(|doubted| *doubted >= next).fold(end, u64::min);
@@ -119,7 +125,7 @@ impl Scrub {
 
     /// The extent to which no write may begin.
     pub fn blocked_extent(&self) -> Option<u64> {
-        self.held.filter(|_| self.hold)
+        if self.hold { self.held } else { None }
     }
 }
 
@@ -141,20 +147,21 @@ impl Primary {
         self.scrub.record.extents = self.extents();
         self.scrub.booted_ms = wall_ms.saturating_sub(self.now_ms);
         self.scrub.hold = self.rules.hold_repaired;
-        self.scrub.noted = (self.now_ms, self.scrub.record.next);
+        self.scrub.recorded_ms = self.now_ms;
+        self.scrub.recorded_next = self.scrub.record.next;
     }
 
     /// The device has grown, and so has the pass. The extent at the old end may be longer now, so scrubs and
     /// repairs of it begin again: they could mix two lengths.
-    pub(super) fn extend_scrub(&mut self, at_the_end: u64) {
+    pub(super) fn extend_scrub(&mut self, last_extent: u64) {
         self.scrub.record.extents = self.extents();
-        let repairing = self.scrub.repairing.take_if(|repairing| repairing.extent == at_the_end);
-        if self.scrub.in_flight.remove(&at_the_end).is_some() || repairing.is_some() {
-            self.retry_scrub(at_the_end, false, &BTreeMap::new());
+        let repairing = self.scrub.repairing.take_if(|repairing| repairing.extent == last_extent);
+        if self.scrub.in_flight.remove(&last_extent).is_some() || repairing.is_some() {
+            self.retry_scrub(last_extent, false, &BTreeMap::new());
         }
     }
 
-    /// A person asks for a pass now. If one that was asked for is running, that is enough.
+    /// Begins a pass that a person has asked for, unless such a pass is running already.
     pub(super) fn scrub_now(&mut self) {
         let record = &self.scrub.record;
         if self.scrub.pace.is_some() && !(record.running && record.asked) {
@@ -171,21 +178,32 @@ impl Primary {
         let extents = self.extents();
         let began_ms = self.wall_ms();
         let now_ms = self.now_ms;
+
         let record = &mut self.scrub.record;
         record.pass += 1;
-        (record.running, record.asked, record.next, record.extents) = (true, asked, 0, extents);
-        (record.began_ms, record.compared, record.repaired, record.open_more) = (began_ms, compared, 0, 0);
+        record.running = true;
+        record.asked = asked;
+        record.next = 0;
+        record.extents = extents;
+        record.began_ms = began_ms;
+        record.compared = compared;
+        record.repaired = 0;
+        record.open_more = 0;
         record.open.retain(|extent, _| *extent < extents);
+
         self.scrub.mark_cleanup = Some(MarkCleanup { since_ms: now_ms, flush: None, is_announced: false });
-        self.note_progress();
+        self.record_progress();
     }
 
     /// Sends the progress to every replica.
-    pub(super) fn note_progress(&mut self) {
-        self.scrub.noted = (self.now_ms, self.scrub.record.next);
+    pub(super) fn record_progress(&mut self) {
+        self.scrub.recorded_ms = self.now_ms;
+        self.scrub.recorded_next = self.scrub.record.next;
+
         let mut record = self.scrub.record.clone();
         record.next = self.scrub.scrubbed_up_to();
         self.out.push(PrimaryEffect::Local(LocalEffect::Note(record.clone())));
+
         let to = self.peers.iter().filter(|(_, peer)| peer.stream.is_some());
         let to: Vec<_> = to.filter_map(|(node, peer)| Some((*node, peer.session?))).collect();
         for (node, session) in to {
@@ -204,7 +222,10 @@ impl Primary {
             }
             if member {
                 let settle = peer.stream.as_ref()?.settle?;
-                scrub_members.insert(*node, peer.session.filter(|_| peer.durable >= settle)?);
+                if peer.durable < settle {
+                    return None;
+                }
+                scrub_members.insert(*node, peer.session?);
             }
         }
         Some(scrub_members)
@@ -217,6 +238,7 @@ impl Primary {
             return self.pause_scrub();
         }
         self.drop_stuck_scrubs();
+
         let record = &self.scrub.record;
         let now_ms = self.wall_ms();
         // A beginning in the future means that a clock was wrong.
@@ -225,10 +247,11 @@ impl Primary {
             || record.began_ms > now_ms;
         if !record.running && due {
             if record.pass == 0 {
-                self.scrub.looked_ms = self.now_ms + pace.first_pass_delay_ms;
+                self.scrub.last_scrub_ms = self.now_ms + pace.first_pass_delay_ms;
             }
             self.begin_pass(false);
         }
+
         if !self.scrub.record.running {
             return;
         }
@@ -252,8 +275,9 @@ impl Primary {
             self.scrub.record.next = next;
             self.scrub.in_flight.clear();
             self.scrub.suspects.clear();
-            (self.scrub.held, self.scrub.repairing) = (None, None);
-            self.note_progress();
+            self.scrub.held = None;
+            self.scrub.repairing = None;
+            self.record_progress();
         }
     }
 
@@ -261,7 +285,7 @@ impl Primary {
     pub(super) fn next_scrub_ms(&self) -> Option<u64> {
         let record = &self.scrub.record;
         let interval_ms = self.scrub.pace?.interval_ms(record, self.wall_ms());
-        (record.running && record.next < record.extents).then_some(self.scrub.looked_ms + interval_ms)
+        (record.running && record.next < record.extents).then_some(self.scrub.last_scrub_ms + interval_ms)
     }
 
     fn may_scrub(&self, pace: &Pace) -> bool {
@@ -281,9 +305,10 @@ impl Primary {
         let Some(MarkCleanup { since_ms, flush, is_announced }) = self.scrub.mark_cleanup else {
             return true;
         };
+
         let durable = self.all_durable;
         self.scrub.mark_cleanup = match flush {
-            _ if self.now_ms > since_ms + TIDY_MAX_MS => None,
+            _ if self.now_ms > since_ms + MARK_CLEANUP_TIMEOUT_MS => None,
             Some(seq) if is_announced && durable >= seq => None,
             Some(seq) if !is_announced && durable == seq && seq == self.seq => {
                 self.flush(None, false);
@@ -307,15 +332,17 @@ impl Primary {
         let mut awaited = scrub_members.clone();
         awaited.insert(self.me, 0);
         self.scrub.record.compared.retain(|node| awaited.contains_key(node));
-        self.scrub.looked_ms = self.now_ms;
-        let look = ExtentScrub {
+        self.scrub.last_scrub_ms = self.now_ms;
+
+        let pending = ExtentScrub {
             seq,
             since_ms: self.now_ms,
             awaited,
             found: BTreeMap::new(),
             holes_after: u64::MAX,
         };
-        self.scrub.in_flight.insert(extent, look);
+        self.scrub.in_flight.insert(extent, pending);
+
         self.local.scrub_extent(seq, extent);
         for (node, session) in scrub_members {
             self.send(*node, *session, Frame::Scrub { seq, extent });
@@ -342,21 +369,33 @@ impl Primary {
         let gone = |node: &NodeId, session: u64| {
             *node != me && peers.get(node).is_none_or(|peer| peer.session != Some(session))
         };
+
         // Writers wait for the held extent, so it gets less time.
-        let most = self.limits.flush_timeout_ms;
+        let held_timeout_ms = self.limits.flush_timeout_ms;
         let late = |extent: u64, since: u64| {
-            now >= since + if held == Some(extent) { most } else { LOOK_MAX_MS.max(most) }
+            now >= since
+                + if held == Some(extent) { held_timeout_ms } else { SCRUB_TIMEOUT_MS.max(held_timeout_ms) }
         };
-        let lost = |(extent, look): &(&u64, &ExtentScrub)| {
-            look.awaited.iter().any(|(node, session)| gone(node, *session)) || late(**extent, look.since_ms)
+
+        let lost = |(extent, pending): &(&u64, &ExtentScrub)| {
+            pending.awaited.iter().any(|(node, session)| gone(node, *session))
+                || late(**extent, pending.since_ms)
         };
-        let lost: Vec<(u64, bool)> =
-            self.scrub.in_flight.iter().filter(lost).map(|(x, look)| (*x, late(*x, look.since_ms))).collect();
-        let repairing =
-            self.scrub.repairing.take_if(|m| gone(&m.from, m.session) || late(m.extent, m.since_ms));
+        let lost: Vec<(u64, bool)> = self
+            .scrub
+            .in_flight
+            .iter()
+            .filter(lost)
+            .map(|(extent, pending)| (*extent, late(*extent, pending.since_ms)))
+            .collect();
+        let repairing = self
+            .scrub
+            .repairing
+            .take_if(|repair| gone(&repair.from, repair.session) || late(repair.extent, repair.since_ms));
+
         for (extent, timed_out) in lost {
-            if let Some(look) = self.scrub.in_flight.remove(&extent) {
-                self.retry_scrub(extent, timed_out, &look.found);
+            if let Some(pending) = self.scrub.in_flight.remove(&extent) {
+                self.retry_scrub(extent, timed_out, &pending.found);
             }
         }
         if let Some(PendingRepair { extent, .. }) = repairing {
@@ -364,12 +403,13 @@ impl Primary {
         }
     }
 
-    /// Scrubs the extent again. `failed`: this counts as a failed try.
+    /// Schedules the extent to be scrubbed again. With `failed`, the last attempt counts towards
+    /// [`REPAIR_ATTEMPTS_MAX`].
     fn retry_scrub(&mut self, extent: u64, failed: bool, found: &BTreeMap<NodeId, ExtentScan>) {
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
         let suspect = self.scrub.suspects.entry(extent).or_default();
         suspect.tries += u32::from(failed);
-        if suspect.tries > TRIES {
+        if suspect.tries > REPAIR_ATTEMPTS_MAX {
             self.record_open_finding(extent, found, false);
         }
     }
@@ -380,10 +420,10 @@ impl Primary {
         self.scrub.distrusted.take_if(|it| *it == extent);
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
         self.scrub.record.note_finding(extent, finding);
-        self.note_progress();
+        self.record_progress();
     }
 
-    pub(super) fn extent_scrubbed(&mut self, node: NodeId, seq: u64, found: ExtentScan, holes_after: u64) {
+    pub(super) fn handle_scrubbed(&mut self, node: NodeId, seq: u64, found: ExtentScan, holes_after: u64) {
         let mut in_flight = self.scrub.in_flight.iter_mut();
         let Some((extent, look)) = in_flight.find(|(_, look)| look.seq == seq) else { return };
         let extent = *extent;
@@ -391,6 +431,7 @@ impl Primary {
             look.found.insert(node, found);
             look.holes_after = look.holes_after.min(holes_after);
         }
+
         if look.awaited.is_empty()
             && let Some(look) = self.scrub.in_flight.remove(&extent)
         {
@@ -399,16 +440,17 @@ impl Primary {
         }
     }
 
-    fn evaluate(&mut self, extent: u64, look: ExtentScrub) {
-        let mut evidence = self.evidence(extent, &look.found);
+    fn evaluate(&mut self, extent: u64, pending: ExtentScrub) {
+        let mut evidence = self.evidence(extent, &pending.found);
         if self.scrub.distrusted == Some(extent) && compare_scans(&evidence) == Verdict::Undecided {
             evidence.entry(self.me).and_modify(|here| here.checksum = ChecksumState::Broken);
         }
         let verdict = compare_scans(&evidence);
         if let Verdict::Alike(hash) = verdict {
-            return self.seal_matching(extent, &look, hash);
+            return self.seal_matching(extent, &pending, hash);
         }
-        self.out.push(PrimaryEffect::Differs { extent, found: look.found.clone() });
+
+        self.out.push(PrimaryEffect::Differs { extent, found: pending.found.clone() });
         let held = self.scrub.held == Some(extent);
         let at_ms = self.wall_ms();
         let suspect = self.scrub.suspects.entry(extent).or_default();
@@ -417,16 +459,17 @@ impl Primary {
         if !held {
             return;
         }
+
         match verdict {
-            Verdict::Wrong { good, wrong } if suspect.tries <= TRIES => {
+            Verdict::Wrong { good, wrong } if suspect.tries <= REPAIR_ATTEMPTS_MAX => {
                 suspect.wrong.extend(&wrong);
                 let here = !wrong.contains(&self.me);
-                let right = look.found.keys().filter(|node| !wrong.contains(node));
+                let right = pending.found.keys().filter(|node| !wrong.contains(node));
                 let from = if here { Some(self.me) } else { right.copied().next() };
                 self.start_repair(extent, good, from);
             }
-            Verdict::Wrong { .. } => self.record_open_finding(extent, &look.found, false),
-            _ => self.record_open_finding(extent, &look.found, true),
+            Verdict::Wrong { .. } => self.record_open_finding(extent, &pending.found, false),
+            _ => self.record_open_finding(extent, &pending.found, true),
         }
     }
 
@@ -448,10 +491,12 @@ impl Primary {
     }
 
     /// Overwrites the extent like any other write, before the writes that wait for it.
-    pub(super) fn fetched(&mut self, fetched: FetchedExtent) {
+    pub(super) fn handle_fetched(&mut self, fetched: FetchedExtent) {
         let FetchedExtent { request, from, extent, hash } = fetched;
-        let wanted = |m: &mut PendingRepair| m.extent == extent && m.from == from;
-        let repairing = self.scrub.repairing.take_if(wanted).filter(|_| !self.fenced && !self.detaching);
+        let wanted = |repair: &mut PendingRepair| repair.extent == extent && repair.from == from;
+        let taken = self.scrub.repairing.take_if(wanted);
+        let repairing = if self.fenced || self.detaching { None } else { taken };
+
         match repairing {
             Some(_) if self.is_paused() => {
                 self.out.push(PrimaryEffect::Reply { request, ok: false });
@@ -473,14 +518,15 @@ impl Primary {
         }
     }
 
-    fn seal_matching(&mut self, extent: u64, look: &ExtentScrub, hash: [u8; 32]) {
+    fn seal_matching(&mut self, extent: u64, pending: &ExtentScrub, hash: [u8; 32]) {
         self.scrub.distrusted.take_if(|it| *it == extent);
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
-        let unchanged = self.last_change.get(&extent).is_none_or(|last| *last <= look.seq);
-        let has_agreed = |node| self.config.in_sync.contains(node) && look.found.contains_key(node);
+
+        let unchanged = self.last_change.get(&extent).is_none_or(|last| *last <= pending.seq);
+        let has_agreed = |node| self.config.in_sync.contains(node) && pending.found.contains_key(node);
         // One original and its copies may share rot, which a replica that is away does not have.
         let is_verified = self.config.replicas.keys().all(has_agreed)
-            || (self.rules.copies_abstain && look.found.values().filter(|scan| !scan.is_copy).count() > 1);
+            || (self.rules.copies_abstain && pending.found.values().filter(|scan| !scan.is_copy).count() > 1);
         if unchanged
             && is_verified
             && let Some(scrub_members) = self.scrub_members()
@@ -491,6 +537,7 @@ impl Primary {
                 self.send(node, session, Frame::StoreChecksum { extent, hash });
             }
         }
+
         let closed = self.scrub.record.open.remove(&extent).is_some();
         self.scrub.lost.remove(&extent);
         let suspect = self.scrub.suspects.remove(&extent).filter(|suspect| !suspect.wrong.is_empty());
@@ -503,24 +550,28 @@ impl Primary {
                 Some(MarkCleanup { since_ms: self.now_ms, flush: None, is_announced: false });
             self.scrub.suspects.insert(extent, Suspect::default());
         }
+
         if closed || suspect.is_some() {
-            self.note_progress();
+            self.record_progress();
         }
     }
 
     fn end_pass_or_save_progress(&mut self, pace: &Pace) {
-        let (scrub, record) = (&self.scrub, &self.scrub.record);
+        let scrub = &self.scrub;
+        let record = &scrub.record;
         let under_way =
             !scrub.in_flight.is_empty() || !scrub.suspects.is_empty() || scrub.repairing.is_some();
         if record.next >= record.extents && !under_way {
             let ended_ms = self.wall_ms();
             let record = &mut self.scrub.record;
-            (record.running, record.asked, record.ended_ms) = (false, false, ended_ms);
-            self.note_progress();
-        } else if record.next >= scrub.noted.1 + pace.note_extents
-            || record.next > scrub.noted.1 && self.now_ms >= scrub.noted.0 + pace.note_ms
+            record.running = false;
+            record.asked = false;
+            record.ended_ms = ended_ms;
+            self.record_progress();
+        } else if record.next >= scrub.recorded_next + pace.note_extents
+            || record.next > scrub.recorded_next && self.now_ms >= scrub.recorded_ms + pace.note_ms
         {
-            self.note_progress();
+            self.record_progress();
         }
     }
 }

@@ -7,8 +7,8 @@ use thermidor_model::name::NodeId;
 use thermidor_model::scrub::{ChecksumState, ExtentScan, Finding};
 
 impl Primary {
-    /// This disk could not read all of an extent; `given` is the replica that received the rest. If a member of the
-    /// in-sync set has the whole extent, this disk counts as failed.
+    /// Handles an extent of which this disk could not read all. `given` is the replica that received the rest. If a
+    /// member of the in-sync set has the whole extent, this disk counts as failed.
     pub(super) fn handle_unreadable(&mut self, extent: u64, given: Option<NodeId>, error: String) {
         if self.fenced {
             return;
@@ -16,14 +16,17 @@ impl Primary {
         if self.rules.leave_bad_disk && given.is_none() && self.had_elsewhere(extent) {
             return self.disk_failed(error);
         }
+
         let lacking = self.scrub.lost.entry(extent).or_default();
-        if lacking.insert(self.me) | given.is_some_and(|node| lacking.insert(node)) {
+        let is_new_here = lacking.insert(self.me);
+        let is_new_there = given.is_some_and(|node| lacking.insert(node));
+        if is_new_here || is_new_there {
             let others: Vec<NodeId> = lacking.iter().copied().filter(|node| *node != self.me).collect();
             let groups = if others.is_empty() { vec![] } else { vec![others] };
             let finding =
                 Finding { at_ms: self.wall_ms(), groups, unreadable: vec![self.me], undecided: true };
             self.scrub.record.note_finding(extent, finding);
-            self.note_progress();
+            self.record_progress();
         }
     }
 
@@ -42,22 +45,23 @@ impl Primary {
         })
     }
 
-    /// What the replicas found, as evidence of the right data. Replicas that received the extent without its unreadable
-    /// part prove nothing as long as another one can't read it.
+    /// What the replicas found, as evidence of the right data. Replicas that received the extent without its
+    /// unreadable part prove nothing as long as another one can't read it.
     pub(super) fn evidence(
         &self,
         extent: u64,
-        found: &BTreeMap<NodeId, ExtentScan>,
+        scans: &BTreeMap<NodeId, ExtentScan>,
     ) -> BTreeMap<NodeId, ExtentScan> {
-        let mut found = found.clone();
+        let mut scans = scans.clone();
         if let Some(lacking) = self.scrub.lost.get(&extent)
-            && found.values().any(|found| found.hash.is_none())
+            && scans.values().any(|scan| scan.hash.is_none())
         {
-            let unproved = |(node, f): &(&NodeId, &mut ExtentScan)| {
-                lacking.contains(node) && f.checksum != ChecksumState::Whole
-            };
-            found.iter_mut().filter(unproved).for_each(|(_, found)| found.hash = None);
+            for (node, scan) in &mut scans {
+                if lacking.contains(node) && scan.checksum != ChecksumState::Whole {
+                    scan.hash = None;
+                }
+            }
         }
-        found
+        scans
     }
 }

@@ -32,7 +32,7 @@ pub enum SecondaryEvent {
     },
     /// The disk had space for an image of this size when it was last checked.
     Room {
-        /// Size of the device, bytes.
+        /// Size of the device.
         size_bytes: u64,
     },
 }
@@ -55,6 +55,7 @@ pub enum SecondaryEffect {
     Close {
         session: u64,
         /// The reason, if the session was refused.
+        #[deprecated = "why=>reason"]
         why: Option<SessionRefusal>,
     },
     /// Sent once: the disk failed, and the image is marked as failed if that was still possible.
@@ -63,10 +64,18 @@ pub enum SecondaryEffect {
     },
 }
 
-/// An acknowledgement is sent without a request after so many stored frames ...
+/// An acknowledgement is sent without a request after this many stored frames.
 const ACK_FRAMES: u64 = 32;
-/// ... or so many stored bytes.
+/// An acknowledgement is sent without a request after this many stored bytes.
 const ACK_BYTES: u64 = 1 << 20;
+
+/// The content of a [`Frame::Map`].
+#[derive(Debug, Clone, Hash)]
+struct PrimaryMap {
+    line: u64,
+    noted: Extents,
+    replicas: Option<Position>,
+}
 
 #[derive(Debug, Clone, Hash)]
 struct Session {
@@ -83,14 +92,18 @@ struct Session {
     unstored: VecDeque<(u64, u64)>,
     stored_early: std::collections::BTreeSet<u64>,
     frames: u64,
-    unacked: (u64, u64),
+    /// How many frames were stored since the last acknowledgement, and their bytes.
+    unacked_frames: u64,
+    unacked_bytes: u64,
+    /// The number of each flush that is not durable yet, and `begins` when it arrived.
     flushes: VecDeque<(u64, u64)>,
     /// Checkpoints whose sync has not ended.
     checkpoints: VecDeque<Checkpoint>,
     /// The primary's line and map, to adopt at the end of the resync.
-    map: Option<(u64, Extents, Option<Position>)>,
+    map: Option<PrimaryMap>,
     /// The flush after which everything is durable everywhere: once it is durable here too, no mark is needed.
     sweep_at: u64,
+    /// Extents to hash once the frame with that handle is stored.
     asked: VecDeque<(u64, Vec<u64>)>,
     /// Scrubs under way: their number, by handle.
     scrubbing: std::collections::BTreeMap<u64, u64>,
@@ -105,9 +118,9 @@ pub struct Secondary {
     local: LocalImage,
     rules: Rules,
     session: Option<Session>,
-    /// The header on disk contains a position of the session's epoch.
+    /// Whether the header on disk contains a position of the session's epoch.
     positioned: bool,
-    /// The image can grow to this size, bytes.
+    /// The image can grow to this size.
     room_bytes: u64,
     out: Vec<SecondaryEffect>,
 }
@@ -118,7 +131,7 @@ impl Secondary {
         Self::with_rules(image, limits, Rules::default())
     }
 
-    /// For tests that switch off a rule.
+    /// Like [`Self::start`], for tests that switch off a rule.
     pub fn with_rules(image: Image, limits: Limits, rules: Rules) -> Self {
         Self {
             local: LocalImage::new(image, UNKNOWN, &limits, &rules),
@@ -135,7 +148,7 @@ impl Secondary {
         &self.local.header
     }
 
-    /// Whether it receives the stream of a primary.
+    /// Whether the secondary receives the stream of a primary.
     pub fn is_connected(&self) -> bool {
         self.session.as_ref().is_some_and(|s| s.begun)
     }
@@ -170,7 +183,7 @@ impl Secondary {
     /// Handles one event. `_now_ms` is unused, because a secondary never waits for time to pass.
     pub fn handle(&mut self, _now_ms: u64, event: SecondaryEvent) -> Vec<SecondaryEffect> {
         match event {
-            SecondaryEvent::Frame { session, handle, frame } => self.frame(session, handle, frame),
+            SecondaryEvent::Frame { session, handle, frame } => self.handle_frame(session, handle, frame),
             SecondaryEvent::Closed { session } => {
                 if self.session.as_ref().is_some_and(|s| s.id == session) {
                     self.session = None;
@@ -184,7 +197,7 @@ impl Secondary {
             SecondaryEvent::Local(LocalEvent::Full { error } | LocalEvent::Failed { error }) => {
                 self.fail(error)
             }
-            SecondaryEvent::Local(event) => self.answered(&event),
+            SecondaryEvent::Local(event) => self.handle_local_event(&event),
             SecondaryEvent::Hashed { session, hashes } => self.send(session, Frame::Hashes { hashes }),
             SecondaryEvent::Room { size_bytes } => self.room_bytes = size_bytes,
         }
@@ -208,7 +221,7 @@ impl Secondary {
     }
 
     fn fail(&mut self, error: String) {
-        if !self.local.failed() {
+        if !self.local.record_failure() {
             return;
         }
         self.close_failed_session(error.clone());
@@ -223,7 +236,7 @@ impl Secondary {
         }
     }
 
-    fn frame(&mut self, session: u64, handle: u64, frame: Frame) {
+    fn handle_frame(&mut self, session: u64, handle: u64, frame: Frame) {
         if let Frame::Hello { version, ref volume, epoch, replica, size_bytes, .. } = frame {
             let header = &self.local.header;
             let foreign = if version != WIRE_VERSION {
@@ -234,14 +247,15 @@ impl Secondary {
                     header.replica, header.volume
                 ))
             } else if size_bytes > header.size_bytes.max(self.room_bytes) {
-                Some(self.too_short(size_bytes))
+                Some(self.too_short_message(size_bytes))
             } else if size_bytes < header.size_bytes && epoch == header.promised {
                 // A device can't become shorter within an epoch.
                 Some(format!("the device had {} bytes already, not {size_bytes}", header.size_bytes))
             } else {
                 None
             };
-            let why = match foreign {
+
+            let refusal = match foreign {
                 Some(text) => Some(SessionRefusal::Foreign(text)),
                 None if header.failed => Some(SessionRefusal::Failed),
                 None if epoch < header.promised && self.rules.refuse_old_epoch => {
@@ -249,11 +263,12 @@ impl Secondary {
                 }
                 None => None,
             };
-            return match why {
-                Some(why) => self.refuse(session, why),
-                None => self.hello(session, epoch, size_bytes),
+            return match refusal {
+                Some(refusal) => self.refuse(session, refusal),
+                None => self.begin_session(session, epoch, size_bytes),
             };
         }
+
         match &self.session {
             Some(s) if s.id == session && matches!(frame, Frame::Grow { .. }) => self.grow(session, &frame),
             Some(s) if s.id == session && s.presented => self.stream(handle, frame),
@@ -265,7 +280,7 @@ impl Secondary {
         }
     }
 
-    fn too_short(&self, size_bytes: u64) -> String {
+    fn too_short_message(&self, size_bytes: u64) -> String {
         let has = self.local.header.size_bytes;
         format!("the image has {has} bytes and can't become as long as the device, {size_bytes}")
     }
@@ -275,18 +290,19 @@ impl Secondary {
         let Frame::Grow { size_bytes } = *frame else { return };
         let has = self.local.header.size_bytes;
         if size_bytes > has.max(self.room_bytes) {
-            return self.refuse(session, SessionRefusal::Foreign(self.too_short(size_bytes)));
+            return self.refuse(session, SessionRefusal::Foreign(self.too_short_message(size_bytes)));
         }
         if size_bytes > has {
             self.local.resize(size_bytes);
         }
     }
 
-    fn hello(&mut self, id: u64, epoch: u64, size_bytes: u64) {
+    fn begin_session(&mut self, id: u64, epoch: u64, size_bytes: u64) {
         if let Some(old) = self.session.take() {
             self.out.push(SecondaryEffect::Close { session: old.id, why: None });
         }
         self.local.drop_queued();
+
         if epoch != self.local.header.promised {
             self.local.begin_epoch(epoch);
             self.local.save_header();
@@ -297,6 +313,7 @@ impl Secondary {
         {
             self.local.resize(size_bytes);
         }
+
         self.positioned = false;
         self.session = Some(Session {
             id,
@@ -309,7 +326,8 @@ impl Secondary {
             unstored: VecDeque::new(),
             stored_early: std::collections::BTreeSet::new(),
             frames: 0,
-            unacked: (0, 0),
+            unacked_frames: 0,
+            unacked_bytes: 0,
             flushes: VecDeque::new(),
             checkpoints: VecDeque::new(),
             map: None,
@@ -352,7 +370,7 @@ impl Secondary {
                 self.set_copy(offset / EXTENT_BYTES, true);
                 self.store(handle, seq, Op { kind, offset, len });
             }
-            Frame::Map { line, noted, replicas } => session.map = Some((line, noted, replicas)),
+            Frame::Map { line, noted, replicas } => session.map = Some(PrimaryMap { line, noted, replicas }),
             Frame::Flush { seq, all_durable, everywhere } => {
                 session.marking = true;
                 session.flushes.push_back((seq, session.begins));
@@ -375,7 +393,9 @@ impl Secondary {
             Frame::AskHashes { extents } => {
                 session.asked.push_back((session.last_handle, extents.clone()));
                 if session.was_torn {
-                    extents.into_iter().for_each(|extent| self.set_copy(extent, true));
+                    for extent in extents {
+                        self.set_copy(extent, true);
+                    }
                 }
             }
             Frame::Scrub { seq, extent } => self.scrub_extent(handle, seq, extent),
@@ -396,75 +416,99 @@ impl Secondary {
             let id = session.id;
             return self.refuse(id, SessionRefusal::Unexpected("operation outside of the volume".into()));
         }
+
         session.last_handle = handle;
         session.unstored.push_back((handle, op.payload()));
         self.local.store(handle, seq, op, session.marking);
     }
 
-    fn answered(&mut self, event: &LocalEvent) {
-        let synced = self.local.answered(event);
-        if let LocalEvent::Scrubbed { id, found, holes_after } = event {
-            return self.extent_scrubbed(*id, *found, *holes_after);
-        }
-        let Some(session) = &mut self.session else { return };
-        if let LocalEvent::Stored { id } = event {
-            session.stored_early.insert(*id);
-            while let Some((_, bytes)) =
-                session.unstored.pop_front_if(|(handle, _)| session.stored_early.remove(&*handle))
-            {
-                session.frames += 1;
-                session.unacked = (session.unacked.0 + 1, session.unacked.1 + bytes);
-            }
-            if session.unacked.0 >= ACK_FRAMES || session.unacked.1 >= ACK_BYTES {
-                self.ack();
-            }
-        } else if let Some(seq) = synced {
-            // Like a position, a checkpoint reaches the disk with the next sync.
-            while let Some(checkpoint) = session.checkpoints.pop_front_if(|waiting| waiting.seq() <= seq) {
-                self.local.header.checkpoint = Some(checkpoint);
-            }
+    fn handle_local_event(&mut self, event: &LocalEvent) {
+        let synced = self.local.handle_event(event);
 
-            let mut last = None;
-            while let Some(flush) = session.flushes.pop_front_if(|(flush, _)| *flush <= seq) {
-                last = Some(flush);
-            }
-            if let Some((flush, begins)) = last
-                && begins == session.begins
-            {
-                self.settle(flush);
-            }
+        if let LocalEvent::Scrubbed { id, found, holes_after } = event {
+            self.extent_scrubbed(*id, *found, *holes_after);
+        } else if let LocalEvent::Stored { id } = event {
+            self.handle_stored(*id);
+        } else if let Some(seq) = synced {
+            self.handle_synced(seq);
         } else if *event == LocalEvent::HeaderSaved && self.local.header_saved() {
-            let header = &self.local.header;
-            let positioned = session.begun && header.epoch == session.epoch && !header.torn;
-            if positioned && !self.positioned {
-                self.positioned = true;
-                self.ack();
-            }
+            self.handle_header_saved();
         }
     }
 
-    /// Everything up to `seq` is durable: the image is equal to the primary's at that number.
+    /// Counts stored frames in the order in which they were received, and acknowledges them now and then.
+    fn handle_stored(&mut self, stored_handle: u64) {
+        let Some(session) = &mut self.session else { return };
+        session.stored_early.insert(stored_handle);
+        while let Some((_, bytes)) =
+            session.unstored.pop_front_if(|(handle, _)| session.stored_early.remove(&*handle))
+        {
+            session.frames += 1;
+            session.unacked_frames += 1;
+            session.unacked_bytes += bytes;
+        }
+
+        if session.unacked_frames >= ACK_FRAMES || session.unacked_bytes >= ACK_BYTES {
+            self.ack();
+        }
+    }
+
+    fn handle_synced(&mut self, seq: u64) {
+        let Some(session) = &mut self.session else { return };
+
+        // Like a position, a checkpoint reaches the disk with the next sync.
+        while let Some(checkpoint) = session.checkpoints.pop_front_if(|waiting| waiting.seq() <= seq) {
+            self.local.header.checkpoint = Some(checkpoint);
+        }
+
+        let mut last = None;
+        while let Some(flush) = session.flushes.pop_front_if(|(flush, _)| *flush <= seq) {
+            last = Some(flush);
+        }
+        if let Some((flush, begins)) = last
+            && begins == session.begins
+        {
+            self.settle(flush);
+        }
+    }
+
+    fn handle_header_saved(&mut self) {
+        let Some(session) = &self.session else { return };
+        let header = &self.local.header;
+        let positioned = session.begun && header.epoch == session.epoch && !header.torn;
+        if positioned && !self.positioned {
+            self.positioned = true;
+            self.ack();
+        }
+    }
+
+    /// Records that everything up to `seq` is durable: the image is equal to the primary's at that number.
     fn settle(&mut self, seq: u64) {
         let Some(session) = &mut self.session else { return };
         let epoch = session.epoch;
         let map = session.map.take();
         let torn = self.local.header.torn;
         let swept = session.sweep_at == seq;
+
         self.local.renumber_marks(torn, seq);
         self.local.durable = self.local.durable.max(seq);
         if swept {
             self.local.clear_durable_marks();
         }
-        let taught = map.is_some();
-        if let Some((line, noted, replicas)) = map {
+
+        let adopts_map = map.is_some();
+        if let Some(PrimaryMap { line, noted, replicas }) = map {
             let noted = if self.rules.take_map { noted } else { Extents::default() };
             self.local.adopt(line, &noted, replicas, seq);
         }
+
         let header = &mut self.local.header;
-        if torn || taught || header.epoch != epoch {
+        if torn || adopts_map || header.epoch != epoch {
             let (durable, asked) =
                 if header.epoch == epoch { (header.durable_seq, header.past.asked_seq) } else { (0, 0) };
-            (header.epoch, header.durable_seq, header.torn) = (epoch, seq.max(durable), false);
+            header.epoch = epoch;
+            header.durable_seq = seq.max(durable);
+            header.torn = false;
             header.past.asked_seq = seq.max(asked);
             header.checkpoint = None;
             self.local.save_header();
@@ -477,7 +521,8 @@ impl Secondary {
     fn ack(&mut self) {
         let durable = if self.positioned { self.local.header.durable_seq } else { 0 };
         let Some(session) = &mut self.session else { return };
-        session.unacked = (0, 0);
+        session.unacked_frames = 0;
+        session.unacked_bytes = 0;
         let id = session.id;
         let frames = session.frames;
         self.send(id, Frame::Ack { frames, durable });
@@ -488,6 +533,7 @@ impl Secondary {
         self.local.start_ready(&mut out);
         self.out.extend(out.into_iter().map(SecondaryEffect::Local));
         self.send_fetched();
+
         let idle = self.local.is_idle();
         let Some(session) = &mut self.session else { return };
         let id = session.id;

@@ -9,9 +9,10 @@ use thermidor_model::scrub::ExtentScan;
 
 impl Secondary {
     pub(super) fn scrub_extent(&mut self, handle: u64, seq: u64, extent: u64) {
-        if !self.within(extent) {
+        if !self.check_extent(extent) {
             return;
         }
+
         let Some(session) = &mut self.session else { return };
         session.scrubbing.insert(handle, seq);
         if self.rules.look_in_order {
@@ -23,7 +24,7 @@ impl Secondary {
 
     pub(super) fn extent_scrubbed(&mut self, handle: u64, found: ExtentScan, holes_after: u64) {
         let Some(session) = &mut self.session else { return };
-        // It belongs to an earlier session, and nobody waits for the result.
+        // An unknown handle belongs to an earlier session, and nobody waits for its result.
         let Some(seq) = session.scrubbing.remove(&handle) else { return };
         let id = session.id;
         self.send(id, Frame::Scrubbed { seq, found, holes_after });
@@ -36,7 +37,7 @@ impl Secondary {
     }
 
     pub(super) fn fetch(&mut self, extent: u64) {
-        if !self.within(extent) {
+        if !self.check_extent(extent) {
             return;
         }
         if let Some(session) = &mut self.session {
@@ -52,14 +53,15 @@ impl Secondary {
             let Some((_, extent)) = first.filter(|(after, _)| self.local.stored_up_to(*after)) else {
                 return;
             };
+
             session.fetches.pop_front();
             let len = EXTENT_BYTES.min(size - extent * EXTENT_BYTES);
             self.send(id, Frame::Extent { extent, len, hole: false });
         }
     }
 
-    /// Whether the extent exists; otherwise the session is refused.
-    fn within(&mut self, extent: u64) -> bool {
+    /// Returns whether the extent exists, and refuses the session if it does not.
+    fn check_extent(&mut self, extent: u64) -> bool {
         let inside = extent.checked_mul(EXTENT_BYTES).is_some_and(|at| at < self.local.header.size_bytes);
         if !inside && let Some(session) = &self.session {
             let id = session.id;

@@ -1,5 +1,5 @@
-//! Compares chosen extents at once, whether or not a pass is running. They are scrubbed as suspects, so they are repaired or
-//! reported as in a pass.
+//! Compares chosen extents at once, whether or not a pass is running. They are scrubbed as suspects, so they are
+//! repaired or reported as in a pass.
 
 use super::Primary;
 use std::collections::BTreeSet;
@@ -31,9 +31,11 @@ impl Primary {
             return;
         }
         if self.detaching {
-            (self.scrub.held, self.scrub.repairing) = (None, None);
+            self.scrub.held = None;
+            self.scrub.repairing = None;
             self.scrub.in_flight.clear();
-            return self.scrub.suspects.clear();
+            self.scrub.suspects.clear();
+            return;
         }
 
         if let Some(members) = self.scrub_members()
