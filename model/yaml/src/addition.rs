@@ -1,90 +1,100 @@
-//! New entries in the text of a home.yaml: all that is there stays as it is, comments, order and line ends included.
+//! Adds entries to the text of a home.yaml. All that is there stays as it is, comments, order and line ends included.
 
 use super::diagnostics::Findings;
 use super::yaml_tree::{self, Key, Node, Value};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::HomeSpec;
 
-/// Indentation of a section's entries where the file has no example.
-const STEP: usize = 2;
+/// How many spaces a section's entries are indented by, if the file has no example to follow.
+const DEFAULT_INDENT: usize = 2;
 
 /// A new entry of a top-level section.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// `services`, `apps` or `volumes`.
     pub section: &'static str,
-    /// Its lines, indented only below its own name.
+    /// The lines of the entry. The first has its name and is not indented.
     pub lines: Vec<String>,
 }
 
 /// Lines that were added together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addition {
-    /// The number of lines before them.
+    /// The number of lines of the original text that precede the added ones.
     pub after: usize,
     pub lines: Vec<String>,
 }
 
-/// Adds entries to the text of a home.yaml, and the sections that it lacks. `None`: there is no place for whole lines,
-/// because a section is written in flow style (`services: { ... }`) or in another unusual form.
+/// Adds entries to the text of a home.yaml, and the sections that it lacks. Returns `None` if there is no place for
+/// whole lines, because a section is written in flow style (`services: { ... }`) or in another unusual form.
 ///
 /// Whether the result is a valid home.yaml is for the caller to check, with [`adds_only`].
+#[deprecated = "extended=>with_entries"]
 pub fn extended(text: &str, entries: &[Entry]) -> Option<(String, Vec<Addition>)> {
     let body = text.strip_prefix('\u{feff}').unwrap_or(text);
     let root = yaml_tree::parse(body, &mut Findings::default())?;
     let Value::Map(sections) = &root.value else { return None };
     let file = File { lines: body.split_inclusive('\n').collect(), sections };
+
     let mut additions: Vec<Addition> = entries.iter().map(|e| file.addition(e)).collect::<Option<_>>()?;
     additions.sort_by_key(|a| a.after);
+
     // One blank line before a new section is enough.
     let end = file.end();
     if let Some(first) = additions.iter_mut().find(|a| a.after == end && end > 0 && file.is_blank(end - 1)) {
         first.lines.remove(0);
     }
 
-    let end = if file.lines.first()?.ends_with("\r\n") { "\r\n" } else { "\n" };
+    let line_end = if file.lines.first()?.ends_with("\r\n") { "\r\n" } else { "\n" };
     let mut grown = text[..text.len() - body.len()].to_string();
-    let mut rest = additions.iter().peekable();
+    let mut pending = additions.iter().peekable();
     for count in 0..=file.lines.len() {
-        while let Some(addition) = rest.next_if(|a| a.after == count) {
+        while let Some(addition) = pending.next_if(|a| a.after == count) {
             if !grown.ends_with('\n') {
-                grown.push_str(end);
+                grown.push_str(line_end);
             }
-            addition.lines.iter().for_each(|line| grown.extend([line.as_str(), end]));
+            for line in &addition.lines {
+                grown.extend([line.as_str(), line_end]);
+            }
         }
         grown.push_str(file.lines.get(count).unwrap_or(&""));
     }
+
+    // The new lines must not have changed the meaning of the old ones.
     let new = yaml_tree::parse(grown.trim_start_matches('\u{feff}'), &mut Findings::default())?;
     (content(&root, &[]) == content(&new, entries)).then_some((grown, additions))
 }
 
-/// What a file says, without these entries and without empty sections.
+/// Lists the values of a file, except for the entries `without` and for empty sections.
 fn content(root: &Node, without: &[Entry]) -> Vec<String> {
     let Value::Map(sections) = &root.value else { return vec![] };
     let is_left_out = |section: &Key, key: &Key| {
-        let is_it = |entry: &Entry| {
+        let matches_key = |entry: &Entry| {
             entry.section == section.text
                 && entry.lines.first().is_some_and(|l| l.split(':').next() == Some(&key.text))
         };
-        without.iter().any(is_it)
+        without.iter().any(matches_key)
     };
-    let mut found = Vec::new();
+
+    let mut values = Vec::new();
     for (section, node) in sections {
         match &node.value {
             Value::Map(entries) => {
-                let left = entries.iter().filter(|(key, _)| !is_left_out(section, key));
-                found.extend(
-                    left.map(|(key, node)| format!("{}.{}: {}", section.text, key.text, plain(node))),
+                let kept = entries.iter().filter(|(key, _)| !is_left_out(section, key));
+                values.extend(
+                    kept.map(|(key, node)| format!("{}.{}: {}", section.text, key.text, plain(node))),
                 );
             }
             Value::Null => {}
-            _ => found.push(format!("{}: {}", section.text, plain(node))),
+            _ => values.push(format!("{}: {}", section.text, plain(node))),
         }
     }
-    found
+
+    values
 }
 
-/// A value without its position.
+/// Renders a value without its position, so that values can be compared.
+#[deprecated = "plain=>canonical_text"]
 pub(super) fn plain(node: &Node) -> String {
     match &node.value {
         Value::Null => "null".into(),
@@ -109,47 +119,58 @@ pub fn adds_only(old: &HomeSpec, new: &HomeSpec, service: &ServiceName) -> bool 
 
 /// The lines of a home.yaml with the positions of its sections.
 struct File<'t> {
-    /// With their line ends.
+    /// The lines, each with its line end.
     lines: Vec<&'t str>,
     sections: &'t [(Key, Node)],
 }
 
 impl File<'_> {
+    /// Decides where the lines of `entry` go and how they are indented. Returns `None` if its section can't take
+    /// lines.
     fn addition(&self, entry: &Entry) -> Option<Addition> {
         let margin = self.sections.first()?.0.place.column - 1;
-        let indented = |by: usize| {
-            entry.lines.iter().map(move |line| format!("{}{line}", " ".repeat(by))).collect::<Vec<_>>()
+        let indented = |width: usize| {
+            entry.lines.iter().map(move |line| format!("{}{line}", " ".repeat(width))).collect::<Vec<_>>()
         };
+
+        // A section that the file lacks is added at the end.
         let Some((key, node)) = self.sections.iter().find(|(key, _)| key.text == entry.section) else {
             let after = self.end();
             let mut lines = vec![String::new(), format!("{}{}:", " ".repeat(margin), entry.section)];
-            lines.extend(indented(margin + self.step(margin)));
+            lines.extend(indented(margin + self.indent(margin)));
             return Some(Addition { after, lines });
         };
+
+        // Only a comment may follow the section's key on its line.
         let head = key.place.line - 1;
         let (_, beside) = self.lines.get(head)?.split_once(':')?;
         let beside = beside.trim();
         if !(beside.is_empty() || beside.starts_with('#')) {
             return None;
         }
+
+        // The new entry is indented like the section's first one.
         let next = self.sections.iter().map(|(key, _)| key.place.line - 1).filter(|line| *line > head).min();
         let next = next.unwrap_or_else(|| self.end());
         let keys = match &node.value {
             Value::Map(entries) => entries.iter().map(|(key, _)| key.place).collect(),
             _ => Vec::new(),
         };
-        let by = match keys.first() {
-            None => margin + self.step(margin),
+        let width = match keys.first() {
+            None => margin + self.indent(margin),
             // An alias has its entries elsewhere.
             Some(first) if (head + 1..next).contains(&(first.line - 1)) => first.column - 1,
             Some(_) => return None,
         };
+
         // Blank lines and comments at the margin belong to what follows.
         let mut after = next;
-        while after > head + 1 && (self.is_blank(after - 1) || self.is_comment(after - 1, margin)) {
+        while after > head + 1 && (self.is_blank(after - 1) || self.is_outer_comment(after - 1, margin)) {
             after -= 1;
         }
-        let mut lines = indented(by);
+
+        // If blank lines separate the section's entries, the new entry gets one too.
+        let mut lines = indented(width);
         if keys.len() > 1 && keys.iter().skip(1).all(|key| key.line >= 2 && self.is_blank(key.line - 2)) {
             lines.insert(0, String::new());
         }
@@ -161,15 +182,18 @@ impl File<'_> {
         self.lines.iter().position(|line| line.trim_end() == "...").unwrap_or(self.lines.len())
     }
 
-    /// How much deeper than the sections their entries are.
-    fn step(&self, margin: usize) -> usize {
+    /// How much deeper than the sections their entries are indented.
+    fn indent(&self, margin: usize) -> usize {
         let columns = self.sections.iter().filter_map(|(key, node)| match &node.value {
             Value::Map(entries) => {
                 entries.first().map(|(first, _)| first.place).filter(|place| place.line > key.place.line)
             }
             _ => None,
         });
-        columns.map(|place| (place.column - 1).saturating_sub(margin)).find(|step| *step > 0).unwrap_or(STEP)
+        columns
+            .map(|place| (place.column - 1).saturating_sub(margin))
+            .find(|indent| *indent > 0)
+            .unwrap_or(DEFAULT_INDENT)
     }
 
     fn is_blank(&self, line: usize) -> bool {
@@ -177,7 +201,7 @@ impl File<'_> {
     }
 
     /// Whether a line is a comment that is not indented deeper than the sections.
-    fn is_comment(&self, line: usize, margin: usize) -> bool {
+    fn is_outer_comment(&self, line: usize, margin: usize) -> bool {
         let Some(line) = self.lines.get(line) else { return false };
         let text = line.trim_start();
         text.starts_with('#') && line.len() - text.len() <= margin
@@ -205,19 +229,21 @@ mod tests {
         ]
     }
 
-    /// Adds a service, and checks that exactly that came of it and that only whole lines were added.
+    /// Adds a service, and checks that nothing else changed and that only whole lines were added.
     fn grown(text: &str) -> String {
         let (grown, additions) = extended(text, &entries()).unwrap_or_else(|| panic!("no place in {text:?}"));
         assert!(adds_only(&spec(text), &spec(&grown), &"web".parse().unwrap()), "{grown}");
-        let mut left: Vec<&str> = grown.lines().collect();
+
+        let mut kept: Vec<&str> = grown.lines().collect();
         for addition in additions.iter().rev() {
             let before: usize =
                 additions.iter().take_while(|a| *a != addition).map(|a| a.lines.len()).sum::<usize>();
             let from = addition.after + before;
-            let lines: Vec<&str> = left.drain(from..from + addition.lines.len()).collect();
+            let lines: Vec<&str> = kept.drain(from..from + addition.lines.len()).collect();
             assert_eq!(lines, addition.lines);
         }
-        assert_eq!(left, text.lines().collect::<Vec<_>>());
+        assert_eq!(kept, text.lines().collect::<Vec<_>>());
+
         grown
     }
 
@@ -240,6 +266,7 @@ mod tests {
                     image: site:1\n\n# One each.\nradiators:\n    salon: { heats: room, power: 250 }\nvolumes:   # none yet\n# End\n";
         let web = WEB.replace("  web", "    web").replace("    image", "      image");
         let web = web.replace("    volumes", "      volumes");
+
         let wanted = text
             .replace("\n\n# One", &format!("\n{web}\n# One"))
             .replace("# End", "    web: { size: 1g }\n# End");
@@ -258,6 +285,7 @@ mod tests {
         let new = grown(&text);
         assert!(new.starts_with('\u{feff}') && new.ends_with("\r\n"));
         assert_eq!(new.matches('\n').count(), new.matches("\r\n").count());
+
         let deeper: String = HOME.lines().map(|line| format!("  {line}\n")).collect();
         assert!(grown(&deeper).contains("\n  services:\n    web:\n"));
     }
@@ -277,6 +305,7 @@ mod tests {
         for form in forms {
             assert_eq!(extended(&format!("{HOME}{form}"), &entries()), None, "{form}");
         }
+
         for text in ["{ home: maison }\n", "- home\n", "", "home: [\n"] {
             assert_eq!(extended(text, &entries()), None, "{text}");
         }

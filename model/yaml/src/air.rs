@@ -1,4 +1,4 @@
-//! `air:` of a radiator: further sensors of its room, and what is mailed about them.
+//! Reads a radiator's `air:`: further sensors of its room, and which of their readings are reported by mail.
 
 use super::diagnostics::Findings;
 use super::fields::{Fields, duration, number};
@@ -23,35 +23,39 @@ pub(super) fn read(
             .help("leave it out, or correct `heats:`");
         return None;
     }
+
     let mut fields = Fields::of(node, key.place, path, findings)?;
-    let mailed = fields.take("mail").and_then(|n| Fields::of(n, n.place, &fields.at("mail"), findings));
+    let mail_fields = fields.take("mail").and_then(|n| Fields::of(n, n.place, &fields.at("mail"), findings));
     for name in SENSORS.into_iter().filter(|name| fields.place_of(name).is_none()) {
-        if let Some(place) = mailed.as_ref().and_then(|mailed| mailed.place_of(name)) {
+        if let Some(place) = mail_fields.as_ref().and_then(|mail_fields| mail_fields.place_of(name)) {
             findings
                 .error(place, format!("`{path}.mail.{name}` needs the sensor `air.{name}`"))
                 .help(format!("write `{name}: {{ mqtt: TOPIC }}` beside `mail:`"));
         }
     }
+
     let air = AirSpec {
         co2: sensor::take(&mut fields, "co2", SensorUse::Air, findings),
         humidity: sensor::take(&mut fields, "humidity", SensorUse::Air, findings),
         window: sensor::take(&mut fields, "window", SensorUse::YesOrNo, findings),
         presence: sensor::take(&mut fields, "presence", SensorUse::YesOrNo, findings),
-        mail: mailed.map(|mailed| mail(mailed, findings)).unwrap_or_default(),
+        mail: mail_fields.map(|mail_fields| read_mail(mail_fields, findings)).unwrap_or_default(),
     };
     fields.finish(&["co2", "humidity", "window", "presence", "mail"], findings);
     Some(air)
 }
 
-fn mail(mut fields: Fields<'_>, findings: &mut Findings) -> AirMailSpec {
+fn read_mail(mut fields: Fields<'_>, findings: &mut Findings) -> AirMailSpec {
     let co2_ppm =
         fields.take("co2").and_then(|n| number(n, &fields.at("co2"), "in ppm", 400.0..=10_000.0, findings));
     let humidity_percent = fields
         .take("humidity")
         .and_then(|n| number(n, &fields.at("humidity"), "in %", 1.0..=100.0, findings));
+
     let window_ms = fields.read_within("window", duration, 1000..=86_400_000, findings);
     let window_s = window_ms.map(|ms| ms.div_ceil(1000));
     let mut mail = AirMailSpec { co2_ppm, humidity_percent, window_s, ..AirMailSpec::default() };
+
     let path = fields.at("presence");
     for (given, place) in fields.take_texts("presence", findings) {
         match span_minutes(given).filter(|(from, to)| from != to) {
@@ -64,6 +68,7 @@ fn mail(mut fields: Fields<'_>, findings: &mut Findings) -> AirMailSpec {
             }
         }
     }
+
     fields.finish(&SENSORS, findings);
     mail
 }

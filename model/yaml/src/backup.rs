@@ -1,5 +1,5 @@
-//! `backup:` of the whole home, and of a service. This is the one place where services inherit from the home: all other
-//! code sees complete settings for each service.
+//! Reads `backup:` of the whole home, and of a service. This is the one place where services inherit from the home:
+//! all other code sees complete settings for each service.
 
 use super::diagnostics::Findings;
 use super::fields::{Fields, duration, items, name, one_of, text};
@@ -11,22 +11,24 @@ use thermidor_model::spec::units::span_minutes;
 use thermidor_model::spec::{HomeSpec, ServiceSpec, size_bytes};
 use thermidor_model::spread::FRIENDS;
 
-/// The keys of a service's `backup:`. The home's has `up` too.
+/// The keys of a service's `backup:`. The home's `backup:` has `up` too.
 const KEYS: [&str; 9] = ["every", "to", "spread", "exclude", "keep", "windows", "drill", "retry", "while"];
 
-/// Allowed periods of `keep:`, days.
+/// The allowed periods of `keep:`.
 const KEEP_DAYS: std::ops::RangeInclusive<u32> = 1..=36_600;
-/// Allowed interval of backups, ms.
-const EVERY_MS: std::ops::RangeInclusive<u64> = 60_000..=31 * 86_400_000;
-/// Allowed interval of test restores, ms.
-const TEST_RESTORE_MS: std::ops::RangeInclusive<u64> = 60_000..=366 * 86_400_000;
-/// Allowed pause before a failed backup is tried again, ms.
-const RETRY_MS: std::ops::RangeInclusive<u64> = 1_000..=RETRY_MAX_MS;
-/// Allowed limit of uploads, bytes a second. With less, restic would wait so long for its buffers to empty that it would
-/// count as stuck.
+/// The allowed intervals between backups.
+const INTERVAL_MS: std::ops::RangeInclusive<u64> = 60_000..=31 * 86_400_000;
+/// The allowed intervals between test restores.
+const TEST_RESTORE_INTERVAL_MS: std::ops::RangeInclusive<u64> = 60_000..=366 * 86_400_000;
+/// The allowed delays before a failed backup is tried again.
+const RETRY_DELAY_MS: std::ops::RangeInclusive<u64> = 1_000..=RETRY_MAX_MS;
+
+/// The allowed limits of uploads, in bytes a second. With less, restic would wait so long for its buffers to empty
+/// that it would count as stuck.
 const UP_BYTES_S: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
 
-/// The top-level `backup:`: what services inherit, and the limits of uploads.
+/// Reads the top-level `backup:`. Returns what services inherit, and the limits of uploads.
+#[deprecated = "of_home=>read_home_backup"]
 pub(super) fn of_home(
     key: &Key,
     node: &Node,
@@ -59,7 +61,7 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
                 continue;
             }
             let path = format!("{section}.{}.backup", entry.text);
-            let backup = of_service(key, own, &path, &base, findings);
+            let backup = read_service_backup(key, own, &path, &base, findings);
 
             // An entry with errors is not among the services.
             let Ok(name) = ServiceName::new(entry.text.as_str()) else { continue };
@@ -83,7 +85,8 @@ pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings
     }
 }
 
-/// A shared folder that has no entry, and inherits nothing, gets the backup of one of its apps: it has that app's files.
+/// A shared folder that has no entry, and inherits nothing, gets the backup of one of its apps: it has that app's
+/// files.
 fn back_up_implied_folders(spec: &mut HomeSpec, root: &Node) {
     let mut offers = Vec::new();
     for service in spec.services.values() {
@@ -105,8 +108,8 @@ fn is_shared_folder(service: &ServiceSpec) -> bool {
     service.app.as_ref().is_some_and(|app| app.is_folder)
 }
 
-/// `None`: it is `backup: none`, or has an error.
-fn of_service(
+/// Reads a service's own `backup:`. Returns `None` if it is `backup: none`, or has an error.
+fn read_service_backup(
     key: &Key,
     node: &Node,
     path: &str,
@@ -123,13 +126,14 @@ fn of_service(
         }
         None => {}
     }
+
     let mut fields = Fields::of(node, key.place, path, findings)?;
     let backup = settings(&mut fields, base, findings);
     fields.finish(&KEYS, findings);
     Some(backup)
 }
 
-/// Refuses what a service's own `backup:` says and can't mean.
+/// Refuses the settings of a service's own `backup:` that can't apply to that service.
 fn check_own(service: &ServiceSpec, backup: &BackupSpec, own: &Node, path: &str, findings: &mut Findings) {
     if let Some(mode) = get(own, "while")
         && is_shared_folder(service)
@@ -165,10 +169,10 @@ fn check_own(service: &ServiceSpec, backup: &BackupSpec, own: &Node, path: &str,
     }
 }
 
-/// `base` with the keys that are written. `to` and `spread` count as one key.
+/// Returns `base`, changed by the keys that are written. `to` and `spread` count as one key.
 fn settings(fields: &mut Fields<'_>, base: &BackupSpec, findings: &mut Findings) -> BackupSpec {
     let mut backup = base.clone();
-    backup.every_ms = fields.read_within("every", duration, EVERY_MS, findings).unwrap_or(base.every_ms);
+    backup.every_ms = fields.read_within("every", duration, INTERVAL_MS, findings).unwrap_or(base.every_ms);
 
     if let Some(node) = fields.take("spread") {
         backup.spread = spread(node, &fields.at("spread"), findings).unwrap_or_default();
@@ -190,7 +194,8 @@ fn settings(fields: &mut Fields<'_>, base: &BackupSpec, findings: &mut Findings)
         backup.windows = windows(fields, "windows", findings);
     }
     backup.drill_ms = fields.read("drill", test_interval, findings).unwrap_or(base.drill_ms);
-    backup.retry_ms = fields.read_within("retry", duration, RETRY_MS, findings).unwrap_or(base.retry_ms);
+    backup.retry_ms =
+        fields.read_within("retry", duration, RETRY_DELAY_MS, findings).unwrap_or(base.retry_ms);
     backup.mode = fields.read("while", mode, findings).or(base.mode);
     backup
 }
@@ -211,11 +216,12 @@ fn exclusions(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<St
     Some(all)
 }
 
-/// One period for all backups, or one for each step.
+/// Reads `keep:`, which is one period for all backups, or a period for each of `all`, `daily`, `weekly` and `monthly`.
 fn retention(node: &Node, path: &str, base: Retention, findings: &mut Findings) -> Option<Retention> {
     if as_text(node).is_some() {
         return kept_days(node, path, findings).map(Retention::lasting);
     }
+
     let mut fields = Fields::of(node, node.place, path, findings)?;
     let keep = Retention {
         all_days: fields.read("all", kept_days, findings).unwrap_or(base.all_days),
@@ -250,7 +256,7 @@ fn days(given: &str) -> Option<u32> {
     }
 }
 
-/// The interval of test restores, ms; 0 for `never`.
+/// Reads the interval of test restores in milliseconds, which is 0 for `never`.
 fn test_interval(node: &Node, path: &str, findings: &mut Findings) -> Option<u64> {
     let given = text(node, path, findings)?;
     if given == "never" {
@@ -258,8 +264,8 @@ fn test_interval(node: &Node, path: &str, findings: &mut Findings) -> Option<u64
     }
     let in_days = days(given).map(|days| u64::from(days) * 86_400_000);
     in_days
-        .filter(|ms| TEST_RESTORE_MS.contains(ms))
-        .or_else(|| duration(node, path, TEST_RESTORE_MS, findings))
+        .filter(|ms| TEST_RESTORE_INTERVAL_MS.contains(ms))
+        .or_else(|| duration(node, path, TEST_RESTORE_INTERVAL_MS, findings))
 }
 
 fn mode(node: &Node, path: &str, findings: &mut Findings) -> Option<BackupMode> {
@@ -279,6 +285,7 @@ fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeN
             );
             return None;
         }
+
         let friend: HomeName = name(given, item.place, findings)?;
         if friends.contains(&friend) {
             findings.error(item.place, format!("`{path}` names {friend} twice")).help("once is enough");
@@ -286,6 +293,7 @@ fn friends(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeN
         }
         friends.push(friend);
     }
+
     if friends.is_empty() {
         findings
             .error(node.place, format!("`{path}` names no friend"))
@@ -300,6 +308,7 @@ fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeNa
     let count = friends.len();
     let least = FRIENDS.start();
     let most = FRIENDS.end();
+
     // A backup that has begun may lose a friend.
     if !(least - 1..=*most).contains(&count) {
         let help = if count < *least {
@@ -331,7 +340,7 @@ pub(super) fn windows(fields: &mut Fields<'_>, key: &str, findings: &mut Finding
     windows
 }
 
-/// `backup.up` is one rate, or rates by spans of the day.
+/// Reads `backup.up`, which is one rate, or rates by spans of the day.
 fn upload_limits(up: &Node, findings: &mut Findings) -> Vec<UploadLimit> {
     let path = "backup.up";
     if !matches!(up.value, Value::Map(_)) {
@@ -341,7 +350,7 @@ fn upload_limits(up: &Node, findings: &mut Findings) -> Vec<UploadLimit> {
     limits_by_hours(up, path, findings)
 }
 
-/// An `up` that maps spans of the day to rates.
+/// Reads an `up` that maps spans of the day to rates.
 pub(super) fn limits_by_hours(up: &Node, path: &str, findings: &mut Findings) -> Vec<UploadLimit> {
     let Some(mut spans) = Fields::of(up, up.place, path, findings) else { return Vec::new() };
     let mut limits = Vec::new();
@@ -352,8 +361,9 @@ pub(super) fn limits_by_hours(up: &Node, path: &str, findings: &mut Findings) ->
                 .help("write it as in `\"07:00-23:00\": 256k`; it may pass midnight");
             continue;
         };
-        let bytes_s = rate(given, &spans.at(&key.text), findings);
-        limits.extend(bytes_s.map(|bytes_s| UploadLimit { hours: Some(Window { from, to }), bytes_s }));
+        if let Some(bytes_s) = rate(given, &spans.at(&key.text), findings) {
+            limits.push(UploadLimit { hours: Some(Window { from, to }), bytes_s });
+        }
     }
     limits
 }

@@ -1,4 +1,4 @@
-//! `backup_places:`, the disks, servers and buckets that take backups.
+//! Reads `backup_places:`, the disks, servers and buckets that take backups.
 
 use super::diagnostics::Findings;
 use super::fields::{Fields, name, non_empty_text};
@@ -15,10 +15,11 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> BTreeMap<HomeName, BackupPlaceSpec> {
     let is_disk = |node: &Node| {
-        get(node, "address").is_some_and(|it| matches!(&it.value, Value::Text(path) if path.starts_with('/')))
+        get(node, "address")
+            .is_some_and(|address| matches!(&address.value, Value::Text(path) if path.starts_with('/')))
     };
-    let disks =
-        Vec::from_iter(entries.iter().filter(|(_, node)| is_disk(node)).map(|(key, _)| key.text.as_str()));
+    let disks: Vec<_> =
+        entries.iter().filter(|(_, node)| is_disk(node)).map(|(key, _)| key.text.as_str()).collect();
 
     let entry = |&(key, node): &(&Key, &Node)| {
         Some((name(&key.text, key.place, findings)?, place(key, node, &disks, findings)?))
@@ -26,7 +27,7 @@ pub(super) fn read(
     entries.iter().filter_map(entry).collect()
 }
 
-/// Disks that take turns count as one place, so a `to:` that names one of them gets the others too.
+/// Completes each `to:` that names one of several disks which take turns: they count as one place.
 pub(super) fn add_disks_in_turn(spec: &mut HomeSpec) {
     let group_of = |disk| Vec::from_iter(spec.disks_in_turn(disk).into_iter().cloned());
     let groups = Vec::from_iter(spec.backup_places.keys().map(group_of));
@@ -42,10 +43,11 @@ pub(super) fn add_disks_in_turn(spec: &mut HomeSpec) {
     }
 }
 
-/// `disks` are the names of all places that are folders.
+/// Reads one entry. `disks` are the names of all places that are folders.
 fn place(key: &Key, node: &Node, disks: &[&str], findings: &mut Findings) -> Option<BackupPlaceSpec> {
     let mut fields = Fields::of(node, key.place, &format!("backup_places.{}", key.text), findings)?;
     let address = fields.read_needed("address", "/mnt/usb", address, findings);
+
     let usual_secret = format!("backup/{}", key.text);
     let secret = if address.as_ref().is_some_and(PlaceAddress::needs_password) {
         fields.need("password", &format!("secret:{usual_secret}"), findings)
@@ -53,10 +55,10 @@ fn place(key: &Key, node: &Node, disks: &[&str], findings: &mut Findings) -> Opt
         fields.take("password")
     };
     let password = secret.and_then(|node| password(node, &fields.at("password"), &usual_secret, findings));
+
     let host_keys = host_keys(&mut fields, findings);
-    if host_keys.is_empty()
-        && matches!(address.as_ref().map(PlaceAddress::kind), Some(PlaceKind::Sftp { .. }))
-    {
+    let is_sftp = matches!(address.as_ref().map(PlaceAddress::kind), Some(PlaceKind::Sftp { .. }));
+    if host_keys.is_empty() && is_sftp {
         findings
             .error(key.place, format!("`{}` must list the server's keys", fields.at("host_keys")))
             .help("copy them from `ssh-keyscan HOST`, or let `thermidor add backup` write the whole entry");
@@ -80,8 +82,8 @@ fn place(key: &Key, node: &Node, disks: &[&str], findings: &mut Findings) -> Opt
 
 fn certificate(node: &Node, path: &str, has_tls: bool, findings: &mut Findings) -> Option<Fingerprint> {
     let parsed = non_empty_text(node, path, findings)?.parse::<Fingerprint>();
-    if let Err(why) = parsed {
-        findings.error(node.place, format!("`{path}` is not a fingerprint")).help(why.to_string());
+    if let Err(error) = parsed {
+        findings.error(node.place, format!("`{path}` is not a fingerprint")).help(error.to_string());
     } else if !has_tls {
         findings
             .error(node.place, format!("`{path}` is only for an address with `https://`"))
@@ -90,6 +92,7 @@ fn certificate(node: &Node, path: &str, has_tls: bool, findings: &mut Findings) 
     parsed.ok()
 }
 
+/// Reads `takes_turns_with:` of the place `own`.
 fn other_disk(
     node: &Node,
     path: &str,
@@ -114,11 +117,11 @@ fn other_disk(
 fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<PlaceAddress> {
     let given = non_empty_text(node, path, findings)?;
     let parsed = given.parse::<PlaceAddress>();
-    if let Err(why) = parsed {
+    if let Err(error) = parsed {
         if given.contains('@') {
             findings.conceal(node.place);
         }
-        findings.error(node.place, format!("`{path}` is not the address of a place")).help(why.to_string());
+        findings.error(node.place, format!("`{path}` is not the address of a place")).help(error.to_string());
     }
     parsed.ok()
 }
@@ -160,14 +163,14 @@ mod tests {
     #[test]
     fn a_certificate_needs_https_and_turns_need_two_disks() {
         let pinned = format!("{{ address: 'rest:http://nas', certificate: '{}' }}", "AB".repeat(32));
-        for (entry, words) in [
+        for (entry, message) in [
             (pinned.as_str(), "only for an address with `https://`"),
             ("{ address: 'rest:https://nas', certificate: 'AB:CD' }", "is not a fingerprint"),
             ("{ address: 'rest:https://nas', takes_turns_with: usb }", "only disks can take turns"),
             ("{ address: /mnt/usb, takes_turns_with: usb }", "there is no other disk `usb`"),
             ("{ address: /mnt/usb, takes_turns_with: nas }", "there is no other disk `nas`"),
         ] {
-            assert!(error(entry).contains(words), "{}", error(entry));
+            assert!(error(entry).contains(message), "{}", error(entry));
         }
     }
 
@@ -186,9 +189,12 @@ backup_places:
   nas: { address: /mnt/nas }
 ";
         let (spec, _) = crate::parse(text, "home.yaml", &Default::default(), &crate::no_files).unwrap();
+
         let places = |service: &thermidor_model::spec::ServiceSpec| {
-            Vec::from_iter(service.backup.iter().flat_map(|it| &it.to).map(ToString::to_string)).join(" ")
+            Vec::from_iter(service.backup.iter().flat_map(|backup| &backup.to).map(ToString::to_string))
+                .join(" ")
         };
+
         assert_eq!(Vec::from_iter(spec.services.values().map(places)), ["red blue green", "nas"]);
     }
 
@@ -206,7 +212,7 @@ backup_places:
             let difference = crate::difference(None, &spec, &Default::default());
             assert!(difference.changes.iter().any(|change| change.what == "tie_breaker"));
             assert_eq!(difference.refusals.len(), refusal.iter().count(), "{:?}", difference.refusals);
-            assert!(refusal.is_none_or(|words| difference.refusals[0].contains(words)), "{name}");
+            assert!(refusal.is_none_or(|message| difference.refusals[0].contains(message)), "{name}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! `build:`: a folder beside home.yaml, its Dockerfile and arguments.
+//! Reads a service's `build:`: a folder beside home.yaml, its Dockerfile and its arguments.
 
 use super::compose_syntax::named_values;
 use super::diagnostics::Findings;
@@ -24,6 +24,7 @@ const BUILD_REFUSED: &[&str] = &[
     "platforms",
 ];
 
+/// Keys of `build:` that are ignored with a warning.
 const BUILD_IGNORED: &[&str] = &[
     "cache_from",
     "cache_to",
@@ -48,6 +49,7 @@ pub(super) fn read(node: &Node, service: &str, findings: &mut Findings) -> Optio
             hash: None,
         });
     }
+
     let mut fields = Fields::of(node, node.place, &path, findings)?;
     let context = match fields.take("context") {
         Some(node) => folder(node, &fields.at("context"), findings),
@@ -59,6 +61,7 @@ pub(super) fn read(node: &Node, service: &str, findings: &mut Findings) -> Optio
     };
     let args =
         fields.take("args").map_or_else(BTreeMap::new, |n| build_args(n, &fields.at("args"), findings));
+
     let instead = "a build is a folder, its Dockerfile and `args:`; put the rest into the Dockerfile";
     fields.refuse(BUILD_REFUSED, instead, findings);
     fields.ignore(BUILD_IGNORED, "every radiator builds its own image", findings);

@@ -6,36 +6,38 @@ use super::new_keys::{NewKey, with_keys};
 use super::yaml_tree::{self, Node, Value, entries, get};
 use thermidor_model::spec::ComfortSpec;
 
-/// Each possible end of a value costs one reading of the text.
+/// How many possible ends of a value are tried. Each costs one parse of the text.
 const ENDS_MAX: usize = 500;
 
-/// The text in which a radiator's `comfort:` has this target and schedule. `None`: it has no `comfort:` of its own.
+/// Returns the text in which a radiator's `comfort:` has this target and schedule, or `None` if the radiator has no
+/// `comfort:` of its own.
 pub fn with_comfort(text: &str, radiator: &str, comfort: &ComfortSpec) -> Option<String> {
     let spans =
         Vec::from_iter(comfort.schedule.iter().map(|span| format!("\"{}\": {}", span.text(), span.target_c)));
     let schedule = (!spans.is_empty()).then(|| format!("{{ {} }}", spans.join(", ")));
+
     let path = ["radiators", radiator, "comfort"];
     let text = with_value(text, &path, "target", Some(&comfort.target_c.to_string()))?;
     with_value(&text, &path, "schedule", schedule.as_deref())
 }
 
-/// `None`: `apps:` has no such entry, or something else refers to it.
+/// Returns the text without an app, or `None` if `apps:` has no such entry or something else refers to it.
 pub fn without_app(text: &str, name: &str) -> Option<String> {
     with_value(text, &["apps"], name, None).filter(|rest| rest != text)
 }
 
-/// The text in which a key of a place has this value, which is YAML on one line, or is absent. `None`: the entry has an
-/// unusual form.
+/// Returns the text in which a key of a place has this value, which is YAML on one line, or is absent. Returns `None`
+/// if the entry has an unusual form.
 pub fn with_place_key(text: &str, place: &str, key: &str, value: Option<&str>) -> Option<String> {
     with_value(text, &["backup_places", place], key, value)
 }
 
-/// The text in which `tie_breaker:` has this value, which is YAML on one line.
+/// Returns the text in which `tie_breaker:` has this value, which is YAML on one line.
 pub fn with_tie_breaker(text: &str, value: &str) -> Option<String> {
     with_value(text, &[], "tie_breaker", Some(value))
 }
 
-fn tree(text: &str) -> Option<Node> {
+fn parse_tree(text: &str) -> Option<Node> {
     yaml_tree::parse(text, &mut Findings::default())
 }
 
@@ -43,9 +45,10 @@ fn tree(text: &str) -> Option<Node> {
 fn take(node: &mut Node, path: &[&str], key: &str) -> Option<Node> {
     let Value::Map(all) = &mut node.value else { return None };
     if let Some((first, rest)) = path.split_first() {
-        return take(&mut all.iter_mut().find(|(it, _)| it.text == *first)?.1, rest, key);
+        return take(&mut all.iter_mut().find(|(name, _)| name.text == *first)?.1, rest, key);
     }
-    let index = all.iter().position(|(it, _)| it.text == key);
+
+    let index = all.iter().position(|(name, _)| name.text == key);
     let taken = index.map(|index| all.remove(index).1);
     if all.is_empty() {
         node.value = Value::Null;
@@ -54,42 +57,46 @@ fn take(node: &mut Node, path: &[&str], key: &str) -> Option<Node> {
 }
 
 /// Gives a key of the mapping at a path this value, which is YAML on one line, or removes the key. The parser does not
-/// say where a value ends, so each possible end is tried until the text says what it should.
+/// say where a value ends, so each possible end is tried until the text parses to the wanted content.
 fn with_value(text: &str, path: &[&str], key: &str, value: Option<&str>) -> Option<String> {
     if let Some(body) = text.strip_prefix('\u{feff}') {
         return with_value(body, path, key, value).map(|changed| format!("\u{feff}{changed}"));
     }
+
     let value_and_rest = |mut root: Node| {
         let taken = take(&mut root, path, key);
         (taken.as_ref().map(plain), plain(&root))
     };
-    let root = tree(text)?;
+    let root = parse_tree(text)?;
     let (present, rest) = value_and_rest(root.clone());
-    let wanted = (value.and_then(tree).as_ref().map(plain), rest);
+    let wanted = (value.and_then(parse_tree).as_ref().map(plain), rest);
     if present == wanted.0 {
         return Some(text.to_owned());
     }
+
     let mapping = path.iter().try_fold(&root, |node, step| get(node, step))?;
-    let Some((written, _)) = entries(mapping).iter().find(|(it, _)| it.text == key) else {
+    let Some((written, _)) = entries(mapping).iter().find(|(name, _)| name.text == key) else {
         let new = NewKey { key: key.to_owned().into(), value: value?.to_owned(), comment: "" };
         return with_keys(text, path, &[new]);
     };
+
     let (head, tail) = text.split_at_checked(written.place.offset)?;
     let ends = tail.match_indices([',', '}', '#', '\n']).map(|(at, _)| at).chain([tail.len()]);
     let changed = |end: usize| {
         let (old, after) = tail.split_at(end);
         match value {
             Some(value) => Some(format!("{head}{key}: {value}{}", &tail[old.trim_end().len()..])),
-            // A remark goes with its line.
+            // A comment is removed together with its line.
             None if after.starts_with('#') => None,
             None => {
                 Some([head.trim_end_matches(' '), after.strip_prefix([',', '\n']).unwrap_or(after)].concat())
             }
         }
     };
+
     ends.take(ENDS_MAX)
         .filter_map(changed)
-        .find(|new| tree(new).is_some_and(|it| value_and_rest(it) == wanted))
+        .find(|new| parse_tree(new).is_some_and(|root| value_and_rest(root) == wanted))
 }
 
 #[cfg(test)]
@@ -154,6 +161,7 @@ mod tests {
             let file = |apps: &str| format!("apps:{apps}\nhome: maison\n");
             assert_eq!(without_app(&file(old), "wiki"), Some(file(new)));
         }
+
         for text in ["services: { wiki: { image: a } }\n", "apps:\n  wiki: &a ./a\n  b: *a\n"] {
             assert_eq!(without_app(text, "wiki"), None);
         }

@@ -1,4 +1,4 @@
-//! `comfort:` of a radiator.
+//! Reads a radiator's `comfort:`.
 
 use super::diagnostics::{Findings, Place};
 use super::fields::{Fields, duration, fahrenheit_hint, from_fahrenheit, number, temperature};
@@ -8,22 +8,22 @@ use thermidor_model::spec::units::span_minutes;
 use thermidor_model::spec::{ComfortSpan, ComfortSpec, Heats, ROOM_MAX_C, RadiatorHeating, Weekdays};
 use thermidor_model::{Problem, ProblemCode};
 
-/// Allowed targets of a room, °C: from frost protection to a hot bathroom.
+/// The allowed targets of a room, from frost protection to a hot bathroom.
 const ROOM_C: RangeInclusive<f64> = 5.0..=ROOM_MAX_C;
 
-/// Allowed targets of a tank, °C. Released versions took all of these, although heat stops below the highest.
+/// The allowed targets of a tank. Released versions took all of these, although heat stops below the highest.
 const WATER_C: RangeInclusive<f64> = 20.0..=75.0;
 
-/// The highest temperature that a tank can hold without running into the stop, °C.
+/// The highest temperature that a tank can hold without reaching the limit at which all heat stops.
 const HELD_MAX_C: f64 = 62.0;
 
-const STOP: &str = "all heat stops at 65 °C";
+const STOP_MESSAGE: &str = "all heat stops at 65 °C";
 
 const SPAN_HELP: &str = "write it as in `\"22:00-06:00\": 17`, `\"mon-fri 08:00-17:00\": 17` or `weekend: 21`; it may pass midnight";
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Why a target from elsewhere than a home.yaml would be refused there.
+/// Checks a target that does not come from a home.yaml, and returns the reason why it would be refused there.
 pub fn target_refusal(heats: Heats, target_c: f64) -> Option<Problem> {
     let (range, place) = match heats {
         Heats::Room => (ROOM_C, "room"),
@@ -32,6 +32,7 @@ pub fn target_refusal(heats: Heats, target_c: f64) -> Option<Problem> {
     if range.contains(&target_c) {
         return None;
     }
+
     let mut hint = format!("give {} to {} for a {place}", range.start(), range.end());
     if range.contains(&from_fahrenheit(target_c)) {
         hint = format!("{hint}; {}", fahrenheit_hint(target_c));
@@ -39,13 +40,13 @@ pub fn target_refusal(heats: Heats, target_c: f64) -> Option<Problem> {
     Some(Problem::new(ProblemCode::Refused, format!("{target_c} °C is out of range")).advise(": ", hint))
 }
 
-/// The notice for a target that a tank can't hold; `what` names it.
+/// Returns a notice if the target is more than a tank can hold. `what` names the target.
 pub fn tank_notice(what: &str, target_c: f64) -> Option<String> {
     (target_c > HELD_MAX_C)
-        .then(|| format!("{what} is {target_c} °C, but {STOP}: write {HELD_MAX_C} or less"))
+        .then(|| format!("{what} is {target_c} °C, but {STOP_MESSAGE}: write {HELD_MAX_C} or less"))
 }
 
-/// Reads the targets, and puts the other keys into `heating`. `heats` is `None` if it is wrong.
+/// Reads the targets, and puts the other keys into `heating`. `heats` is `None` if the radiator's `heats:` is wrong.
 pub(super) fn read(
     node: &Node,
     path: &str,
@@ -55,32 +56,37 @@ pub(super) fn read(
 ) -> Option<ComfortSpec> {
     let mut fields = Fields::of(node, node.place, path, findings)?;
     let is_tank = matches!(heats, Some(Heats::Water { .. }));
-    let wanted = |node: &Node, at: &str, findings: &mut Findings| {
+
+    let read_target = |node: &Node, at: &str, findings: &mut Findings| {
         let target_c = temperature(node, at, if is_tank { WATER_C } else { ROOM_C }, findings)?;
         if let Some(notice) = tank_notice(&format!("`{at}`"), target_c) {
             findings.notice(node.place, notice);
         }
         Some(target_c)
     };
+
     let target = fields.need("target", "20", findings);
-    let target = target.and_then(|n| Some((wanted(n, &fields.at("target"), findings)?, n.place)));
+    let target = target.and_then(|n| Some((read_target(n, &fields.at("target"), findings)?, n.place)));
     let spans =
         fields.take("schedule").and_then(|n| Fields::of(n, n.place, &fields.at("schedule"), findings));
-    let schedule = spans.map_or_else(Vec::new, |spans| schedule(spans, findings, wanted));
+    let schedule = spans.map_or_else(Vec::new, |spans| schedule(spans, findings, read_target));
 
-    let (others, is, has): (&[&str], _, _) = if is_tank {
-        of_tank(&mut fields, target, heating, findings);
+    let (foreign_keys, meant_for, heated): (&[&str], _, _) = if is_tank {
+        read_tank_keys(&mut fields, target, heating, findings);
         (&["band", "away"], "a room", "water")
     } else {
-        of_room(&mut fields, target, heating, findings);
+        read_room_keys(&mut fields, target, heating, findings);
         (&["minimum", "surplus", "disinfect"], "a tank", "a room")
     };
-    for other in others {
-        if let Some((key, _)) = fields.take_entry(other).filter(|_| heats.is_some()) {
+
+    for other in foreign_keys {
+        if let Some((key, _)) = fields.take_entry(other)
+            && heats.is_some()
+        {
             findings
                 .error(
                     key.place,
-                    format!("`{}` is for {is}, but this radiator heats {has}", fields.at(other)),
+                    format!("`{}` is for {meant_for}, but this radiator heats {heated}", fields.at(other)),
                 )
                 .help("leave it out, or correct `heats:`");
         }
@@ -89,7 +95,7 @@ pub(super) fn read(
     Some(ComfortSpec { target_c: target?.0, schedule })
 }
 
-fn of_room(
+fn read_room_keys(
     fields: &mut Fields<'_>,
     target: Option<(f64, Place)>,
     heating: &mut RadiatorHeating,
@@ -100,7 +106,7 @@ fn of_room(
     heating.away_c = beside_target(fields, "away", ROOM_C, target, findings);
 }
 
-fn of_tank(
+fn read_tank_keys(
     fields: &mut Fields<'_>,
     target: Option<(f64, Place)>,
     heating: &mut RadiatorHeating,
@@ -108,13 +114,13 @@ fn of_tank(
 ) {
     heating.minimum_c = beside_target(fields, "minimum", WATER_C, target, findings);
     heating.surplus_c = beside_target(fields, "surplus", WATER_C, target, findings);
-    let every = fields.take("disinfect");
-    let every_ms =
-        every.and_then(|n| duration(n, &fields.at("disinfect"), HOUR_MS..=744 * HOUR_MS, findings));
-    heating.disinfect_every_s = every_ms.map(|ms| ms / 1000);
+    let interval = fields.take("disinfect");
+    let interval_ms =
+        interval.and_then(|n| duration(n, &fields.at("disinfect"), HOUR_MS..=744 * HOUR_MS, findings));
+    heating.disinfect_every_s = interval_ms.map(|ms| ms / 1000);
 }
 
-/// A temperature on its side of the target: `surplus` is not below it, any other not above.
+/// Reads a temperature that must be on one side of the target: `surplus` is not below it, and any other is not above.
 fn beside_target(
     fields: &mut Fields<'_>,
     key: &str,
@@ -125,12 +131,14 @@ fn beside_target(
     let node = fields.take(key)?;
     let at = fields.at(key);
     let given_c = temperature(node, &at, range, findings)?;
+
     if given_c > HELD_MAX_C {
         findings
-            .error(node.place, format!("`{at}` is {given_c} °C, but {STOP}"))
+            .error(node.place, format!("`{at}` is {given_c} °C, but {STOP_MESSAGE}"))
             .help(format!("write {HELD_MAX_C} or less"));
         return None;
     }
+
     let (target_c, place) = target?;
     let (is_wrong, side, way) = match key {
         "surplus" => (given_c < target_c, "below", "more"),
@@ -145,7 +153,7 @@ fn beside_target(
     Some(given_c)
 }
 
-/// `comfort.schedule`: targets for spans of the day, for days of the week, or for both.
+/// Reads `comfort.schedule`: targets for spans of the day, for days of the week, or for both.
 fn schedule(
     mut fields: Fields<'_>,
     findings: &mut Findings,
@@ -158,11 +166,10 @@ fn schedule(
         if when.is_none() {
             findings.error(key.place, format!("`{path}`: `{}` is not a time span", key.text)).help(SPAN_HELP);
         }
-        let (Some((days, (from_minute, until_minute))), Some(target_c)) =
-            (when, target(node, &fields.at(&key.text), findings))
-        else {
-            continue;
-        };
+        let target_c = target(node, &fields.at(&key.text), findings);
+        let Some((days, (from_minute, until_minute))) = when else { continue };
+        let Some(target_c) = target_c else { continue };
+
         let span = ComfortSpan { from_minute, until_minute, target_c, days };
         if let Some((other, place)) = spans.iter().find(|(other, _)| span.clashes_with(other)) {
             findings
@@ -175,6 +182,7 @@ fn schedule(
     spans.into_iter().map(|(span, _)| span).collect()
 }
 
+/// Parses a key of a schedule into its days, if it names any, and its start and end minutes. A whole day is `(0, 0)`.
 fn days_and_hours(text: &str) -> Option<(Option<Weekdays>, (u16, u16))> {
     let (days, hours) = text.split_at(text.find(|c: char| c.is_ascii_digit()).unwrap_or(text.len()));
     let hours = if hours.is_empty() { (0, 0) } else { span_minutes(hours)? };

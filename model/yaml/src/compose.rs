@@ -4,7 +4,7 @@ use super::diagnostics::Findings;
 use super::fields::{Fields, join, text, unknown};
 use super::yaml_tree::{Key, Node, Value};
 
-/// The way out of most refusals.
+/// The advice that most refusals end with.
 pub(super) const AS_APP: &str = "name the Compose file under `apps:`, which takes this";
 
 /// Keys that an app can't have either.
@@ -179,10 +179,10 @@ const TOP_REFUSED: &[(&str, &str)] = &[
 /// Reports the keys of a service that are left after all known ones were read.
 pub(super) fn report_unread_service_keys(mut fields: Fields<'_>, findings: &mut Findings) {
     for (key, node) in fields.take_all() {
-        if harmless(key, node, findings) {
+        if accept_if_harmless(key, node, findings) {
             continue;
         }
-        sort_out(key, &fields.path, IGNORED, REFUSED, READ_KEYS, findings);
+        report_unread_key(key, &fields.path, IGNORED, REFUSED, READ_KEYS, findings);
     }
 }
 
@@ -190,14 +190,15 @@ pub(super) fn report_unread_service_keys(mut fields: Fields<'_>, findings: &mut 
 pub(super) fn report_unread_top_keys(mut fields: Fields<'_>, findings: &mut Findings) {
     for (key, node) in fields.take_all() {
         if !matches!(node.value, Value::Null) || !TOP_REFUSED.iter().any(|(k, _)| *k == key.text) {
-            sort_out(key, "", TOP_IGNORED, TOP_REFUSED, READ_TOP_KEYS, findings);
+            report_unread_key(key, "", TOP_IGNORED, TOP_REFUSED, READ_TOP_KEYS, findings);
         }
     }
 }
 
-/// Warns instead of refusing a key if its value only asks for the default.
-fn harmless(key: &Key, node: &Node, findings: &mut Findings) -> bool {
-    let single = match &node.value {
+/// Returns whether a key that is otherwise refused is accepted, because its value is empty or only asks for the
+/// default. The latter gets a warning.
+fn accept_if_harmless(key: &Key, node: &Node, findings: &mut Findings) -> bool {
+    let only_value = match &node.value {
         Value::Text(text) => Some(text.as_str()),
         Value::Null => return REFUSED.iter().any(|(k, _)| *k == key.text),
         Value::List(items) if items.is_empty() => return REFUSED.iter().any(|(k, _)| *k == key.text),
@@ -207,7 +208,8 @@ fn harmless(key: &Key, node: &Node, findings: &mut Findings) -> bool {
         },
         _ => None,
     };
-    let why = match (key.text.as_str(), single) {
+
+    let reason = match (key.text.as_str(), only_value) {
         ("privileged" | "oom_kill_disable" | "use_api_socket", Some("false")) => "that is the default",
         ("network_mode", Some("bridge" | "default")) => "each service has its own network",
         ("networks", Some("default")) => "each service has its own network",
@@ -215,39 +217,40 @@ fn harmless(key: &Key, node: &Node, findings: &mut Findings) -> bool {
         ("security_opt", Some("no-new-privileges:true" | "no-new-privileges")) => "that is always on",
         _ => return false,
     };
-    findings.notice(key.place, format!("`{}` is ignored: {why}", key.text));
+    findings.notice(key.place, format!("`{}` is ignored: {reason}", key.text));
     true
 }
 
-fn sort_out(
+/// Reports a key as ignored, refused or unknown.
+fn report_unread_key(
     key: &Key,
     path: &str,
     ignored: &[(&str, &str)],
     refused: &[(&str, &str)],
-    taken: &[&str],
+    known: &[&str],
     findings: &mut Findings,
 ) {
     let name = key.text.as_str();
     if name.starts_with("x-") {
         findings.notice(key.place, format!("`{name}` is ignored: extensions have no effect"));
-    } else if let Some((_, why)) = ignored.iter().find(|(k, _)| *k == name) {
-        findings.notice(key.place, format!("`{name}` is ignored: {why}"));
+    } else if let Some((_, reason)) = ignored.iter().find(|(k, _)| *k == name) {
+        findings.notice(key.place, format!("`{name}` is ignored: {reason}"));
     } else if let Some((_, instead)) = refused.iter().find(|(k, _)| *k == name) {
         let help =
             if NOT_IN_APPS.contains(&name) { instead.to_string() } else { format!("{instead}; or {AS_APP}") };
         findings.error(key.place, format!("`{}` is refused", join(path, name))).help(help);
     } else {
-        unknown(key, path, taken, findings);
+        unknown(key, path, known, findings);
     }
 }
 
-/// `restart:`: whether a service that ended is started again.
+/// Reads `restart:`, and returns whether a service that ended is started again.
 pub(super) fn restart(node: &Node, key: &Key, path: &str, findings: &mut Findings) -> Option<bool> {
     let given = text(node, path, findings)?;
-    let counted = given.strip_prefix("on-failure:").is_some_and(|n| n.parse::<u32>().is_ok());
+    let has_attempt_limit = given.strip_prefix("on-failure:").is_some_and(|n| n.parse::<u32>().is_ok());
     match given {
         "no" | "false" => Some(false),
-        _ if counted || matches!(given, "always" | "unless-stopped" | "on-failure") => {
+        _ if has_attempt_limit || matches!(given, "always" | "unless-stopped" | "on-failure") => {
             findings.notice(
                 key.place,
                 format!("`restart: {given}`: Thermidor restarts the service with its own pauses"),

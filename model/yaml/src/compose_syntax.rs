@@ -8,10 +8,10 @@ use crate::yaml_tree::{Key, Node, Value};
 use std::ops::RangeInclusive;
 use thermidor_model::spec::app_paths::{clean, is_rooted};
 
-/// `[[HOST:]PUBLISHED:]TARGET[/PROTOCOL]`
+/// A port in the short form, `[[HOST:]PUBLISHED:]TARGET[/PROTOCOL]`.
 pub(super) struct WrittenPort<'t> {
     pub host: Option<&'t str>,
-    /// `None`: Docker would choose one.
+    /// `None` if Docker would choose the number.
     pub published: Option<RangeInclusive<u16>>,
     pub targets: RangeInclusive<u16>,
     pub udp: bool,
@@ -33,15 +33,16 @@ impl<'t> WrittenPort<'t> {
     pub fn parse(line: &'t str) -> Result<Self, PortError> {
         let (numbers, protocol) = line.split_once('/').unwrap_or((line, "tcp"));
         let udp = is_udp(protocol).ok_or(PortError::Protocol)?;
-        let mut pieces = numbers.rsplitn(3, ':').map(str::trim);
+        let mut segments = numbers.rsplitn(3, ':').map(str::trim);
         let range = |given: &str| port_range(given).ok_or_else(|| PortError::Number(given.to_string()));
-        let targets = range(pieces.next().unwrap_or_default())?;
-        let published = pieces.next().filter(|given| !matches!(*given, "" | "0")).map(range).transpose()?;
-        Ok(Self { host: pieces.next(), published, targets, udp })
+        let targets = range(segments.next().unwrap_or_default())?;
+        let published = segments.next().filter(|given| !matches!(*given, "" | "0")).map(range).transpose()?;
+        Ok(Self { host: segments.next(), published, targets, udp })
     }
 }
 
-/// An item of `ports:` in its short form. Of a long one `take_own` first takes the keys that the caller treats itself.
+/// Returns an item of `ports:` in its short form. If the item has the long form, `take_own` first takes the keys that
+/// the caller handles itself.
 pub(super) fn port_line(
     item: &Node,
     path: &str,
@@ -52,12 +53,15 @@ pub(super) fn port_line(
     if let Value::Text(line) = &item.value {
         return Some(line.clone());
     }
+
     let mut fields = Fields::of(item, item.place, path, findings)?;
     take_own(&mut fields, findings);
     let target = needed_word(&mut fields, "target", findings);
-    let [ip, published, protocol] =
-        ["host_ip", "published", "protocol"].map(|key| word(&mut fields, key, findings).unwrap_or_default());
+    let ip = word(&mut fields, "host_ip", findings).unwrap_or_default();
+    let published = word(&mut fields, "published", findings).unwrap_or_default();
+    let protocol = word(&mut fields, "protocol", findings).unwrap_or_default();
     close(fields, known, findings);
+
     let (target, _) = target?;
     let target = target.strip_suffix(&format!("/{protocol}")).unwrap_or(&target);
     let line = format!("{ip}:{published}:{target}/{protocol}");
@@ -67,7 +71,7 @@ pub(super) fn port_line(
 
 /// An item of `volumes:`.
 pub(super) struct WrittenMount<'n> {
-    /// Its `type:`, or else `bind` or `volume` as the source suggests.
+    /// The mount's `type:`, or else `bind` or `volume` as the source suggests.
     pub kind: String,
     /// Empty for a volume without a name.
     pub source: String,
@@ -79,7 +83,8 @@ pub(super) struct WrittenMount<'n> {
 }
 
 impl<'n> WrittenMount<'n> {
-    /// `is_volume` tells the volume in `c:/data` from a drive of Windows. `help` is for a line that is no mount.
+    /// Reads a mount in either form. `is_volume` tells the volume in `c:/data` from a Windows drive. `help` is shown
+    /// for a line that is not a mount.
     pub fn read(
         item: &'n Node,
         path: &str,
@@ -94,12 +99,15 @@ impl<'n> WrittenMount<'n> {
             let (target, _) = needed_word(&mut fields, "target", findings)?;
             return Some(Self { kind, source, target, options: Vec::new(), fields });
         };
-        let mut pieces: Vec<&str> = given.split(':').collect();
-        if has_drive(given) && !is_volume(pieces[0]) {
-            let rest = pieces.remove(1);
-            pieces[0] = &given[..2 + rest.len()];
+
+        let mut segments: Vec<&str> = given.split(':').collect();
+        // The colon of a Windows drive belongs to the source.
+        if has_drive(given) && !is_volume(segments[0]) {
+            let rest = segments.remove(1);
+            segments[0] = &given[..2 + rest.len()];
         }
-        let (source, target, mode) = match pieces[..] {
+
+        let (source, target, mode) = match segments[..] {
             [target] if !target.is_empty() => ("", target, None),
             // `/data:ro` is a volume without a name.
             [target, mode @ ("ro" | "rw")] | [target, mode @ ("ro" | "rw"), ""]
@@ -114,6 +122,7 @@ impl<'n> WrittenMount<'n> {
                 return None;
             }
         };
+
         let options = mode.into_iter().flat_map(|mode| mode.split(',')).map(str::trim).collect();
         let fields = Fields::empty(item.place, path);
         Some(Self { kind: kind_of(source), source: source.into(), target: target.into(), options, fields })
@@ -142,13 +151,14 @@ pub(super) fn subpath(volume: &mut Fields<'_>, may_go_up: bool, findings: &mut F
     Some(below).filter(|below| below != ".")
 }
 
-/// The entries of a mapping, or of a list of `NAME=value` and `NAME`. Only a list can repeat a name.
+/// Returns the entries of a mapping, or of a list of `NAME=value` and `NAME`. Only a list can repeat a name.
 pub(super) fn named_values(node: &Node, path: &str, findings: &mut Findings) -> Vec<(Key, Node)> {
     if matches!(node.value, Value::Map(_))
         && let Some(mut fields) = Fields::of(node, node.place, path, findings)
     {
         return fields.take_all().into_iter().map(|(key, node)| (key.clone(), node.clone())).collect();
     }
+
     let mut entries = Vec::new();
     for item in items(node, path, findings) {
         let place = item.place;
@@ -158,6 +168,7 @@ pub(super) fn named_values(node: &Node, path: &str, findings: &mut Findings) -> 
                 .help("write `- NAME=value`, between quotes if it contains `: `");
             continue;
         }
+
         let Some(line) = text(item, path, findings) else { continue };
         let (name, value) = match line.split_once('=') {
             Some((name, value)) => (name, Value::Text(value.to_string())),
@@ -177,11 +188,12 @@ pub(super) struct WrittenEnvFile {
 }
 
 impl WrittenEnvFile {
-    /// A message about an unknown key lists the `known` ones.
+    /// Reads an item in either form. `known` lists the keys that the message about an unknown key offers.
     pub fn read(item: &Node, path: &str, known: &str, findings: &mut Findings) -> Option<Self> {
         if let Value::Text(file) = &item.value {
             return Some(Self { file: file.clone(), place: item.place, is_required: true, is_raw: false });
         }
+
         let mut fields = Fields::of(item, item.place, path, findings)?;
         let written = needed_word(&mut fields, "path", findings);
         let is_required = yes_or_no(&mut fields, "required", findings).unwrap_or(true);

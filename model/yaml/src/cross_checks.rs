@@ -10,15 +10,15 @@ use thermidor_model::{ServiceName, VolumeName};
 
 pub(super) fn check(drafts: &Drafts<'_>, count: RadiatorCount, findings: &mut Findings) {
     if count.may_be_more {
-        note_unlisted_radiators(drafts, findings);
+        warn_of_unlisted_radiators(drafts, findings);
     } else {
-        radiators(drafts, findings);
+        check_radiators(drafts, findings);
     }
-    volumes(drafts, findings);
+    check_volumes(drafts, findings);
 }
 
-/// Only the home knows whether these names are its members'.
-fn note_unlisted_radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
+/// Only warns of radiators that `radiators:` does not list, since only the home knows whether they are its members.
+fn warn_of_unlisted_radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
     let named = drafts.services.values().flat_map(|draft| &draft.radiators);
     for (name, place) in named.filter(|(name, _)| !drafts.radiators.contains_key(name)) {
         findings
@@ -26,7 +26,7 @@ fn note_unlisted_radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
     }
 }
 
-fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
+fn check_radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
     let declared = || drafts.radiators.keys().map(|r| r.as_str());
     if drafts.radiators.is_empty()
         && let Some(first) = drafts.services.values().map(|d| d.place).min()
@@ -36,21 +36,23 @@ fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
             .help("list one: `radiators: { salon: {} }`");
         return;
     }
+
     for (service, draft) in &drafts.services {
         let section = if draft.spec.app.is_some() { "apps" } else { "services" };
-        let mut known = true;
+        let mut all_known = true;
         for (name, place) in &draft.radiators {
             if !drafts.radiators.contains_key(name) {
-                known = false;
+                all_known = false;
                 let problem = findings
                     .error(*place, format!("`{section}.{service}.place`: there is no radiator `{name}`"));
-                problem.help(meant(name.as_str(), declared(), "radiators"));
+                problem.help(suggestion(name.as_str(), declared(), "radiators"));
             }
         }
+
         let place = &draft.spec.place;
         let allowed = |r: &&thermidor_model::RadiatorName| place.allows(r);
         let clash = !place.only.is_disjoint(&place.never);
-        if known && !clash && drafts.radiators.keys().filter(allowed).count() == 0 {
+        if all_known && !clash && drafts.radiators.keys().filter(allowed).count() == 0 {
             let at = draft.radiators.first().map_or(draft.place, |(_, place)| *place);
             findings
                 .error(at, format!("`{section}.{service}.place` leaves no radiator to run it"))
@@ -59,7 +61,8 @@ fn radiators(drafts: &Drafts<'_>, findings: &mut Findings) {
     }
 }
 
-fn meant<'a>(given: &str, known: impl Iterator<Item = &'a str> + Clone, what: &str) -> String {
+/// Returns the help for an unknown name: the nearest known name, or else a list of known names.
+fn suggestion<'a>(given: &str, known: impl Iterator<Item = &'a str> + Clone, what: &str) -> String {
     match nearest(given, known.clone()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => {
@@ -73,7 +76,7 @@ fn meant<'a>(given: &str, known: impl Iterator<Item = &'a str> + Clone, what: &s
     }
 }
 
-fn volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
+fn check_volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
     let mut users: BTreeMap<&VolumeName, (&ServiceName, Place)> = BTreeMap::new();
     for (service, draft) in &drafts.services {
         for (mount, place) in &draft.mounts {
@@ -88,6 +91,7 @@ fn volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
                     .error(*place, format!("`services.{service}.volumes`: there is no volume `{volume}`"))
                     .help(help);
             }
+
             let (other, first) = *users.entry(volume).or_insert((service, *place));
             if other != service {
                 findings
@@ -97,6 +101,7 @@ fn volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
             }
         }
     }
+
     for (volume, (key, _)) in &drafts.volumes {
         if !users.contains_key(volume) {
             findings.notice(key.place, format!("no service uses volume `{volume}`: it is not created"));
@@ -104,12 +109,15 @@ fn volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
     }
 }
 
+/// Refuses TCP ports that are published twice.
+#[deprecated = "ports=>check_ports"]
 pub(super) fn ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Findings) {
     let mut all: Vec<(u16, Place, &ServiceName)> = services
         .iter()
         .flat_map(|(service, d)| d.ports.iter().map(move |(port, place)| (port.published, *place, service)))
         .collect();
     all.sort();
+
     // Two ranges that overlap are reported once.
     let mut reported = BTreeSet::new();
     for pair in all.windows(2) {
@@ -118,7 +126,11 @@ pub(super) fn ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Find
         let app = [*other, *one].into_iter().find(|name| is_app(name));
         if port == again && (app.is_none() || reported.insert((*first, *second))) {
             let is_passed = |name: &ServiceName| {
-                services[name].spec.ports.iter().any(|it| it.published == *port && it.target == PASSED_PORT)
+                services[name]
+                    .spec
+                    .ports
+                    .iter()
+                    .any(|own| own.published == *port && own.target == PASSED_PORT)
             };
             let help = match app {
                 _ if is_passed(one) || is_passed(other) => {
@@ -130,6 +142,7 @@ pub(super) fn ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Find
                 ),
                 _ => "all services share the home's address: publish one of them on another port".into(),
             };
+
             let who =
                 if one == other { format!("twice by {one}") } else { format!("by {one} and by {other}") };
             findings

@@ -12,7 +12,7 @@ pub(super) fn read(
     example: &str,
     unit: &str,
     findings: &mut Findings,
-    value: impl Fn(&Node, &str, &mut Findings) -> Option<f64>,
+    read_value: impl Fn(&Node, &str, &mut Findings) -> Option<f64>,
 ) -> Vec<(Window, f64)> {
     let mut spans: Vec<(Window, f64, Place)> = Vec::new();
     for (key, node) in fields.take_all() {
@@ -23,15 +23,16 @@ pub(super) fn read(
                 .error(key.place, format!("`{path}`: `{}` is not a time span", key.text))
                 .help(format!("write it as in `\"22:00-06:00\": {example}`; it may pass midnight"));
         }
-        let (Some((from, to)), Some(value)) = (span, value(node, &fields.at(&key.text), findings)) else {
-            continue;
-        };
+        let value = read_value(node, &fields.at(&key.text), findings);
+        let Some((from, to)) = span else { continue };
+        let Some(value) = value else { continue };
+
         let span = Window { from, to };
         let overlapping = spans.iter().find(|(other, ..)| other.holds(from) || span.holds(other.from));
-        if let Some(&(other, its_value, place)) = overlapping {
+        if let Some(&(other, other_value, place)) = overlapping {
             findings
                 .error(key.place, format!("`{path}`: {} overlaps {}", span_text(span), span_text(other)))
-                .also(place, format!("{} is {its_value} {unit} here", span_text(other)))
+                .also(place, format!("{} is {other_value} {unit} here", span_text(other)))
                 .help("let one end where the other begins");
         }
         spans.push((span, value, key.place));

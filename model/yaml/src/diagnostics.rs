@@ -9,14 +9,15 @@ use thermidor_model::printable::printable;
 /// A position in the text of a `home.yaml`, or of a file that it leads to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// 0: home.yaml. The other files are counted as they are read.
+    /// The index of the file. home.yaml is 0, and the other files are counted as they are read.
     pub file: usize,
-    /// Line, from 1.
+    /// The line, counted from 1.
     pub line: usize,
-    /// Column in characters, from 1.
+    /// The column in characters, counted from 1.
     pub column: usize,
+    /// The number of bytes that precede the position in its file.
     pub offset: usize,
-    /// Length in bytes, within one line.
+    /// The length in bytes, within one line.
     pub len: usize,
 }
 
@@ -24,7 +25,7 @@ impl Place {
     /// The first character of the file.
     pub const START: Place = Place { file: 0, line: 1, column: 1, offset: 0, len: 0 };
 
-    /// Line and column are counted from 1.
+    /// Creates a position in `text`. Line and column are counted from 1, and give the offset if that is `None`.
     pub(super) fn in_file(
         file: usize,
         text: &str,
@@ -45,21 +46,21 @@ impl Place {
     }
 }
 
-/// Bytes before a column of a line, both counted from 1.
+/// The byte offset of a column of a line, both counted from 1.
 fn offset_of(line: usize, column: usize, text: &str) -> usize {
     let before: usize = text.split_inclusive('\n').take(line - 1).map(str::len).sum();
     let rest = &text[before..];
     before + rest.char_indices().nth(column - 1).map_or(rest.len(), |(at, _)| at)
 }
 
-/// An error.
+/// An error at a position in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     pub place: Place,
     pub message: String,
-    /// How to fix it.
+    /// How to fix the error.
     pub help: Option<String>,
-    /// Other positions that conflict with it, and what is there.
+    /// Other positions that conflict with this one, each with a description of what is there.
     pub also: Vec<(Place, String)>,
 }
 
@@ -73,6 +74,18 @@ impl Problem {
         self.also.push((place, text.into()));
         self
     }
+
+    /// Moves the positions that are in other files into the message, since only one file is shown with an error.
+    fn inline_other_files(&mut self, sources: &[SourceText]) {
+        for (place, what) in std::mem::take(&mut self.also) {
+            if place.file == self.place.file {
+                self.also.push((place, what));
+            } else {
+                let name = &sources[place.file].name;
+                self.message = format!("{}; {what}: {name}:{}:{}", self.message, place.line, place.column);
+            }
+        }
+    }
 }
 
 /// A warning: something is ignored, or has another effect than written.
@@ -83,7 +96,7 @@ pub struct Notice {
     pub file: String,
     pub place: Place,
     pub message: String,
-    /// A line for the app's entry in home.yaml that makes it behave as under Compose.
+    /// A line for the app's entry in home.yaml that makes the app behave as under Compose.
     pub remedy: Option<String>,
 }
 
@@ -93,7 +106,7 @@ pub struct Notice {
 pub struct SpecErrors {
     pub file_name: String,
     pub problems: Vec<Problem>,
-    /// By [`Place::file`], with plain-text passwords replaced by stars.
+    /// The files by [`Place::file`], with plain-text passwords replaced by stars.
     sources: Vec<SourceText>,
 }
 
@@ -107,14 +120,14 @@ impl std::error::Error for SpecErrors {}
 
 impl fmt::Display for SpecErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lines = Vec::from_iter(self.problems.iter().map(|problem| self.in_one_line(problem)));
+        let lines: Vec<_> = self.problems.iter().map(|problem| self.in_one_line(problem)).collect();
         f.write_str(&lines.join("\n"))
     }
 }
 
 impl SpecErrors {
-    /// One error that was found after the file was read, at the value of a path such as `["services", "mail",
-    /// "settings"]`, or at the nearest parent that exists.
+    /// Creates a single error for a problem that was found after the file was read. It points at the value of a path
+    /// such as `["services", "mail", "settings"]`, or at the nearest parent that exists.
     pub fn at_path(
         file_name: &str,
         text: &str,
@@ -142,11 +155,12 @@ impl SpecErrors {
             .with_wrap_lines(false)
             .with_context_lines(1)
             .with_links(false);
+
         let mut out = String::new();
         for problem in &self.problems {
             let file = &self.sources[problem.place.file];
             let source = NamedSource::new(printable(&file.name), printable(&file.text));
-            let shown = Shown { problem, source: &source };
+            let shown = RenderedProblem { problem, source: &source };
             let is_wide = file.text.lines().any(|line| line.len() > SHOWN_LINE_MAX_BYTES);
             if is_wide || handler.render_report(&mut out, &shown).is_err() {
                 out.push_str(&printable(&self.in_one_line(problem)));
@@ -160,16 +174,17 @@ impl SpecErrors {
 /// A file with a longer line is not quoted: miette panics beyond column 65,535, and a tab takes four columns.
 const SHOWN_LINE_MAX_BYTES: usize = 16_000;
 
+/// A problem with its file, in the form that miette renders.
 #[derive(Debug, derive_more::Display)]
 #[display("{}", printable(&problem.message))]
-struct Shown<'a> {
+struct RenderedProblem<'a> {
     problem: &'a Problem,
     source: &'a NamedSource<String>,
 }
 
-impl std::error::Error for Shown<'_> {}
+impl std::error::Error for RenderedProblem<'_> {}
 
-impl Diagnostic for Shown<'_> {
+impl Diagnostic for RenderedProblem<'_> {
     fn source_code(&self) -> Option<&dyn SourceCode> {
         Some(self.source)
     }
@@ -203,7 +218,7 @@ pub(super) struct Findings {
     pub variables: thermidor_model::spec::used_variables::VariableLog,
 }
 
-/// Like notices, which become one.
+/// Similar notices that are collected to become one.
 #[derive(Debug, Clone)]
 struct NoticeSum {
     place: Place,
@@ -211,10 +226,10 @@ struct NoticeSum {
     items: Vec<String>,
 }
 
-/// Most items that a summed notice lists.
+/// How many items a summed notice lists at most.
 const ITEMS_MAX: usize = 12;
 
-/// Most errors that are shown: a file with more is probably not a `home.yaml`.
+/// How many errors are shown at most. A file with more is probably not a `home.yaml`.
 const PROBLEMS_MAX: usize = 100;
 
 impl Findings {
@@ -234,7 +249,7 @@ impl Findings {
         self.notices.push(Notice { file: String::new(), place, message, remedy });
     }
 
-    /// Adds an item to the notice with this sentence, in which `%` stands for the list of all.
+    /// Adds an item to the notice with this sentence, in which `%` stands for the list of all its items.
     pub fn sum_up(&mut self, place: Place, sentence: &'static str, item: impl Into<String>) {
         let item = item.into();
         match self.sums.iter_mut().find(|sum| sum.sentence == sentence) {
@@ -244,7 +259,7 @@ impl Findings {
         }
     }
 
-    /// Makes notices of what was summed up, each at its first item.
+    /// Turns what was summed up into notices about `subject`, each at the position of its first item.
     pub fn end_sums(&mut self, subject: &str) {
         for sum in std::mem::take(&mut self.sums) {
             let mut list = sum.items[..sum.items.len().min(ITEMS_MAX)].join(", ");
@@ -255,7 +270,7 @@ impl Findings {
         }
     }
 
-    /// Returns the [`Place::file`] of positions in it.
+    /// Registers a file other than home.yaml, and returns the [`Place::file`] of positions in it.
     pub fn add_file(&mut self, path: &str, text: &str) -> usize {
         self.files.push(SourceText { name: path.to_string(), text: text.to_string() });
         self.files.len()
@@ -279,8 +294,10 @@ impl Findings {
     pub fn into_notices(mut self, file_name: &str) -> Vec<Notice> {
         let sources = self.sources(file_name, "");
         self.notices.sort_by_key(|n| (n.place.file, n.place.line, n.place.column));
+
         let mut seen = BTreeSet::new();
-        self.notices.retain(|n| is_first(n.place, &n.message, &sources, &mut seen));
+        self.notices.retain(|n| is_first_report(n.place, &n.message, &sources, &mut seen));
+
         let named = |n: Notice| Notice { file: sources[n.place.file].name.clone(), ..n };
         self.notices.into_iter().map(named).collect()
     }
@@ -288,22 +305,17 @@ impl Findings {
     /// All errors, in the order of their positions.
     pub fn into_errors(mut self, file_name: &str, text: &str) -> SpecErrors {
         let mut sources = self.sources(file_name, text);
+
         self.problems.sort_by_key(|p| (p.place.file, p.place.line, p.place.column));
         let mut seen = BTreeSet::new();
-        self.problems.retain(|p| is_first(p.place, &p.message, &sources, &mut seen));
+        self.problems.retain(|p| is_first_report(p.place, &p.message, &sources, &mut seen));
         self.problems.truncate(PROBLEMS_MAX);
+
         for problem in &mut self.problems {
-            // Only one file is shown with an error.
-            for (place, what) in std::mem::take(&mut problem.also) {
-                if place.file == problem.place.file {
-                    problem.also.push((place, what));
-                } else {
-                    let name = &sources[place.file].name;
-                    problem.message =
-                        format!("{}; {what}: {name}:{}:{}", problem.message, place.line, place.column);
-                }
-            }
+            problem.inline_other_files(&sources);
         }
+
+        // Passwords are replaced by stars of the same length, so that all offsets stay valid.
         for (file, source) in sources.iter_mut().enumerate() {
             let mut bytes = std::mem::take(&mut source.text).into_bytes();
             for place in self.concealed.iter().filter(|place| place.file == file) {
@@ -316,7 +328,7 @@ impl Findings {
     }
 }
 
-/// A line of an app's file is read again for each part that uses it, but reported once.
-fn is_first(place: Place, message: &str, sources: &[SourceText], seen: &mut BTreeSet<String>) -> bool {
+/// Whether a message is new. A line of an app's file is read again for each part that uses it, but reported once.
+fn is_first_report(place: Place, message: &str, sources: &[SourceText], seen: &mut BTreeSet<String>) -> bool {
     place.file == 0 || seen.insert(format!("{}:{}:{message}", sources[place.file].name, place.offset))
 }

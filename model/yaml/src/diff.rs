@@ -23,58 +23,37 @@ use mounts::{handed_on, hidden_files, mounts};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS};
+use thermidor_model::gateway::GatewaySpec;
 use thermidor_model::spec::units::{duration_text, size_text, span_text};
 use thermidor_model::{RadiatorName, ServiceName, State};
 
 /// Compares the present declaration with a new one, and with the home's state.
 pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Difference {
     let mut out = Difference::default();
-    if let Some(home) = &state.home
-        && *home != new.home
-    {
-        match state.name_refusal(new) {
-            Some(why) => out.refuse([why]),
-            None => out.field(
-                "home".into(),
-                home.to_string(),
-                new.home.to_string(),
-                "a vault restarts; friends will know this name",
-            ),
-        }
-    }
-    let address = |spec: Option<&HomeSpec>| {
-        spec.and_then(|s| s.address).map_or_else(String::new, |a| format!("{}/{}", a.ip, a.prefix))
-    };
-    let consequence =
-        foreign_network(new, state).unwrap_or_else(|| "clients must use the new address".into());
-    out.field("address".into(), address(old), address(Some(new)), &consequence);
-    out.refusals.extend(taken_address(new, state));
-    let router = |spec: &HomeSpec| if spec.router_forwards { "forward".to_owned() } else { String::new() };
-    let consequence = if new.router_forwards {
-        "the internet can reach mail, the vault and public sites"
-    } else {
-        "the forwards that the home has made are removed"
-    };
-    out.field("router".into(), old.map(router).unwrap_or_default(), router(new), consequence);
+    compare_name(new, state, &mut out);
+    compare_address(old, new, state, &mut out);
+    compare_router(old, new, &mut out);
     heating::of_time_zone(old, new, &mut out);
     heating::of_home(old, new, state, &mut out);
-    radiators(old, new, state, &mut out);
-    placement(old, new, &mut out);
-    services(old, new, state, &mut out);
+    compare_radiators(old, new, state, &mut out);
+    compare_placement(old, new, &mut out);
+    compare_services(old, new, state, &mut out);
     apps::of_home(old, new, state, &mut out);
     sharing::of_home(old, new, state, &mut out);
     compare_sites(old, new, &mut out);
     volumes::of_home(old, new, state, &mut out);
-    notify(old, new, &mut out);
+    compare_notify(old, new, &mut out);
     compare_gateway(old, new, state, &mut out);
     compare_registries(old, new, &mut out);
     compare_page(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
+
     backups::of_home(old, new, &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
     out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     compare_backup_places(old, new, &mut out);
     compare_tie_breaker(old, new, state, &mut out);
-    overrides(new, state, &mut out);
+    list_cleared_overrides(new, state, &mut out);
+
     out.refusals.extend(new.places_refusal(state).map(|refusal| refusal.to_string()));
     out.refusals.extend(mail_refusals::of_home(new, state));
     out.refusals.extend(state.reused_mail_accounts(new).iter().map(ToString::to_string));
@@ -85,49 +64,88 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     out
 }
 
-/// Compares `stores:`, which only the texts have. It is never a removal, for which a script would need `--yes`.
+fn compare_name(new: &HomeSpec, state: &State, out: &mut Difference) {
+    if let Some(home) = &state.home
+        && *home != new.home
+    {
+        match state.name_refusal(new) {
+            Some(refusal) => out.refuse([refusal]),
+            None => out.field(
+                "home".into(),
+                home.to_string(),
+                new.home.to_string(),
+                "a vault restarts; friends will know this name",
+            ),
+        }
+    }
+}
+
+fn compare_address(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+    let address = |spec: Option<&HomeSpec>| {
+        spec.and_then(|s| s.address).map_or_else(String::new, |a| format!("{}/{}", a.ip, a.prefix))
+    };
+    let consequence =
+        foreign_network(new, state).unwrap_or_else(|| "clients must use the new address".into());
+    out.field("address".into(), address(old), address(Some(new)), &consequence);
+    out.refusals.extend(taken_address(new, state));
+}
+
+fn compare_router(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+    let router = |spec: &HomeSpec| if spec.router_forwards { "forward".to_owned() } else { String::new() };
+    let consequence = if new.router_forwards {
+        "the internet can reach mail, the vault and public sites"
+    } else {
+        "the forwards that the home has made are removed"
+    };
+    out.field("router".into(), old.map(router).unwrap_or_default(), router(new), consequence);
+}
+
+/// Compares `stores:`, which only the texts have. A change is never a removal, for which a script would need `--yes`.
 pub fn compare_stores(old_text: &str, new_text: &str, out: &mut Difference) {
-    let [from, to] = [old_text, new_text].map(|text| match crate::stores::stores_in(text) {
+    let stores = |text: &str| match crate::stores::stores_in(text) {
         None => "the default store".to_owned(),
         Some(all) if all.is_empty() => "none".to_owned(),
         Some(all) => all.join(", "),
-    });
-    out.field("stores".into(), from, to, "");
+    };
+    out.field("stores".into(), stores(old_text), stores(new_text), "");
 }
 
-/// Why the floating address can't be used: it is a member's own, which would lose it with every move.
+/// Returns a refusal if the floating address is a member's own address, which that member would lose with every move.
 fn taken_address(new: &HomeSpec, state: &State) -> Option<String> {
     let ip = new.address?.ip;
     let owner = state.members.values().find(|member| member.address.ip() == ip)?;
     Some(format!("`address`: {ip} is {}'s own address: choose one that no machine has", owner.name))
 }
 
-/// The warning about a floating address in a network in which no member is known. It is no refusal, because a radiator
-/// may have a second network.
+/// Returns a warning if the floating address is in a network in which no member is known. That is not refused, because
+/// a radiator may have a second network.
 fn foreign_network(new: &HomeSpec, state: &State) -> Option<String> {
     let address = new.address?;
     let network = |ip: IpAddr| match ip {
         IpAddr::V4(ip) => u128::from(ip.to_bits()) >> (32 - address.prefix.clamp(1, 32)),
         IpAddr::V6(ip) => ip.to_bits() >> (128 - address.prefix.clamp(1, 128)),
     };
+
     let comparable = |ip: IpAddr| ip.is_ipv4() == address.ip.is_ipv4() && !ip.is_loopback();
     let members: Vec<_> = state.members.values().filter(|member| comparable(member.address.ip())).collect();
     let first = members.first()?;
-    members.iter().all(|member| network(member.address.ip()) != network(address.ip)).then(|| {
-        format!(
-            "no radiator is known in that network, and only one that is can answer there; {} has {}",
-            first.name,
-            first.address.ip()
-        )
-    })
+    if members.iter().any(|member| network(member.address.ip()) == network(address.ip)) {
+        return None;
+    }
+
+    Some(format!(
+        "no radiator is known in that network, and only one that is can answer there; {} has {}",
+        first.name,
+        first.address.ip()
+    ))
 }
 
-fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+fn compare_radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = BTreeMap::new();
     let before = old.map_or(&none, |o| &o.radiators);
     for (name, radiator) in &new.radiators {
         match before.get(name) {
-            // Its membership has made it one, and not this file.
+            // An unlisted radiator comes from the home's membership, and not from this file.
             None if new.unlisted.contains(name) && old.is_none() => {}
             Some(_) if is_listed(old, name) && new.unlisted.contains(name) => {}
             None => {
@@ -154,6 +172,7 @@ fn radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Di
             }
         }
     }
+
     let removed = before.iter().filter(|(name, _)| is_listed(old, name) && !is_listed(Some(new), name));
     for (name, radiator) in removed {
         let consequence = if state.node(name).is_some() {
@@ -187,7 +206,7 @@ fn heats_text(heats: &Heats) -> String {
     }
 }
 
-fn placement(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+fn compare_placement(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     let was = old.map(|o| o.placement).unwrap_or_default();
     let now = new.placement;
     let watts = |w: f64| format!("{w} W");
@@ -198,7 +217,7 @@ fn placement(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     out.field("placement.moves_per_day".into(), moves(was.moves_per_day), moves(now.moves_per_day), "");
 }
 
-fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+fn compare_services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = BTreeMap::new();
     let before = old.map_or(&none, |o| &o.services);
     let renamed = state.renamed(new);
@@ -216,11 +235,12 @@ fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Dif
                 out.add(format!("services.{name}"), source_text(service), consequence);
             }
             Some(was) => {
-                service_fields(name, was, service, out);
+                compare_service(name, was, service, out);
                 mounts(name, was, service, new, state, out);
             }
         }
     }
+
     let is_gone = |name: &ServiceName| new.services.get(name).is_none_or(|now| now.app.is_some());
     for (name, service) in before.iter().filter(|(name, was)| was.app.is_none() && is_gone(name)) {
         let consequence = match renamed.get(name) {
@@ -228,7 +248,7 @@ fn services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Dif
                 let backups = backups::of_renamed(name, service, heir, new, state);
                 renamed_text(name, heir, is_mail(&new.services[heir]), state) + &backups
             }
-            None => left_text(name, service, state) + &handed_on(name, service, new, state),
+            None => removed_text(name, service, state) + &handed_on(name, service, new, state),
         };
         out.remove(format!("services.{name}"), source_text(service), consequence);
     }
@@ -245,7 +265,7 @@ fn accounts(state: &State, service: &ServiceName) -> Option<String> {
 }
 
 /// What happens to a service that is removed, and to its data.
-fn left_text(name: &ServiceName, service: &ServiceSpec, state: &State) -> String {
+fn removed_text(name: &ServiceName, service: &ServiceSpec, state: &State) -> String {
     match (service.volumes.is_empty(), accounts(state, name)) {
         (true, None) => "it stops".into(),
         (false, None) => "it stops; its volumes are kept".into(),
@@ -293,58 +313,61 @@ fn source_text(service: &ServiceSpec) -> String {
 
 const RESTARTS: &str = "the service restarts";
 
-fn lan_field(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+fn compare_lan(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let text = |service: &ServiceSpec| service.lan.map_or_else(String::new, |lan| lan.to_string());
     let consequence = if was.reaches_lan() == now.reaches_lan() { "" } else { RESTARTS };
     out.field(format!("services.{name}.lan"), text(was), text(now), consequence);
 }
 
-fn service_fields(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+fn compare_service(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let what = |key: &str| format!("services.{name}.{key}");
     let optional = |text: &Option<String>| text.clone().unwrap_or_default();
     out.field(what("image"), optional(&was.image), optional(&now.image), RESTARTS);
     settings::settings(name, was.recipe.as_ref(), now.recipe.as_ref(), out);
-    let build = |s: &ServiceSpec| words_of(&s.build, value_text::build);
+    let build = |s: &ServiceSpec| optional_text(&s.build, value_text::build);
     out.field(what("build"), build(was), build(now), RESTARTS);
     let variables = format!("services.{name}.environment");
     apps::by_name(&variables, &was.environment, &now.environment, |_| RESTARTS, out);
-    let restarting = |s: &ServiceSpec| {
+
+    let restarting_keys = |s: &ServiceSpec| {
         [
-            ("command", words_of(&s.command, |words| value_text::line(words))),
-            ("entrypoint", words_of(&s.entrypoint, |words| value_text::line(words))),
-            ("healthcheck", words_of(&s.healthcheck, value_text::health)),
+            ("command", optional_text(&s.command, |words| value_text::line(words))),
+            ("entrypoint", optional_text(&s.entrypoint, |words| value_text::line(words))),
+            ("healthcheck", optional_text(&s.healthcheck, value_text::health)),
             ("user", optional(&s.user)),
             ("working_dir", optional(&s.working_dir)),
             ("init", if s.init { "true".to_string() } else { String::new() }),
             ("mem_limit", s.memory_max_bytes.map_or_else(String::new, exact_size_text)),
-            ("cpus", words_of(&s.cpus_max, f64::to_string)),
+            ("cpus", optional_text(&s.cpus_max, f64::to_string)),
         ]
     };
-    for ((key, from), (_, to)) in restarting(was).into_iter().zip(restarting(now)) {
+    for ((key, from), (_, to)) in restarting_keys(was).into_iter().zip(restarting_keys(now)) {
         out.field(what(key), from, to, RESTARTS);
     }
-    lan_field(name, was, now, out);
+
+    compare_lan(name, was, now, out);
     // A gateway's ports are shown with `passes`.
     let is_own = |s: &ServiceSpec, port: &PortSpec| {
         !(matches!(s.recipe, Some(RecipeSpec::Vault(_)))
             && port.target == thermidor_model::gateway::PASSED_PORT)
     };
-    let [from, to] =
-        [was, now].map(|s| Vec::from_iter(s.ports.iter().copied().filter(|port| is_own(s, port))));
-    set(what("ports"), &from, &to, port_text, "", out);
+    let own_ports =
+        |s: &ServiceSpec| -> Vec<_> { s.ports.iter().copied().filter(|port| is_own(s, port)).collect() };
+    compare_sets(what("ports"), &own_ports(was), &own_ports(now), port_text, "", out);
+
     let grace = |s: &ServiceSpec| format!("{}s", s.stop_grace_s);
     out.field(what("stop_grace_period"), grace(was), grace(now), "");
     out.field(what("restart"), was.restart.to_string(), now.restart.to_string(), "");
-    common_fields(&format!("services.{name}"), was, now, out);
+    compare_common_keys(&format!("services.{name}"), was, now, out);
 }
 
-/// The keys that services and apps both have, and whose change restarts nothing.
-fn common_fields(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+/// Compares the keys that services and apps both have, and whose change restarts nothing.
+fn compare_common_keys(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let what = |key: &str| format!("{path}.{key}");
     let audience =
         if now.internet { "its ports answer all IPv6 clients" } else { "over IPv6 only the LAN reaches it" };
     out.field(what("internet"), was.internet.to_string(), now.internet.to_string(), audience);
-    let held = |service: &ServiceSpec| words_of(&service.hold_replies, bool::to_string);
+    let held = |service: &ServiceSpec| optional_text(&service.hold_replies, bool::to_string);
     let risk =
         if now.hold_replies == Some(false) { "a power cut may lose what it has confirmed" } else { "" };
     out.field(what("hold_replies"), held(was), held(now), risk);
@@ -353,26 +376,27 @@ fn common_fields(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &mut Dif
     out.field(what("place"), value_text::place(&was.place), value_text::place(&now.place), "it may move");
 }
 
-/// `every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m`.
+/// Describes a backup, as in `every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m`.
 fn backup_text(backup: &BackupSpec) -> String {
     let mut text = format!("every {}", duration_text(backup.every_ms));
     let beside = if backup.to.is_empty() { " spread over" } else { ", spread over" };
-    for (words, friends) in [(" to", &backup.to), (beside, &backup.spread)] {
+    for (preposition, friends) in [(" to", &backup.to), (beside, &backup.spread)] {
         if !friends.is_empty() {
             let names: Vec<&str> = friends.iter().map(|friend| friend.as_str()).collect();
-            text.push_str(&format!("{words} {}", names.join(" and ")));
+            text.push_str(&format!("{preposition} {}", names.join(" and ")));
         }
     }
+
     for window in &backup.windows {
         text.push_str(&format!(", {}", span_text(*window)));
     }
     if backup.drill_ms > 0 {
         const DAY_MS: u64 = 86_400_000;
-        let every = match (backup.drill_ms / DAY_MS, backup.drill_ms % DAY_MS) {
+        let interval = match (backup.drill_ms / DAY_MS, backup.drill_ms % DAY_MS) {
             (days @ 2.., 0) => format!("{days} days"),
             _ => duration_text(backup.drill_ms),
         };
-        text.push_str(&format!(", a test restore every {every}"));
+        text.push_str(&format!(", a test restore every {interval}"));
     }
     if backup.retry_ms != RETRY_DEFAULT_MS {
         text.push_str(&format!(", again after {}", duration_text(backup.retry_ms)));
@@ -386,8 +410,9 @@ fn backup_text(backup: &BackupSpec) -> String {
     text
 }
 
-fn words_of<T>(value: &Option<T>, words: impl Fn(&T) -> String) -> String {
-    value.as_ref().map_or_else(String::new, words)
+/// Describes a value, or returns an empty string if there is none.
+fn optional_text<T>(value: &Option<T>, describe: impl Fn(&T) -> String) -> String {
+    value.as_ref().map_or_else(String::new, describe)
 }
 
 fn port_text(port: &PortSpec) -> String {
@@ -396,7 +421,7 @@ fn port_text(port: &PortSpec) -> String {
 }
 
 /// Compares two lists without regard to their order.
-fn set<T>(
+fn compare_sets<T>(
     what: String,
     was: &[T],
     now: &[T],
@@ -414,7 +439,7 @@ fn set<T>(
     }
 }
 
-fn notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+fn compare_notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     let text = |spec: Option<&HomeSpec>| {
         spec.and_then(|s| s.notify.as_ref()).map_or_else(String::new, |n| {
             let mail =
@@ -422,6 +447,7 @@ fn notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
             mail.chain(n.urls().map(|(key, _)| key.to_owned())).collect::<Vec<_>>().join("; ")
         })
     };
+
     let from = text(old);
     let to = text(Some(new));
     if from == to && old.and_then(|o| o.notify.as_ref()) != new.notify.as_ref() {
@@ -429,11 +455,14 @@ fn notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     } else {
         out.field("notify".into(), from, to, "");
     }
-    let silenced = |spec: &HomeSpec| spec.silence.iter().map(|it| it.word()).collect::<Vec<_>>().join(", ");
+
+    let silenced =
+        |spec: &HomeSpec| spec.silence.iter().map(|silence| silence.word()).collect::<Vec<_>>().join(", ");
     out.field("silence".into(), old.map(silenced).unwrap_or_default(), silenced(new), "");
 }
 
-fn overrides(new: &HomeSpec, state: &State, out: &mut Difference) {
+/// Lists the targets that were set by command, and that `apply` clears.
+fn list_cleared_overrides(new: &HomeSpec, state: &State, out: &mut Difference) {
     for (radiator, by_cli) in &state.overrides.targets_c {
         let Some(comfort) = new.radiators.get(radiator).and_then(|r| r.comfort.as_ref()) else { continue };
         out.remove(
@@ -446,15 +475,15 @@ fn overrides(new: &HomeSpec, state: &State, out: &mut Difference) {
 
 fn compare_backup_places(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     for name in BTreeSet::from_iter(old.into_iter().chain([new]).flat_map(|spec| spec.backup_places.keys())) {
-        let words = |spec: Option<&HomeSpec>| {
-            spec.and_then(|it| it.backup_places.get(name)).map(backup_place_text).unwrap_or_default()
+        let text = |spec: Option<&HomeSpec>| {
+            spec.and_then(|spec| spec.backup_places.get(name)).map(backup_place_text).unwrap_or_default()
         };
         let consequence = if new.backup_places.contains_key(name) {
             ""
         } else {
             "the backups there stay, but the home no longer uses them, and no later recovery kit opens them"
         };
-        out.field(format!("backup_places.{name}"), words(old), words(Some(new)), consequence);
+        out.field(format!("backup_places.{name}"), text(old), text(Some(new)), consequence);
     }
 }
 
@@ -480,7 +509,8 @@ fn backup_place_text(place: &BackupPlaceSpec) -> String {
 }
 
 fn compare_gateway(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
-    let [was, now] = [old, Some(new)].map(|spec| spec?.gateway.as_ref());
+    let was = old.and_then(|old| old.gateway.as_ref());
+    let now = new.gateway.as_ref();
     let consequence = match now {
         Some(gateway) if !state.friends.contains_key(&gateway.via) => {
             "it is not a friend yet: pair with `thermidor friend accept`"
@@ -488,14 +518,19 @@ fn compare_gateway(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &
         Some(_) => "DNS records and friends need its address",
         None => "the internet no longer reaches the home through it",
     };
-    let [from, to] = [was, now].map(|it| it.map(|it| it.via.to_string()).unwrap_or_default());
-    out.field("gateway".into(), from, to, consequence);
-    let [from, to] =
-        [was, now].map(|it| Vec::from_iter(it.and_then(|it| it.ports.clone()).unwrap_or_default()));
-    set("gateway.ports".into(), &from, &to, u16::to_string, "", out);
-    let [from, to] =
-        [was, now].map(|it| it.and_then(|it| it.sends).map(|it| it.to_string()).unwrap_or_default());
-    out.field("gateway.sends".into(), from, to, "");
+    let via =
+        |gateway: Option<&GatewaySpec>| gateway.map(|gateway| gateway.via.to_string()).unwrap_or_default();
+    out.field("gateway".into(), via(was), via(now), consequence);
+
+    let ports = |gateway: Option<&GatewaySpec>| -> Vec<_> {
+        gateway.and_then(|gateway| gateway.ports.clone()).into_iter().flatten().collect()
+    };
+    compare_sets("gateway.ports".into(), &ports(was), &ports(now), u16::to_string, "", out);
+
+    let sends = |gateway: Option<&GatewaySpec>| {
+        optional_text(&gateway.and_then(|gateway| gateway.sends), ToString::to_string)
+    };
+    out.field("gateway.sends".into(), sends(was), sends(now), "");
 }
 
 fn compare_page(old: Option<&PageSpec>, new: Option<&PageSpec>, out: &mut Difference) {
@@ -507,11 +542,14 @@ fn compare_page(old: Option<&PageSpec>, new: Option<&PageSpec>, out: &mut Differ
     let consequence =
         if new.is_none() { "it is open on port 7472 if `thermidor page` was ever run" } else { "" };
     out.field("page".into(), state(old), state(new), consequence);
-    let [old, new] = [old, new].map(|page| page.cloned().unwrap_or_default());
-    let [was, now] = [&old, &new].map(|page| Vec::from_iter(page.names.clone()));
-    set("page.names".into(), &was, &now, String::clone, "", out);
+
+    let old = old.cloned().unwrap_or_default();
+    let new = new.cloned().unwrap_or_default();
+    let names = |page: &PageSpec| -> Vec<_> { page.names.iter().cloned().collect() };
+    compare_sets("page.names".into(), &names(&old), &names(&new), String::clone, "", out);
     let range = |page: &PageSpec| format!("{} to {} °C", page.family_range_c.0, page.family_range_c.1);
     out.field("page.family_range".into(), range(&old), range(&new), "");
+
     for name in BTreeSet::from_iter(old.titles.keys().chain(new.titles.keys())) {
         let title = |page: &PageSpec| page.titles.get(name).cloned().unwrap_or_default();
         out.field(format!("page.titles.{name}"), title(&old), title(&new), "");
@@ -522,11 +560,11 @@ fn compare_registries(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
     let hosts: BTreeSet<&String> =
         old.into_iter().chain([new]).flat_map(|spec| spec.registries.keys()).collect();
     for host in hosts {
-        let words = |spec: Option<&HomeSpec>| match spec.and_then(|spec| spec.registries.get(host)) {
+        let text = |spec: Option<&HomeSpec>| match spec.and_then(|spec| spec.registries.get(host)) {
             Some(login) => format!("user {}, password secret:{}", login.user, login.password.0),
             None => String::new(),
         };
-        out.field(format!("registries.{host}"), words(old), words(Some(new)), "");
+        out.field(format!("registries.{host}"), text(old), text(Some(new)), "");
     }
 }
 
@@ -541,7 +579,7 @@ fn compare_sites(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     }
 }
 
-/// Each site in words, by its path in the YAML and its name.
+/// Describes each site. The key is the site's path in the YAML and its name.
 fn site_texts(spec: &HomeSpec) -> BTreeMap<(String, String), String> {
     let mut all = BTreeMap::new();
     for (service, site) in spec.sites() {
@@ -559,6 +597,7 @@ fn site_texts(spec: &HomeSpec) -> BTreeMap<(String, String), String> {
             format!("{} at port {}{part}{tls}{stripped}{signed}{open}{closed}", site.address(), site.port);
         all.insert((format!("{section}.{service}.web"), site.address()), text);
     }
+
     for site in spec.mail_sites() {
         all.insert((format!("services.{}.web", site.service), site.name.clone()), site.name);
     }

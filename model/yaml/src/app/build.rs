@@ -1,4 +1,4 @@
-//! What a part runs: `image:`, `build:`, or both.
+//! Reads what a part runs: its `image:`, its `build:`, or both.
 
 use super::entry::AppEntry;
 use super::environment::plain_pairs;
@@ -22,7 +22,7 @@ pub(super) fn read(
     spec: &mut PartSpec,
     findings: &mut Findings,
 ) -> Option<String> {
-    let before = findings.problems.len();
+    let problems_before = findings.problems.len();
     let image = placed_word(service, "image", findings);
     let policy = placed_word(service, "pull_policy", findings);
     let is_built_by_policy = policy.as_ref().map(|(policy, _)| matches!(policy.as_str(), "build" | "never"));
@@ -32,17 +32,18 @@ pub(super) fn read(
         no_effect(*place, "pull_policy", NEWER_IMAGES, findings);
     }
     pass_over(service, "pull_refresh_after", NEWER_IMAGES, findings);
+
     let Some(place) = service.place_of("build") else {
         service.take("build");
         if let (Some(true), Some((_, place))) = (is_built_by_policy, policy) {
             no_effect(place, "pull_policy", "a radiator that lacks an image pulls it", findings);
         }
-        if image.is_none() && findings.problems.len() == before {
+        if image.is_none() && findings.problems.len() == problems_before {
             findings
                 .error(service.place, format!("`{}` has nothing to run", service.path))
                 .help("give it an `image:` or a `build:`; a file that only changes others comes after them");
         }
-        spec.image = pulled(image?, findings);
+        spec.image = checked_image(image?, findings);
         return None;
     };
 
@@ -52,19 +53,22 @@ pub(super) fn read(
     let context = project.path(&written, context_place);
     let dockerfile = word(&mut fields, "dockerfile", findings).unwrap_or_else(|| "Dockerfile".into());
     let dockerfile = resolve(&context, &dockerfile);
+
+    // A part that has both is pulled if home.yaml or the policy says so, or if it can't be built.
     let is_remote =
         written.contains("://") || written.starts_with("git@") || written.starts_with("github.com/");
     let is_inline = fields.place_of("dockerfile_inline").is_some();
     let can_be_built = !is_remote && (is_inline || project.has_file(&dockerfile));
     if image.is_some() && is_pulled {
-        spec.image = pulled(image?, findings);
+        spec.image = checked_image(image?, findings);
         return None;
     }
     if image.is_some() && (!can_be_built || is_built_by_policy == Some(false)) {
         findings.sum_up(place, IMAGE_INSTEAD, name);
-        spec.image = pulled(image?, findings);
+        spec.image = checked_image(image?, findings);
         return None;
     }
+
     if is_remote {
         findings
             .error(context_place, format!("`{}` must be a folder, not `{written}`", fields.path))
@@ -76,6 +80,7 @@ pub(super) fn read(
             .error(place, format!("`{}`: {dockerfile} is outside of the folder {context}", fields.path))
             .help("only that folder travels to the radiators: copy the Dockerfile into it");
     }
+
     spec.build = Some(BuildSpec {
         dockerfile: inside.unwrap_or_default().to_string(),
         context: project.without_tilde(&context),
@@ -83,6 +88,15 @@ pub(super) fn read(
         hash: None,
     });
     spec.build_target = word(&mut fields, "target", findings);
+
+    reject_unsupported_keys(&mut fields, findings);
+
+    close(fields, "context dockerfile args target", findings);
+    Some(image.map_or_else(|| format!("{}-{name}", project.name), |(image, _)| image))
+}
+
+/// Refuses the keys of `build:` that the radiators can't honour, and warns of those that have no effect.
+fn reject_unsupported_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
     fields.refuse(
         &["dockerfile_inline"],
         "save its text as `Dockerfile` in the folder of `context:`",
@@ -94,9 +108,10 @@ pub(super) fn read(
         instead,
         findings,
     );
-    let others = "cache_from cache_to labels no_cache no_cache_filter pull tags provenance sbom platforms network \
-                  extra_hosts isolation shm_size ulimits";
-    for (key, _) in others.split(' ').filter_map(|key| fields.take_entry(key)) {
+
+    let ignored = "cache_from cache_to labels no_cache no_cache_filter pull tags provenance sbom platforms network \
+                   extra_hosts isolation shm_size ulimits";
+    for (key, _) in ignored.split(' ').filter_map(|key| fields.take_entry(key)) {
         no_effect(
             key.place,
             &format!("build.{}", key.text),
@@ -104,16 +119,19 @@ pub(super) fn read(
             findings,
         );
     }
-    close(fields, "context dockerfile args target", findings);
-    Some(image.map_or_else(|| format!("{}-{name}", project.name), |(image, _)| image))
 }
 
-/// Compose tries the registry before it builds. Only the user knows whether the image there is theirs.
+/// Proposes `pull:` for built parts whose image may be published. Compose tries the registry before it builds, but
+/// only the user knows whether the image there is theirs.
 pub(super) fn propose_pull(entry: &AppEntry, built: &[(&Key, String)], findings: &mut Findings) {
     let is_local = |image: &str| image.split(['/', ':']).any(|word| matches!(word, "local" | "localhost"));
     let published = built.iter().filter(|(_, image)| image.contains('/') && !is_local(image));
     let keys: Vec<&Key> = published.map(|(key, _)| *key).collect();
-    let Some(first) = keys.first().filter(|_| entry.pull.is_empty()) else { return };
+    let Some(first) = keys.first() else { return };
+    if !entry.pull.is_empty() {
+        return;
+    }
+
     let names = keys.iter().map(|key| key.text.as_str()).collect::<Vec<_>>().join(", ");
     let line = format!("pull: [ {names} ]");
     let message = format!(
@@ -128,8 +146,8 @@ pub(super) fn propose_pull(entry: &AppEntry, built: &[(&Key, String)], findings:
     );
 }
 
-/// The name of an image, unless a variable that is not set has left a piece of it out.
-fn pulled((image, place): (String, Place), findings: &mut Findings) -> Option<String> {
+/// Returns the name of an image, or reports that it is malformed, as it is when a variable in it is not set.
+fn checked_image((image, place): (String, Place), findings: &mut Findings) -> Option<String> {
     if image.starts_with(['/', ':'])
         || image.ends_with(['/', ':', '@'])
         || image.contains(char::is_whitespace)

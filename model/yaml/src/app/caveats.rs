@@ -1,4 +1,4 @@
-//! `accept:` of an app, and what happens to an app that has a [`Caveat`] without it.
+//! Reads an app's `accept:`, and reports each [`Caveat`] that the app has but does not accept.
 
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, one_of};
@@ -9,24 +9,24 @@ use thermidor_model::spec::{AppSpec, Caveat};
 
 pub(super) fn take_accepted(fields: &mut Fields<'_>, findings: &mut Findings) -> BTreeSet<Caveat> {
     let path = fields.at("accept");
-    let words = Caveat::ALL.map(|caveat| (caveat.word(), caveat));
+    let choices = Caveat::ALL.map(|caveat| (caveat.word(), caveat));
     let given = fields.take_items("accept", findings);
-    given.iter().filter_map(|node| one_of(node, &path, &words, findings)).collect()
+    given.iter().filter_map(|node| one_of(node, &path, &choices, findings)).collect()
 }
 
-/// A caveat of one app, in words.
+/// A caveat that applies to one app, with the message that describes it.
 pub(crate) struct FoundCaveat {
     pub caveat: Caveat,
     pub place: Place,
     pub text: String,
-    /// How to do without it.
+    /// Advice on how to avoid the caveat.
     pub remedy: String,
     /// Whether the home runs the app that way already.
     pub is_known: bool,
 }
 
 impl FoundCaveat {
-    /// Refuses it if it is new to the home, and otherwise warns of it, unless the app's entry accepts it.
+    /// Refuses the caveat if it is new to the home, and otherwise warns of it, unless the app's entry accepts it.
     pub fn report(
         self,
         name: &ServiceName,

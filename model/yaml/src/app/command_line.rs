@@ -1,5 +1,5 @@
-//! `command:` and `entrypoint:`. Compose splits a line almost as a shell does, but a backslash between double quotes
-//! escapes any character, and the command ends at the first operator.
+//! Reads `command:` and `entrypoint:`. Compose splits a line almost as a shell does, but a backslash between double
+//! quotes escapes any character, and the command ends at the first operator.
 
 use crate::diagnostics::Findings;
 use crate::fields::Fields;
@@ -10,12 +10,14 @@ pub(super) fn command(fields: &mut Fields<'_>, key: &str, findings: &mut Finding
     let node = fields.take(key)?;
     let path = fields.at(key);
     let Value::Text(line) = &node.value else { return argv(node, &path, findings) };
+
     let Some((words, operator)) = split(line) else {
         findings
             .error(node.place, format!("`{path}`: a quote or a bracket is not closed, or a \\ is at the end"))
             .help("or write it as a list");
         return None;
     };
+
     if let Some(operator) = operator {
         let message =
             format!("`{path}` ends before `{operator}`, as in Compose; `sh -c '...'` runs a line of shell");
@@ -24,12 +26,14 @@ pub(super) fn command(fields: &mut Fields<'_>, key: &str, findings: &mut Finding
     Some(words)
 }
 
-/// The words, and the operator before which they end if more follows it.
+/// Splits a line into words. Also returns the operator that ended them, if more text follows that operator.
+/// Returns `None` if a quote or a substitution is left open, or if the line ends in a backslash.
 fn split(line: &str) -> Option<(Vec<String>, Option<char>)> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
-    // What closes the quote or the substitution that is open.
+    // This is the character that closes the open quote or substitution.
     let mut closing: Option<char> = None;
+
     let mut chars = line.chars();
     while let Some(c) = chars.next() {
         match (closing, c) {
@@ -38,7 +42,9 @@ fn split(line: &str) -> Option<(Vec<String>, Option<char>)> {
             (_, '\\') => word.get_or_insert_default().push(chars.next()?),
             (Some(end), _) => {
                 word.get_or_insert_default().push(c);
-                closing = closing.filter(|_| c != end);
+                if c == end {
+                    closing = None;
+                }
             }
             (None, ' ' | '\t' | '\r' | '\n') => words.extend(word.take()),
             (None, '\'' | '"') => {
@@ -48,7 +54,8 @@ fn split(line: &str) -> Option<(Vec<String>, Option<char>)> {
             (None, ';' | '&' | '|' | '<' | '>') => {
                 // The 2 of `2>&1` belongs to the operator.
                 words.extend(word.filter(|word| c != '>' || !word.starts_with(|c: char| c.is_ascii_digit())));
-                return Some((words, (!chars.as_str().trim().is_empty()).then_some(c)));
+                let has_more = !chars.as_str().trim().is_empty();
+                return Some((words, has_more.then_some(c)));
             }
             (None, _) => {
                 let word = word.get_or_insert_default();
@@ -61,6 +68,7 @@ fn split(line: &str) -> Option<(Vec<String>, Option<char>)> {
             }
         }
     }
+
     words.extend(word);
     closing.is_none().then_some((words, None))
 }

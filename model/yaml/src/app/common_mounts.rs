@@ -1,5 +1,5 @@
-//! Folders and volumes that several apps mount. Under Compose they share them, so a folder becomes a shared one unasked.
-//! That is not done if it would hide the files of an app that has its own copy already.
+//! Folders and volumes that several apps mount. Under Compose the apps share them, so such a folder becomes a shared
+//! folder automatically, unless that would hide the files of an app that has its own copy already.
 
 use super::caveats::FoundCaveat;
 use super::project::whole_path;
@@ -24,7 +24,7 @@ const CONFIGURATION_ENDINGS: [&str; 12] =
 
 /// A folder, file or volume that apps of several projects mount, and one of them writes to.
 struct CommonMount {
-    /// That of the outermost mount.
+    /// The origin of the outermost mount.
     origin: Origin,
     /// See [`source_of`].
     source: String,
@@ -33,7 +33,7 @@ struct CommonMount {
     is_written: bool,
 }
 
-/// The absolute path of a content, or a colon and the name of its Docker volume. Configs and secrets have none.
+/// The absolute path of a content, or a colon and the name of its Docker volume. `None` for configs and secrets.
 fn source_of(content: &Content, inputs: &SpecInputs<'_>) -> Option<String> {
     match &content.origin {
         _ if content.arrival == Arrival::File => None,
@@ -43,7 +43,8 @@ fn source_of(content: &Content, inputs: &SpecInputs<'_>) -> Option<String> {
     }
 }
 
-/// Whether the home has a copy of a source for this app, or is about to get one. `places` are those in its volume.
+/// Whether the home has a copy of a source for this app, or is about to get one. `places` are where the copy would lie
+/// in the app's volume.
 fn has_copy(app: &ServiceName, source: &str, places: &[String], inputs: &SpecInputs<'_>) -> bool {
     let Some(state) = inputs.destination.state else { return false };
     let mut settled = state.settled_contents(app).keys();
@@ -83,7 +84,7 @@ fn common_mounts(services: &Services, inputs: &SpecInputs<'_>) -> Vec<CommonMoun
     }
 
     // Two apps of one project are meant to be two instances.
-    let is_common = |it: &CommonMount| it.is_written && it.projects(services).len() > 1;
+    let is_common = |common: &CommonMount| common.is_written && common.projects(services).len() > 1;
     all.into_values().filter(is_common).collect()
 }
 
@@ -101,8 +102,8 @@ impl CommonMount {
         matches!(self.origin, Origin::Path(_)) && (inputs.destination.is_file)(&self.source)
     }
 
-    /// The path of the folder, if it is shared unasked. One that contains a whole project is not, since that would take
-    /// the project's database out of its own backups and rollbacks.
+    /// The path of the folder, if it is to be shared automatically. A folder that contains a whole project is not
+    /// shared, since that would take the project's database out of its own backups and rollbacks.
     fn path_to_share(&self, services: &Services, inputs: &SpecInputs<'_>) -> Option<&str> {
         let Origin::Path(path) = &self.origin else { return None };
         let contains = |project: &str| below(&self.source, &whole_path(inputs, project)).is_some();
@@ -120,6 +121,8 @@ pub(super) struct ImpliedFolder {
     pub apps: Vec<ServiceName>,
 }
 
+/// Finds the folders that must be shared although home.yaml does not declare them.
+///
 /// `services` were read with the `declared` folders only. `is_free` says whether home.yaml leaves a name unused.
 pub(super) fn implied_folders(
     services: &Services,
@@ -131,7 +134,7 @@ pub(super) fn implied_folders(
     let add = |implied: &mut Vec<ImpliedFolder>, name: ServiceName, path: &str, apps: Vec<ServiceName>| {
         let Some(last) = apps.last() else { return };
         let folder = SharedFolder::new(name, path, services[last].place, inputs);
-        let mut others = declared.iter().chain(implied.iter().map(|it| &it.folder));
+        let mut others = declared.iter().chain(implied.iter().map(|earlier| &earlier.folder));
         if others.all(|other| !overlap(&other.whole, &folder.whole)) {
             implied.push(ImpliedFolder { folder, apps });
         }
@@ -146,24 +149,27 @@ pub(super) fn implied_folders(
             let mut sources = app.contents.values().filter_map(|content| source_of(content, inputs));
             sources.any(|source| below(&whole, &source).is_some())
         };
+
         if is_free(name.as_str()) {
             let mounting = apps(services).filter(|(_, app)| mounts_it(app)).map(|(name, _)| name.clone());
             add(&mut implied, name.clone(), &folder.folder, mounting.collect());
         }
     }
 
+    // Folders that the apps newly have in common become shared.
     for common in common_mounts(services, inputs) {
         let Some(path) = common.path_to_share(services, inputs) else { continue };
         let is_unused =
-            |name: &str| is_free(name) && implied.iter().all(|it| it.folder.name.as_str() != name);
+            |name: &str| is_free(name) && implied.iter().all(|earlier| earlier.folder.name.as_str() != name);
         if let Some(name) = folder_name(path, is_unused, inputs) {
             add(&mut implied, name, path, common.places.keys().cloned().collect());
         }
     }
+
     implied
 }
 
-/// A name for the folder at `path`. As with an app, the kept volume of a removed folder returns with its name.
+/// Picks a name for the folder at `path`. As with an app, the kept volume of a removed folder returns with its name.
 fn folder_name(path: &str, is_free: impl Fn(&str) -> bool, inputs: &SpecInputs<'_>) -> Option<ServiceName> {
     let last = path.rsplit('/').next().unwrap_or_default().to_lowercase().replace(['_', '.', ' '], "-");
     let numbered = (1..100).map(|number| format!("shared-{number}"));
@@ -177,6 +183,7 @@ fn folder_name(path: &str, is_free: impl Fn(&str) -> bool, inputs: &SpecInputs<'
         let was_folder = state.settled_contents(name).keys().map(String::as_str).eq([FOLDER_CONTENT]);
         state.volumes.contains_key(name.as_str()) && !was_folder
     };
+
     names
         .filter(|name| is_free(name) && !RESERVED_NAMES.contains(&name.as_str()))
         .filter_map(|name| ServiceName::new(name).ok())
@@ -189,11 +196,11 @@ fn is_configuration(source: &str) -> bool {
     source.starts_with("/etc/") || ending.is_some_and(|ending| CONFIGURATION_ENDINGS.contains(&ending))
 }
 
-/// Reports what several apps mount and don't share.
+/// Reports what several apps mount but do not share, so that each has its own copy.
 pub(super) fn report_own_copies(services: &mut Services, inputs: &SpecInputs<'_>, findings: &mut Findings) {
     for common in common_mounts(services, inputs) {
         let names = common.places.keys().map(ServiceName::as_str).collect::<Vec<_>>().join(", ");
-        let (what, path, first) = match &common.origin {
+        let (what, path, first_step) = match &common.origin {
             Origin::Path(path) => (path.clone(), path.as_str(), ""),
             Origin::DockerVolume(name) => {
                 (format!("the volume {name}"), name.as_str(), "mount one folder in its place, and ")
@@ -224,13 +231,13 @@ pub(super) fn report_own_copies(services: &mut Services, inputs: &SpecInputs<'_>
                 Some(owner) => format!("fetch the files of {owner} into {path} with `thermidor cp`, "),
                 None => String::new(),
             };
-            format!("to share it, {fetch}{first}add `{entry}: {{ folder: {path:?} }}` under `apps:`")
+            format!("to share it, {fetch}{first_step}add `{entry}: {{ folder: {path:?} }}` under `apps:`")
         };
 
-        let found =
+        let caveat =
             FoundCaveat { caveat: Caveat::OwnCopies, place, text, remedy, is_known: newcomer.is_none() };
         if let Some(app) = services.get_mut(name).and_then(|draft| draft.spec.app.as_deref_mut()) {
-            found.report(name, app, inputs, findings);
+            caveat.report(name, app, inputs, findings);
         }
     }
 }
@@ -244,20 +251,21 @@ pub(super) fn report_copies_of_host_folders(
 ) {
     let of_apps =
         apps(services).flat_map(|(name, app)| app.host_folders().into_iter().map(move |path| (name, path)));
-    let kept: Vec<(ServiceName, String)> =
+    let host_folders: Vec<(ServiceName, String)> =
         of_apps.map(|(name, path)| (name.clone(), path.to_owned())).collect();
 
     for (name, draft) in services {
         let Some(app) = draft.spec.app.as_deref_mut().filter(|app| !app.is_folder) else { continue };
         let project = whole_path(inputs, &app.folder);
-        let mut found = Vec::new();
+
+        let mut caveats = Vec::new();
         for (at, content) in &app.contents {
             let Some(source) = source_of(content, inputs) else { continue };
-            let has_it = |(other, path): &&(ServiceName, String)| {
+            let contains_source = |(other, path): &&(ServiceName, String)| {
                 other != name && below(path, &source).is_some() && below(path, &project).is_none()
             };
-            let Some((other, path)) = kept.iter().find(has_it) else { continue };
-            found.push(FoundCaveat {
+            let Some((other, path)) = host_folders.iter().find(contains_source) else { continue };
+            caveats.push(FoundCaveat {
                 caveat: Caveat::OwnCopies,
                 place: draft.place,
                 text: format!("it has its own copy of {source}, whereas {other} uses {path} of the radiator"),
@@ -265,6 +273,9 @@ pub(super) fn report_copies_of_host_folders(
                 is_known: has_copy(name, &source, std::slice::from_ref(at), inputs),
             });
         }
-        found.into_iter().for_each(|it| it.report(name, app, inputs, findings));
+
+        for caveat in caveats {
+            caveat.report(name, app, inputs, findings);
+        }
     }
 }

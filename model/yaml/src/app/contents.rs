@@ -1,4 +1,4 @@
-//! Where each mount of an app lies: on the radiator, or at which place in the app's volume.
+//! Decides where each mount of an app lies: on the radiator, or at which place in the app's volume.
 
 use super::caveats::FoundCaveat;
 use super::docker_tools::socket_help;
@@ -26,12 +26,17 @@ pub(super) fn place(
     for (name, draft) in drafts.iter_mut() {
         mounts.extend(std::mem::take(&mut draft.mounts).into_iter().map(|mount| (name.clone(), mount)));
     }
-    settle_those_of_the_radiator(&mut mounts, entry, project, findings);
-    mounts.iter_mut().for_each(|(_, mount)| shared_folders::settle(mount, folders, findings));
+
+    // The mounts that lie outside the app's volume are settled first.
+    settle_host_mounts(&mut mounts, entry, project, findings);
+    for (_, mount) in &mut mounts {
+        shared_folders::settle(mount, folders, findings);
+    }
     if entry.engine_of.is_some() {
         settle_stack_folders(&mut mounts, findings);
     }
-    let data: Vec<(String, String)> = mounts
+
+    let data_paths: Vec<(String, String)> = mounts
         .iter()
         .filter_map(|(_, mount)| path_of(mount))
         .map(|path| (path.whole.clone(), path.at.clone()))
@@ -61,12 +66,15 @@ pub(super) fn place(
                         "mounts below % are not passed on: name it under the app's `host:` for that";
                     findings.sum_up(place, sentence, path.origin.as_str());
                 }
-                let at = place_in_volume(&path, &data);
+                let at = place_in_volume(&path, &data_paths);
                 add(&at, Origin::Path(path.origin));
-                configs.extend(is_config.then(|| at.clone()));
+                if is_config {
+                    configs.push(at.clone());
+                }
                 MountSource::Volume { at, seed }
             }
         };
+
         match &source {
             MountSource::Volume { at, .. } if !read_only => written.push(at.clone()),
             MountSource::EngineSocket if !entry.may_use_socket => {
@@ -82,10 +90,13 @@ pub(super) fn place(
             }
             _ => {}
         }
+
         if let Some(draft) = drafts.get_mut(&name) {
             draft.spec.mounts.push(PartMount { source, path: target, read_only });
         }
     }
+
+    // A content is read-only unless some part writes to it, or to a path above or below it.
     for (at, content) in &mut contents {
         content.read_only = !written.iter().any(|other| overlap(at, other));
         if configs.contains(at) {
@@ -95,7 +106,7 @@ pub(super) fn place(
     contents
 }
 
-/// `volumes_from:`. A part's own mounts win, then those of the last one that it names.
+/// Applies `volumes_from:`. A part's own mounts win, then the mounts of the last part that it names.
 pub(super) fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDraft>) {
     let Some(draft) = drafts.get(name) else { return };
     let mut mounts = draft.spec.mounts.clone();
@@ -110,12 +121,16 @@ pub(super) fn inherit_mounts(name: &str, drafts: &mut BTreeMap<PartName, PartDra
             }
         }
     }
+
     if let Some(draft) = drafts.get_mut(name) {
-        (draft.spec.mounts, draft.spec.volumes_from) = (mounts, sources);
+        draft.spec.mounts = mounts;
+        draft.spec.volumes_from = sources;
     }
 }
 
-/// Must be called before [`place`], which takes the mounts out of the drafts. `former` is the app as the home has it.
+/// Returns a caveat for each `env_file:` that the app can write to. `former` is the app as the home has it.
+///
+/// Must be called before [`place`], which takes the mounts out of the drafts.
 pub(super) fn written_env_files(
     drafts: &BTreeMap<PartName, PartDraft>,
     entry: &AppEntry,
@@ -134,7 +149,7 @@ pub(super) fn written_env_files(
         kept.any(|outer| below(&outer, &path.whole).is_some())
     };
 
-    let mut found = Vec::new();
+    let mut caveats = Vec::new();
     for (part, draft) in drafts {
         for mount in draft.mounts.iter().filter(|mount| !mount.read_only) {
             let Some(path) = path_of(mount).filter(|path| env_files.remove(&path.whole)) else { continue };
@@ -143,7 +158,7 @@ pub(super) fn written_env_files(
             } else {
                 format!("run `thermidor cp {app}/{part}:{} {}`", mount.target, path.whole)
             };
-            found.push(FoundCaveat {
+            caveats.push(FoundCaveat {
                 caveat: Caveat::FixedEnvFile,
                 place: mount.place,
                 text: format!(
@@ -159,7 +174,7 @@ pub(super) fn written_env_files(
             });
         }
     }
-    found
+    caveats
 }
 
 fn path_of(mount: &MountDraft) -> Option<&MachinePath> {
@@ -169,15 +184,19 @@ fn path_of(mount: &MountDraft) -> Option<&MachinePath> {
     }
 }
 
-/// The place of the outermost of the app's paths that contains this one, and the rest. `data` has each path's absolute
-/// form and its own place.
-fn place_in_volume(path: &MachinePath, data: &[(String, String)]) -> String {
-    let around = data.iter().filter_map(|(outer, at)| Some((outer.len(), at, below(outer, &path.whole)?)));
-    around.min().map_or_else(|| path.at.clone(), |(_, at, rest)| clean(&format!("{at}/{rest}")))
+/// Where a path lies in the volume: below the outermost of the app's paths that contains it. `data_paths` has the
+/// absolute form of each of these paths, and its own place in the volume.
+fn place_in_volume(path: &MachinePath, data_paths: &[(String, String)]) -> String {
+    let containing =
+        data_paths.iter().filter_map(|(outer, at)| Some((outer.len(), at, below(outer, &path.whole)?)));
+    match containing.min() {
+        Some((_, at, rest)) => clean(&format!("{at}/{rest}")),
+        None => path.at.clone(),
+    }
 }
 
-/// Settles the paths of the system, and those that `host:` names.
-fn settle_those_of_the_radiator(
+/// Settles the mounts that stay on the radiator: the paths of the system, and the paths that `host:` names.
+fn settle_host_mounts(
     mounts: &mut [(PartName, MountDraft)],
     entry: &AppEntry,
     project: &ComposeProject<'_>,
@@ -186,11 +205,57 @@ fn settle_those_of_the_radiator(
     let kind = |path: &MachinePath| if path.is_absolute { kind_of(&path.origin) } else { PathKind::Data };
     let written: Vec<String> = mounts
         .iter()
-        .filter_map(|(_, mount)| path_of(mount).filter(|_| !mount.read_only))
+        .filter(|(_, mount)| !mount.read_only)
+        .filter_map(|(_, mount)| path_of(mount))
         .filter(|path| kind(path) == PathKind::DataIfWritten)
         .map(|path| path.origin.clone())
         .collect();
-    let mut kept: Vec<String> = Vec::new();
+
+    let kept = checked_host_paths(mounts, entry, project, findings);
+
+    for (_, mount) in mounts {
+        let DraftSource::Path { path, propagation, .. } = &mount.source else { continue };
+        let of_radiator = MountSource::Host { path: path.whole.clone(), propagation: propagation.clone() };
+        let source = match kind(path) {
+            PathKind::EngineSocket => MountSource::EngineSocket,
+            PathKind::TimeZone => MountSource::HostIfThere(path.origin.clone()),
+            PathKind::System => of_radiator,
+            PathKind::DataIfWritten if !written.iter().any(|other| overlap(other, &path.origin)) => {
+                of_radiator
+            }
+            _ if kept.iter().any(|outer| below(outer, &path.whole).is_some()) => of_radiator,
+            PathKind::Data | PathKind::DataIfWritten => continue,
+        };
+
+        // A variable that is not set can turn a path of the app's data into a path of the system.
+        if let Some(name) = path.unset.first()
+            && matches!(source, MountSource::Host { .. })
+            && kind(path) != PathKind::Data
+        {
+            let help = format!(
+                "set it in the project's .env, or in the app's `environment:` in home.yaml; if that path is meant, \
+                 set `{name}=` to nothing"
+            );
+            findings
+                .error(
+                    mount.place,
+                    format!("${{{name}}} is not set, so this would mount {} of the radiator", path.origin),
+                )
+                .help(with_example(&help, project.env_example.as_deref()));
+        }
+
+        mount.source = DraftSource::Settled(source);
+    }
+}
+
+/// Returns the absolute paths of the app's `host:`, and reports those that no part mounts or that can't be located.
+fn checked_host_paths(
+    mounts: &[(PartName, MountDraft)],
+    entry: &AppEntry,
+    project: &ComposeProject<'_>,
+    findings: &mut Findings,
+) -> Vec<String> {
+    let mut host_paths = Vec::new();
     for (given, place) in &entry.host {
         let whole = project.whole(&resolve(&project.own.folder, given));
         let mut paths = mounts.iter().filter_map(|(_, mount)| path_of(mount));
@@ -209,42 +274,14 @@ fn settle_those_of_the_radiator(
                 )
                 .help("write the path of the Compose file from `/` on");
         }
-        kept.push(whole);
+        host_paths.push(whole);
     }
-    for (_, mount) in mounts {
-        let DraftSource::Path { path, propagation, .. } = &mount.source else { continue };
-        let of_radiator = MountSource::Host { path: path.whole.clone(), propagation: propagation.clone() };
-        let source = match kind(path) {
-            PathKind::EngineSocket => MountSource::EngineSocket,
-            PathKind::TimeZone => MountSource::HostIfThere(path.origin.clone()),
-            PathKind::System => of_radiator,
-            PathKind::DataIfWritten if !written.iter().any(|other| overlap(other, &path.origin)) => {
-                of_radiator
-            }
-            _ if kept.iter().any(|outer| below(outer, &path.whole).is_some()) => of_radiator,
-            PathKind::Data | PathKind::DataIfWritten => continue,
-        };
-        if let Some(name) = path.unset.first()
-            && matches!(source, MountSource::Host { .. })
-            && kind(path) != PathKind::Data
-        {
-            let help = format!(
-                "set it in the project's .env, or in the app's `environment:` in home.yaml; if that path is meant, \
-                 set `{name}=` to nothing"
-            );
-            findings
-                .error(
-                    mount.place,
-                    format!("${{{name}}} is not set, so this would mount {} of the radiator", path.origin),
-                )
-                .help(with_example(&help, project.env_example.as_deref()));
-        }
-        mount.source = DraftSource::Settled(source);
-    }
+    host_paths
 }
 
-/// A part with the socket mounts a folder at its own path in order to pass paths in it to the engine, which can't see a copy.
-/// A folder that overlaps any other mount may hold the app's data, and stays replicated.
+/// Keeps a folder on the radiator if a part with Docker's socket mounts it at its own path. Such a part passes paths
+/// in the folder to the engine, which can't see a copy. A folder that overlaps any other mount may hold the app's
+/// data, and stays replicated.
 fn settle_stack_folders(mounts: &mut [(PartName, MountDraft)], findings: &mut Findings) {
     let managers: Vec<PartName> = mounts
         .iter()
@@ -253,6 +290,7 @@ fn settle_stack_folders(mounts: &mut [(PartName, MountDraft)], findings: &mut Fi
         .collect();
     let paths: Vec<String> =
         mounts.iter().filter_map(|(_, mount)| Some(path_of(mount)?.whole.clone())).collect();
+
     for (_, mount) in mounts.iter_mut().filter(|(name, _)| managers.contains(name)) {
         let DraftSource::Path { path, propagation, is_config: false, .. } = &mount.source else { continue };
         let is_alone = paths.iter().filter(|other| overlap(other, &path.whole)).count() == 1;
@@ -266,7 +304,7 @@ fn settle_stack_folders(mounts: &mut [(PartName, MountDraft)], findings: &mut Fi
     }
 }
 
-/// A rollback restores only the app's own volume.
+/// Warns of what an app with `auto_update` writes outside its own volume, which is all that a rollback restores.
 pub(super) fn warn_of_writes_beyond_rollback(app: &AppSpec, entry: &AppEntry, findings: &mut Findings) {
     let Some(place) = entry.auto_update else { return };
     for mount in app.parts.values().flat_map(|part| &part.mounts).filter(|mount| !mount.read_only) {

@@ -141,37 +141,45 @@ impl Deviation {
     }
 }
 
-/// One line for each kind of difference, which begins with the paths or parts that it concerns.
+/// Returns one line for each kind of difference, which begins with the paths or parts that it concerns.
 pub fn differences_from_compose(app: &AppSpec, service: &ServiceSpec) -> Vec<String> {
-    let mut all: BTreeMap<Deviation, BTreeSet<String>> = BTreeMap::new();
-    let networks =
+    let shared_networks =
         app.shared_networks().map(|name| (Deviation::SharedNetwork, format!("the network {name}")));
     let ipv6 = app.networks.iter().filter(|(_, network)| network.ipv6 && !network.internal);
-    let networks = networks.chain(ipv6.map(|(name, _)| (Deviation::Ipv6, format!("the network {name}"))));
+    let ipv6_networks = ipv6.map(|(name, _)| (Deviation::Ipv6, format!("the network {name}")));
     let inactive = app.on_demand.keys().map(|name| (Deviation::OnDemand, name.clone()));
-    // The apps that mount a shared folder report it.
-    let contents = of_contents(app).filter(|_| !app.is_folder);
+    let fixed_addresses =
+        reached_only_by_address(app, service).into_iter().map(|part| (Deviation::FixedAddress, part));
+
+    let mut deviations = Vec::new();
+    // The contents of a shared folder are reported by the apps that mount it.
+    if !app.is_folder {
+        deviations.extend(content_deviations(app));
+    }
+    deviations.extend(shared_networks.chain(ipv6_networks));
+    deviations.extend(inactive);
+    deviations.extend(storage_deviations(app));
+    deviations.extend(fixed_addresses);
+    deviations.extend(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())));
+    deviations.extend(app.parts.iter().flat_map(|(name, part)| part_deviations(name, part)));
+
     let recorded_jobs = app.recorded_jobs(&service.web);
-    for (kind, subject) in contents
-        .chain(networks)
-        .chain(inactive)
-        .chain(of_storage(app))
-        .chain(reached_only_by_address(app, service).into_iter().map(|part| (Deviation::FixedAddress, part)))
-        .chain(app.loopback_ports.iter().map(|(part, _)| (Deviation::Loopback, part.clone())))
-        .chain(app.parts.iter().flat_map(|(name, part)| of_part(name, part)))
-    {
+    let mut subjects_by_kind: BTreeMap<Deviation, BTreeSet<String>> = BTreeMap::new();
+    for (kind, subject) in deviations {
         if !(kind == Deviation::Job && recorded_jobs.contains(&subject)) {
-            all.entry(kind).or_default().insert(subject);
+            subjects_by_kind.entry(kind).or_default().insert(subject);
         }
     }
-    all.into_iter()
+
+    subjects_by_kind
+        .into_iter()
         .filter(|(kind, _)| !(is_pinned(service) && kind.is_solved_by_pinning()))
         .filter(|(kind, _)| !(app.auto_update && *kind == Deviation::UpdateLabel))
         .map(|(kind, subjects)| format!("{}: {kind}", Vec::from_iter(subjects).join(", ")))
         .collect()
 }
 
-/// Whether it can move, but seems to use or serve a program of its machine, which would stay behind.
+/// Whether the app can move, but seems to use or serve a program of its machine, which would stay behind.
 pub fn relies_on_its_machine(app: &AppSpec, service: &ServiceSpec) -> bool {
     !is_pinned(service)
         && (app.parts.values().any(calls_its_machine) || !reached_only_by_address(app, service).is_empty())
@@ -199,6 +207,7 @@ fn calls_its_machine(part: &PartSpec) -> bool {
         PartNetwork::Host => ["localhost", "127.0.0.1", "[::1]"],
         _ => ["host.docker.internal", "host-gateway", "172.17.0.1"],
     };
+
     let mut texts = values.chain(part.command.iter().flatten()).chain(&part.options.extra_hosts);
     texts.any(|text| names.iter().any(|name| text.contains(*name)))
 }
@@ -207,7 +216,7 @@ fn has_private_address(extra_host: &str) -> bool {
     extra_host.split_once(':').is_some_and(|(_, ip)| ip.parse::<Ipv4Addr>().is_ok_and(|ip| ip.is_private()))
 }
 
-fn of_storage(app: &AppSpec) -> Vec<(Deviation, String)> {
+fn storage_deviations(app: &AppSpec) -> Vec<(Deviation, String)> {
     match memory_store(app) {
         Some(part) => vec![(Deviation::MemoryStore, part.to_owned())],
         None if mounts_no_storage(app) => {
@@ -218,7 +227,7 @@ fn of_storage(app: &AppSpec) -> Vec<(Deviation, String)> {
     }
 }
 
-fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
+fn content_deviations(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
     app.contents.iter().filter_map(|(at, content)| {
         let kind = match content.origin {
             Origin::Path(_) if below("folder", at).is_none() => Deviation::OutsideFolder,
@@ -233,20 +242,29 @@ fn of_contents(app: &AppSpec) -> impl Iterator<Item = (Deviation, String)> {
     })
 }
 
-fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
+fn part_deviations(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
     let image = part.image.as_deref();
     let update_label = part.options.labels.get("com.centurylinklabs.watchtower.enable");
     let has_runtime = part.options.runtime.as_deref().is_some_and(|runtime| runtime != "runc");
     let flags = [
         (Deviation::Gpu, has_runtime || !part.options.device_requests.is_empty()),
-        (Deviation::UpdateLabel, update_label.is_some_and(|it| it == "1" || it.eq_ignore_ascii_case("true"))),
+        (
+            Deviation::UpdateLabel,
+            update_label.is_some_and(|label| label == "1" || label.eq_ignore_ascii_case("true")),
+        ),
         (Deviation::Updater, is_image_of(image, "watchtower")),
-        (Deviation::ImageWatcher, ["diun", "wud", "whats-up-docker"].iter().any(|it| is_image_of(image, it))),
+        (
+            Deviation::ImageWatcher,
+            ["diun", "wud", "whats-up-docker"].iter().any(|program| is_image_of(image, program)),
+        ),
         (
             Deviation::NextcloudAio,
             part.options.container_name.as_deref() == Some("nextcloud-aio-mastercontainer"),
         ),
-        (Deviation::ChangingEngine, part.mounts.iter().any(|it| it.source == MountSource::EngineSocket)),
+        (
+            Deviation::ChangingEngine,
+            part.mounts.iter().any(|mount| mount.source == MountSource::EngineSocket),
+        ),
         (Deviation::Logging, part.options.logging.is_some()),
         (Deviation::HostNetwork, part.network == PartNetwork::Host),
         (Deviation::HostProgram, calls_its_machine(part)),
@@ -255,6 +273,7 @@ fn of_part(name: &PartName, part: &PartSpec) -> Vec<(Deviation, String)> {
         (Deviation::RestartPolicy, part.restart == Restart::OnFailure),
     ];
     let flags = flags.into_iter().filter(|(_, applies)| *applies).map(|(kind, _)| (kind, name.clone()));
+
     let mounts = part.mounts.iter().filter_map(|mount| match &mount.source {
         MountSource::Host { path, .. } => Some((Deviation::HostPath, path.clone())),
         MountSource::Shared { folder, .. } => {

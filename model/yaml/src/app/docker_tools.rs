@@ -12,7 +12,7 @@ pub(super) fn is_image_of(image: Option<&str>, program: &str) -> bool {
     image.and_then(|image| image.rsplit('/').next()?.split([':', '@']).next()) == Some(program)
 }
 
-/// What to do about a service that asks for the socket without consent.
+/// Returns the advice for a service that mounts Docker's socket without consent.
 pub(super) fn socket_help(image: Option<&str>) -> String {
     let instead = if is_image_of(image, "watchtower") {
         ". Watchtower skips the home's apps: give them `auto_update: true` instead, which needs no socket"
@@ -35,6 +35,7 @@ pub(super) fn tie_to_engine(entry: &AppEntry, place: &mut PlaceSpec, findings: &
             .error(*at, format!("`apps.{app}.place` contradicts `root_on: {radiator}`"))
             .help("leave `place:` out: `root_on` keeps the app on that radiator");
     }
+
     place.only = [radiator.clone()].into();
     let message = format!(
         "{app}: it runs only on {radiator}, and does not fail over; nor do apps that share a network or folder with it. \
@@ -43,19 +44,21 @@ pub(super) fn tie_to_engine(entry: &AppEntry, place: &mut PlaceSpec, findings: &
     findings.notice(*at, message);
 }
 
-/// Names each part without a `container_name:` as Compose would, unless another part has a claim to that name.
+/// Names each part without a `container_name:` as Compose would, unless another part claims that name too.
 pub(super) fn name_as_compose(services: &mut BTreeMap<ServiceName, Draft>) {
-    let usual = |project: &str, part: &str| format!("{project}-{part}-1");
+    let compose_name = |project: &str, part: &str| format!("{project}-{part}-1");
     let mut claims: BTreeMap<String, u32> = BTreeMap::new();
     for app in services.values().filter_map(|draft| draft.spec.app.as_deref()) {
         for (name, part) in &app.parts {
-            let wanted = part.options.container_name.clone().unwrap_or_else(|| usual(&app.project, name));
+            let wanted =
+                part.options.container_name.clone().unwrap_or_else(|| compose_name(&app.project, name));
             *claims.entry(wanted).or_default() += 1;
         }
     }
+
     for app in services.values_mut().filter_map(|draft| draft.spec.app.as_deref_mut()) {
         for (name, part) in &mut app.parts {
-            let wanted = usual(&app.project, name);
+            let wanted = compose_name(&app.project, name);
             // The home finds its other containers by that prefix.
             if claims.get(&wanted) == Some(&1) && !wanted.starts_with("thermidor") {
                 part.options.container_name.get_or_insert(wanted);

@@ -14,13 +14,14 @@ use std::ops::RangeInclusive;
 use thermidor_model::RadiatorName;
 use thermidor_model::spec::{Caveat, VolumeSpec};
 
-/// The value of `docker_socket:`.
+/// The value of `docker_socket:` with which the user agrees that the app is root wherever it runs.
 pub const SOCKET_CONSENT: &str = "root-on-every-radiator";
 
+/// The keys of an app's entry that affect how its Compose project is read.
 pub(super) struct AppEntry {
     pub name: String,
     pub place: Place,
-    /// `compose:`
+    /// The files or the folder that `compose:` names.
     pub files: Vec<(String, Place)>,
     pub profiles: Vec<(String, Place)>,
     /// Inactive services that may add builds and files to the app.
@@ -31,39 +32,41 @@ pub(super) struct AppEntry {
     pub pull: Vec<(String, Place)>,
     /// Networks that count as `external`, by their names in Docker.
     pub share_networks: Vec<(String, Place)>,
-    /// Instead of `.env`.
+    /// The files that are read instead of the project's `.env`.
     pub env_files: Vec<(String, Place)>,
-    /// `environment:`
+    /// The variables of `environment:`.
     pub variables: Variables,
+    /// The paths that stay on the radiator and are not copied into the volume.
     pub host: Vec<(String, Place)>,
-    /// Those of `host` with `shared: true`.
+    /// The paths of `host` that have `shared: true`.
     pub shared: Vec<String>,
-    /// Where `sync_writes: true` is.
+    /// The position of `sync_writes: true`, if the entry has it.
     pub sync_writes: Option<Place>,
-    /// Where `auto_update: true` is.
+    /// The position of `auto_update: true`, if the entry has it.
     pub auto_update: Option<Place>,
     pub may_use_socket: bool,
-    /// `docker_socket.root_on`
+    /// The radiator that `docker_socket.root_on` names.
     pub engine_of: Option<(RadiatorName, Place)>,
     pub ports: Vec<PortChange>,
-    /// `accept:`
+    /// The caveats that `accept:` lists.
     pub accepted: BTreeSet<Caveat>,
 }
 
 /// An entry of the app's `ports:`.
 pub(super) struct PortChange {
-    /// As the Compose file has them.
+    /// The published ports as the Compose file has them.
     pub from: RangeInclusive<u16>,
-    /// The address that the file binds them to; `None`: any.
+    /// The address that the file binds the ports to. `None` matches any address.
     pub ip: Option<IpAddr>,
-    /// `None`: both protocols.
+    /// Whether the change is for UDP or for TCP. `None` matches both.
     pub udp: Option<bool>,
-    /// Where the first of them is published.
+    /// The number at which the first of the ports is published instead. `None` if they are not published.
     pub to: Option<u16>,
     pub place: Place,
 }
 
 impl PortChange {
+    #[deprecated = "names=>applies_to"]
     pub fn names(&self, ip: Option<IpAddr>, port: u16, udp: bool) -> bool {
         self.from.contains(&port)
             && self.udp.is_none_or(|only| only == udp)
@@ -97,11 +100,15 @@ impl AppEntry {
         }
     }
 
-    /// `sync_writes` is an option of a mount, and `auto_update` needs snapshots. A folder has neither.
+    /// Refuses `sync_writes` and `auto_update` if the volume is a plain folder. The first is an option of a mount, and
+    /// the second needs snapshots.
     pub fn refuse_what_a_folder_lacks(&self, volume: Option<&VolumeSpec>, findings: &mut Findings) {
-        let is_folder = volume.is_some_and(|volume| volume.driver.is_folder());
+        if !volume.is_some_and(|volume| volume.driver.is_folder()) {
+            return;
+        }
+
         for (key, place) in [("sync_writes", self.sync_writes), ("auto_update", self.auto_update)] {
-            let Some(place) = place.filter(|_| is_folder) else { continue };
+            let Some(place) = place else { continue };
             findings
                 .error(place, format!("`apps.{}` has both `{key}` and `replication: none`", self.name))
                 .help("keep one of them; for a volume on a single radiator write `replicas: 1`");
@@ -109,12 +116,12 @@ impl AppEntry {
     }
 }
 
-/// The radiators that the lines of an entry name. Their errors are reported when the entry is read.
+/// Returns the radiators that the lines of an entry name. Errors in the lines are reported when the entry is read.
 pub fn radiators_in_entry(lines: &str) -> BTreeSet<RadiatorName> {
-    let later = &mut Findings::default();
-    let Some(entry) = yaml_tree::parse(lines, later) else { return BTreeSet::new() };
-    let mut named = get(&entry, "place").map(|node| read_place(node, "", later).1).unwrap_or_default();
-    named.extend(get(&entry, "docker_socket").and_then(|node| socket_radiator(node, "", later)));
+    let discarded = &mut Findings::default();
+    let Some(entry) = yaml_tree::parse(lines, discarded) else { return BTreeSet::new() };
+    let mut named = get(&entry, "place").map(|node| read_place(node, "", discarded).1).unwrap_or_default();
+    named.extend(get(&entry, "docker_socket").and_then(|node| socket_radiator(node, "", discarded)));
     named.into_iter().map(|(radiator, _)| radiator).collect()
 }
 
@@ -125,7 +132,7 @@ struct HostEntry {
     is_shared: bool,
 }
 
-/// Each entry is a path, or `{ path: PATH, shared: true }`.
+/// Reads `host:`, in which each entry is a path, or `{ path: PATH, shared: true }`.
 fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry> {
     let at = fields.at("host");
     let given = fields.take_items("host", findings);
@@ -134,10 +141,12 @@ fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry
             let path = text(item, &at, findings).filter(|path| !path.is_empty())?;
             return Some(HostEntry { path: path.to_owned(), place: item.place, is_shared: false });
         }
+
         let mut long = Fields::of(item, item.place, &at, findings)?;
         let path = long.need("path", "/mnt/nas", findings);
         let is_shared = place_if_true(&mut long, "shared", findings).is_some();
         long.finish(&["path", "shared"], findings);
+
         let node = path?;
         let path = non_empty_text(node, &format!("{at}.path"), findings)?;
         Some(HostEntry { path: path.to_owned(), place: node.place, is_shared })
@@ -170,7 +179,9 @@ fn variables(fields: &mut Fields<'_>, findings: &mut Findings) -> Variables {
         } else {
             Some(value.to_string())
         };
-        variables.extend(value.map(|value| (key.text.clone(), value)));
+        if let Some(value) = value {
+            variables.insert(key.text.clone(), value);
+        }
     }
     variables
 }
@@ -185,6 +196,7 @@ fn socket_radiator(node: &Node, path: &str, findings: &mut Findings) -> Option<(
         let given = text(radiator, &format!("{path}.root_on"), findings)?;
         return Some((name::<RadiatorName>(given, radiator.place, findings)?, radiator.place));
     }
+
     if text(node, path, findings)? != SOCKET_CONSENT {
         findings
             .error(node.place, format!("`{path}` must be `{SOCKET_CONSENT}` or `{{ root_on: RADIATOR }}`"))
@@ -202,9 +214,9 @@ fn port_changes(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<PortCha
         );
         return Vec::new();
     }
-    let all =
-        Fields::of(node, key.place, &path, findings).map_or_else(Vec::new, |mut ports| ports.take_all());
-    all.into_iter().filter_map(|(key, node)| port_change(key, node, &path, findings)).collect()
+
+    let Some(mut ports) = Fields::of(node, key.place, &path, findings) else { return Vec::new() };
+    ports.take_all().into_iter().filter_map(|(key, node)| port_change(key, node, &path, findings)).collect()
 }
 
 fn port_change(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<PortChange> {
@@ -222,6 +234,7 @@ fn port_change(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> O
         let to = if given == "none" { None } else { Some(given.parse::<u16>().ok().filter(fits)?) };
         Some(PortChange { from, ip, udp, to, place: key.place })
     };
+
     let change = read();
     if change.is_none() {
         findings

@@ -1,4 +1,4 @@
-//! `environment:` and `env_file:` of a part, and the other keys that have names with values.
+//! Reads a part's `environment:` and `env_file:`, and the other keys that hold names with values.
 
 use super::merge::list_to_map;
 use super::project::ComposeProject;
@@ -27,6 +27,7 @@ pub(super) fn pairs(
     let Some(mut node) = fields.take(key).cloned() else { return Vec::new() };
     let path = fields.at(key);
     list_to_map(&mut node, &path, findings);
+
     let mut all = Vec::new();
     for (name, given) in entries(&node) {
         let value = match (&given.value, project.marks.respelled.get(&given.place)) {
@@ -45,8 +46,8 @@ pub(super) fn pairs(
     all
 }
 
-/// The same where a name alone passes that variable on, if it is set.
-fn passed_on(
+/// Like [`pairs`], but a name without a value passes on the project's variable of that name, if it is set.
+fn passed_on_pairs(
     fields: &mut Fields<'_>,
     key: &str,
     project: &ComposeProject<'_>,
@@ -57,46 +58,54 @@ fn passed_on(
         let variables = &project.scope(pair.place).variables;
         findings.variables.note_passed_on(&pair.name, variables);
         let Some(value) = variables.get(&pair.name) else { continue };
-        pair.value = project.spend(text_weight(value), pair.place, findings).map(|()| value.clone());
+        if project.spend(text_weight(value), pair.place, findings).is_some() {
+            pair.value = Some(value.clone());
+        }
     }
     all
 }
 
-/// The same where no sealed secret may stand.
+/// Like [`passed_on_pairs`], for keys whose values must not be sealed secrets.
 pub(super) fn plain_pairs(
     fields: &mut Fields<'_>,
     key: &str,
     project: &ComposeProject<'_>,
     findings: &mut Findings,
 ) -> BTreeMap<String, String> {
-    let all = passed_on(fields, key, project, findings).into_iter();
+    let all = passed_on_pairs(fields, key, project, findings).into_iter();
     all.filter_map(|pair| Some((pair.name, without_secret(pair.value?, pair.place, findings)))).collect()
 }
 
+/// Reads the environment of a part. Its `environment:` overrides its `env_file:`.
 pub(super) fn read(
     fields: &mut Fields<'_>,
     project: &ComposeProject<'_>,
     findings: &mut Findings,
 ) -> BTreeMap<String, EnvValue> {
-    let declared = passed_on(fields, "environment", project, findings);
+    let declared = passed_on_pairs(fields, "environment", project, findings);
+
     let path = fields.at("env_file");
-    let mut of_files = Variables::new();
+    let mut from_files = Variables::new();
     let mut places: BTreeMap<String, Place> = BTreeMap::new();
     for item in fields.take_items("env_file", findings) {
-        // As in Compose, a variable in a file comes from the project, else from `environment:`, else from earlier lines.
+        // As in Compose, a variable in a file comes from the project, else from `environment:`, else from earlier
+        // lines.
         let mut outer: Variables =
             declared.iter().filter_map(|pair| Some((pair.name.clone(), pair.value.clone()?))).collect();
         outer.extend(project.scope(item.place).variables.clone());
-        let own = env_file(item, &path, &outer, &of_files, project, findings).unwrap_or_default();
+        let own = read_env_file(item, &path, &outer, &from_files, project, findings).unwrap_or_default();
         places.extend(own.keys().map(|name| (name.clone(), item.place)));
-        of_files.extend(own);
+        from_files.extend(own);
     }
+
     let mut merged = BTreeMap::new();
-    for (name, value) in of_files.iter().filter(|(name, _)| declared.iter().all(|pair| pair.name != **name)) {
+    for (name, value) in from_files.iter().filter(|(name, _)| declared.iter().all(|pair| pair.name != **name))
+    {
         // Many projects hand their `.env` to a part and use it for `${NAME}` too: both must see what home.yaml gives.
         let value = project.given.get(name).unwrap_or(value);
         merged.insert(name.clone(), env_value(value, places[name], findings));
     }
+
     for pair in declared {
         let Some(value) = pair.value else { continue };
         merged.insert(pair.name, env_value(&value, pair.place, findings));
@@ -104,7 +113,7 @@ pub(super) fn read(
     merged
 }
 
-fn env_file(
+fn read_env_file(
     item: &Node,
     path: &str,
     outer: &Variables,
@@ -116,15 +125,19 @@ fn env_file(
         WrittenEnvFile::read(item, path, "path required format", findings)?;
     let file = project.path(&file, item.place);
     project.env_files_of_parts.borrow_mut().insert(project.whole(&file));
+
     if !is_required && !project.has_file(&file) {
         findings.variables.note_missing_file(&file);
         return None;
     }
     let text = project.read(&file, item.place, findings)?;
+
     if !is_raw {
         let variables = read_env_text(&file, &text, item.place, outer, earlier, findings);
         return project.counted(variables, item.place, findings);
     }
+
+    // A raw file has no quotes and no interpolation.
     if has_nul(&file, &text, item.place, findings) {
         return None;
     }

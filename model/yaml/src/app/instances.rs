@@ -1,4 +1,5 @@
-//! `scale:` and `deploy.replicas:`. The first instance keeps the service's name, so scaling up leaves its data in place.
+//! Handles `scale:` and `deploy.replicas:`. The first instance keeps the service's name, so scaling up leaves its data
+//! in place.
 
 use super::networks::has_fixed_address;
 use super::values::{OVERRIDE_FILE, integer};
@@ -11,7 +12,7 @@ const INSTANCES_MAX: u32 = 16;
 
 const SCALED: &str = "further instances (%) run on the same radiator; published ports and `web:` reach only the first instance";
 
-/// The number at a key and its position, if it is more than one.
+/// Reads a number of instances. Returns it with its position if it is more than one.
 pub(super) fn read(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<(u32, Place)> {
     let place = fields.place_of(key).unwrap_or(fields.place);
     let count = integer::<u32>(fields, key, findings)?;
@@ -24,7 +25,8 @@ pub(super) fn read(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) 
     (count > 1).then_some((count, place))
 }
 
-/// Adds the parts `NAME-2` to `NAME-COUNT`. They share the first one's network names, and whoever waits for it waits for all.
+/// Adds the parts `NAME-2` to `NAME-COUNT`. They share the first instance's network names, and a part that depends on
+/// the first instance depends on all.
 pub(super) fn expand(app: &mut AppSpec, name: &str, (count, place): (u32, Place), findings: &mut Findings) {
     let Some(first) = app.parts.get(name).cloned() else { return };
     if let Some(what) = unique_setting(&first) {
@@ -33,6 +35,7 @@ pub(super) fn expand(app: &mut AppSpec, name: &str, (count, place): (u32, Place)
             .help("remove it, or run one instance");
         return;
     }
+
     for number in 2..=count {
         let instance = format!("{name}-{number}");
         if app.any_part(&instance).is_some() {
@@ -41,8 +44,10 @@ pub(super) fn expand(app: &mut AppSpec, name: &str, (count, place): (u32, Place)
                 .help("rename one of the two services");
             return;
         }
+
         let mut part = PartSpec { ports: Vec::new(), inner_ports: Vec::new(), ..first.clone() };
         separate_unnamed_volumes(app, &mut part, name, &instance);
+
         for other in app.parts.values_mut().chain(app.on_demand.values_mut()) {
             if let Some(mut dependency) = other.depends_on.get(name).copied() {
                 // Only the first instance's namespaces are shared.
@@ -53,11 +58,13 @@ pub(super) fn expand(app: &mut AppSpec, name: &str, (count, place): (u32, Place)
         if app.once.contains(name) {
             app.once.insert(instance.clone());
         }
+
         findings.sum_up(place, SCALED, instance.as_str());
         app.parts.insert(instance, part);
     }
 }
 
+/// Describes a setting of the part that several instances can't share, if it has one.
 fn unique_setting(part: &PartSpec) -> Option<&'static str> {
     if part.options.container_name.is_some() {
         return Some("a `container_name`");
@@ -67,6 +74,7 @@ fn unique_setting(part: &PartSpec) -> Option<&'static str> {
     (has_fixed_address(part) || has_mac_address).then_some("a fixed address")
 }
 
+/// Gives `instance` its own copies of the unnamed volumes of the `first` instance.
 fn separate_unnamed_volumes(app: &mut AppSpec, part: &mut PartSpec, first: &str, instance: &str) {
     let of_first = format!("unnamed/{first}");
     for mount in &mut part.mounts {

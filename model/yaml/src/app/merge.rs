@@ -1,15 +1,17 @@
 //! How a later Compose file, or a service that `extends` another, changes what is there.
 //!
-//! Lists are joined. Where their items must be unique, as mounts are by their target, the later one wins when they are read.
+//! Lists are joined. Where their items must be unique, as mounts are by their target, the later item wins when the
+//! list is read.
 
 use crate::compose_syntax::named_values;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{join, text};
 use crate::yaml_tree::{Key, Node, Value, YamlMarks, entries_mut, get_mut, retain};
 
+/// The path of any service, as [`merge`] takes it.
 pub(super) const SERVICE: &str = "services.*";
 
-/// Values that are replaced as a whole, also by nothing.
+/// Values that are replaced as a whole, even by an empty value.
 const REPLACED: &[&str] =
     &["services.*.command", "services.*.entrypoint", "services.*.healthcheck.test", "networks.*.ipam.config"];
 
@@ -17,7 +19,7 @@ const REPLACED: &[&str] =
 const VALUES_REPLACED: &[&str] =
     &["services.*.environment", "services.*.labels", "services.*.build.args", "services.*.ulimits"];
 
-/// `at` is the path of both, with `*` for the name of a service or a network.
+/// Merges `over` into `base`. `at` is the path of both, with `*` for the name of a service or a network.
 pub(super) fn merge(base: &mut Node, over: Node, at: &str, marks: &YamlMarks) {
     match (&mut base.value, over.value) {
         (_, Value::Null) => {}
@@ -28,6 +30,7 @@ pub(super) fn merge(base: &mut Node, over: Node, at: &str, marks: &YamlMarks) {
                     entries.push((key, node));
                     continue;
                 };
+
                 let inner = join(at, if matches!(at, "services" | "networks") { "*" } else { &key.text });
                 let is_replaced = marks.replace.contains(&key.place)
                     || marks.reset.contains(&key.place)
@@ -51,7 +54,9 @@ pub(super) fn merge(base: &mut Node, over: Node, at: &str, marks: &YamlMarks) {
 /// Removes the keys with `!reset`, once all is merged.
 pub(super) fn remove_reset(node: &mut Node, marks: &YamlMarks) {
     retain(node, |key, _| !marks.reset.contains(&key.place));
-    entries_mut(node).iter_mut().for_each(|(_, node)| remove_reset(node, marks));
+    for (_, node) in entries_mut(node) {
+        remove_reset(node, marks);
+    }
 }
 
 /// Brings the keys of a service that have a short and a long form into one form, in which they can be merged.
@@ -62,13 +67,14 @@ pub(super) fn unify(service: &mut Node, findings: &mut Findings) {
             "environment" | "labels" | "sysctls" | "networks" => list_to_map(node, &key.text, findings),
             "depends_on" if matches!(node.value, Value::List(_) | Value::Text(_)) => {
                 list_to_map(node, &key.text, findings);
-                for (name, how) in entries_mut(node) {
-                    how.value = single("condition", Value::Text("service_started".into()), name.place);
+                for (name, dependency) in entries_mut(node) {
+                    dependency.value =
+                        single_entry_map("condition", Value::Text("service_started".into()), name.place);
                 }
             }
             "build" => {
                 if matches!(node.value, Value::Text(_)) {
-                    node.value = single("context", node.value.clone(), place);
+                    node.value = single_entry_map("context", node.value.clone(), place);
                 }
                 if let Some(args) = get_mut(node, "args") {
                     list_to_map(args, "args", findings);
@@ -85,15 +91,16 @@ pub(super) fn unify(service: &mut Node, findings: &mut Findings) {
     }
 }
 
-fn single(key: &str, value: Value, place: Place) -> Value {
+fn single_entry_map(key: &str, value: Value, place: Place) -> Value {
     Value::Map(vec![(Key { place, text: key.to_string() }, Node { place, value })])
 }
 
-/// Makes a mapping of a list of `NAME=value` and `NAME`.
+/// Turns a list of `NAME=value` and `NAME` into a mapping.
 pub(super) fn list_to_map(node: &mut Node, path: &str, findings: &mut Findings) {
     if matches!(node.value, Value::Null | Value::Map(_)) {
         return;
     }
+
     let mut entries: Vec<(Key, Node)> = Vec::new();
     for (key, Node { place, value }) in named_values(node, path, findings) {
         let name = key.text.as_str();
@@ -104,6 +111,7 @@ pub(super) fn list_to_map(node: &mut Node, path: &str, findings: &mut Findings) 
             findings.error(place, format!("`secret:{secret}` can't be a name in `{path}`"));
             continue;
         }
+
         if let Some(index) = entries.iter().position(|(key, _)| key.text == name) {
             let (_, earlier) = entries.remove(index);
             if !matches!((&earlier.value, &value), (Value::Text(a), Value::Text(b)) if a == b) {
@@ -112,10 +120,11 @@ pub(super) fn list_to_map(node: &mut Node, path: &str, findings: &mut Findings) 
         }
         entries.push((key, Node { place, value }));
     }
+
     node.value = Value::Map(entries);
 }
 
-/// Makes a list of `NAME=address` of a mapping, in which a name may have several addresses.
+/// Turns a mapping of hosts, in which a name may have several addresses, into a list of `NAME=address`.
 fn hosts_to_list(node: &mut Node, findings: &mut Findings) {
     let Value::Map(hosts) = &node.value else { return };
     let mut lines = Vec::new();

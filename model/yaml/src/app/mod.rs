@@ -1,4 +1,4 @@
-//! `apps:`: a Compose project, as its authors ship it, becomes one service with one volume.
+//! Reads `apps:`. A Compose project, as its authors ship it, becomes one service with one volume.
 //!
 //! `entry` reads what home.yaml says. `load` makes one tree of the project's files, `parts` reads it.
 
@@ -49,7 +49,7 @@ use std::collections::BTreeMap;
 use thermidor_model::spec::{AddressSpec, HeatClass, MountSpec, PortSpec, ServiceSpec, VolumeSpec};
 use thermidor_model::{ServiceName, VolumeName};
 
-/// Default size of an app's volume, bytes. An image takes only what is written to it, but `apply` refuses a size above
+/// The default size of an app's volume. An image takes only what is written to it, but `apply` refuses a size above
 /// the largest disk, which may be a card of 32 GB.
 const SIZE_DEFAULT_BYTES: u64 = 25 << 30;
 
@@ -116,43 +116,46 @@ pub(super) fn add_all<'n>(
     let is_free = |name: &str| !services.contains_key(name) && !volumes.contains_key(name);
     let implied = common_mounts::implied_folders(services, &sharing.folders, is_free, home.inputs);
     if !implied.is_empty() {
-        let folder_entries = Vec::from_iter(implied.iter().map(|it| entry_of(it, volumes, home)));
+        let folder_entries: Vec<_> =
+            implied.iter().map(|folder| implied_entry(folder, volumes, home)).collect();
         *findings = findings_before;
         volumes.retain(|name, _| services.get(name.as_str()).is_none_or(|draft| draft.spec.app.is_none()));
         services.retain(|_, draft| draft.spec.app.is_none());
         sharing.networks.clear();
-        sharing.folders.extend(implied.into_iter().map(|it| it.folder));
+        sharing.folders.extend(implied.into_iter().map(|implied| implied.folder));
 
         for (key, node) in entries {
             add(key, node, home, &mut sharing, services, volumes, findings);
         }
         for (key, node) in &folder_entries {
             let Some((of_app, _)) = entries.iter().find(|(app, _)| app.place == key.place) else { continue };
-            let (Ok(service), Ok(volume)) = (key.text.parse::<ServiceName>(), key.text.parse::<VolumeName>())
-            else {
-                continue;
-            };
-            if let Some((draft, spec, _)) = read(key, node, &volume, home, &sharing.folders, findings) {
-                services.insert(service, draft);
-                volumes.insert(volume, (*of_app, spec));
+            let Ok(service) = key.text.parse::<ServiceName>() else { continue };
+            let Ok(volume) = key.text.parse::<VolumeName>() else { continue };
+            if let Some(app) = read(key, node, &volume, home, &sharing.folders, findings) {
+                services.insert(service, app.service);
+                volumes.insert(volume, (*of_app, app.volume));
             }
         }
     }
 
-    // Other homes keep the names that their owners' scripts may use.
-    if entries.iter().any(|(_, node)| get(node, "docker_socket").and_then(|it| get(it, "root_on")).is_some())
-    {
+    // Parts get Compose's names only in a home with `root_on`. Other homes keep the names that their owners' scripts
+    // may use.
+    let has_root_on =
+        |node: &Node| get(node, "docker_socket").and_then(|socket| get(socket, "root_on")).is_some();
+    if entries.iter().any(|(_, node)| has_root_on(node)) {
         docker_tools::name_as_compose(services);
     }
+
     shared_networks::join(&sharing.networks, services, home.inputs, findings);
     shared_folders::warn_of_unmounted(services, findings);
     common_mounts::report_own_copies(services, home.inputs, findings);
     common_mounts::report_copies_of_host_folders(services, home.inputs, findings);
 }
 
-/// The entry that would declare a folder, at the position of one of its apps. Their `size:` was meant for its files, and
-/// a volume never shrinks.
-fn entry_of(
+/// Builds the entry that would declare an implied folder, at the position of one of its apps. The folder gets the
+/// largest size of its apps and of its present volume: their `size:` was meant for its files, and a volume never
+/// shrinks.
+fn implied_entry(
     implied: &ImpliedFolder,
     volumes: &BTreeMap<VolumeName, (&Key, Option<VolumeSpec>)>,
     home: &HomeFacts<'_>,
@@ -169,6 +172,7 @@ fn entry_of(
     (key(name.as_str()), Node { place: *place, value: Value::Map(fields) })
 }
 
+/// Reads one entry of `apps:`, and adds its service and its volume.
 fn add<'n>(
     key: &'n Key,
     node: &Node,
@@ -181,19 +185,29 @@ fn add<'n>(
     let Some(service) = name::<ServiceName>(&key.text, key.place, findings) else { return };
     let Some(volume) = name::<VolumeName>(&key.text, key.place, findings) else { return };
     refuse_reserved_name(key, findings);
+
     let as_service = services.get(&service).map(|draft| ("service", draft.place));
-    if let Some((kind, place)) = as_service.or(volumes.get(&volume).map(|(key, _)| ("volume", key.place))) {
+    let as_volume = volumes.get(&volume).map(|(key, _)| ("volume", key.place));
+    if let Some((kind, place)) = as_service.or(as_volume) {
         findings
             .error(key.place, format!("`{service}` is the name of an app and of a {kind}"))
             .also(place, format!("the {kind} is here"))
             .help("an app is a service with a volume of the same name: rename one of them");
         return;
     }
-    if let Some((draft, spec, networks)) = read(key, node, &volume, home, &sharing.folders, findings) {
-        sharing.networks.extend(networks.into_iter().map(|network| (service.clone(), network)));
-        services.insert(service, draft);
-        volumes.insert(volume, (key, spec));
+
+    if let Some(app) = read(key, node, &volume, home, &sharing.folders, findings) {
+        sharing.networks.extend(app.networks.into_iter().map(|network| (service.clone(), network)));
+        services.insert(service, app.service);
+        volumes.insert(volume, (key, app.volume));
     }
+}
+
+/// What one entry of `apps:` declares.
+struct DeclaredApp {
+    service: Draft,
+    volume: Option<VolumeSpec>,
+    networks: Vec<NetworkName>,
 }
 
 fn read(
@@ -203,7 +217,7 @@ fn read(
     home: &HomeFacts<'_>,
     folders: &[SharedFolder],
     findings: &mut Findings,
-) -> Option<(Draft, Option<VolumeSpec>, Vec<NetworkName>)> {
+) -> Option<DeclaredApp> {
     let is_folder = get(node, "folder").is_some();
     let path = format!("apps.{}", key.text);
     let (mut fields, files) = match node.value {
@@ -216,12 +230,14 @@ fn read(
         }
     };
     let entry = AppEntry::take(&key.text, files, &mut fields, findings);
+
     // An app's volume is never a folder of a NAS.
     for of_shared in ["driver", "path"] {
         if let Some((key, _)) = fields.take_entry(of_shared) {
             unknown(key, &path, KEYS, findings);
         }
     }
+
     let volume = volumes::take_volume(key, &mut fields, SIZE_DEFAULT_BYTES, home.radiators, findings);
     entry.refuse_what_a_folder_lacks(volume.as_ref(), findings);
     let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
@@ -229,19 +245,20 @@ fn read(
         fields.take("place").map(|n| read_place(n, &path, findings)).unwrap_or_default();
     docker_tools::tie_to_engine(&entry, &mut place, findings);
     radiators.extend(entry.engine_of.clone());
-    // `backup::complete` reads it.
+    // `backup::complete` reads this key.
     fields.take("backup");
     let lan = fields.read("lan", boolean, findings);
     let internet = fields.read("internet", boolean, findings).unwrap_or(false);
     let hold_replies = fields.read("hold_replies", boolean, findings);
     let disposable = if is_folder { Vec::new() } else { super::service::disposable(&mut fields, findings) };
-    // Keys that were not reached after an error are known all the same.
+
+    // Keys that were not reached because of an error must not be reported as unknown.
     for known in KEYS {
         fields.take(known);
     }
     fields.finish(if is_folder { FOLDER_KEYS } else { KEYS }, findings);
 
-    // An app that can't be read is still declared, so that what names it has no error too.
+    // An app that can't be read is still declared, so that references to it cause no further errors.
     let app = match folders.iter().find(|folder| folder.name.as_str() == key.text) {
         Some(folder) => AppDraft { spec: folder.as_app(), ..AppDraft::default() },
         None if is_folder => AppDraft::default(),
@@ -249,6 +266,7 @@ fn read(
     };
     findings.end_sums(&key.text);
     findings.variables.end(&key.text);
+
     let tcp = app.ports.iter().filter(|(port, _)| !port.udp).map(|(port, place)| {
         (PortSpec { published: port.published, target: port.target, proxy_protocol: false }, *place)
     });
@@ -268,14 +286,12 @@ fn read(
         app: Some(Box::new(app.spec)),
         ..ServiceSpec::bare()
     };
-    Some((
-        Draft { spec, ports, mounts: vec![(mount, key.place)], radiators, place: key.place },
-        volume,
-        app.networks,
-    ))
+
+    let service = Draft { spec, ports, mounts: vec![(mount, key.place)], radiators, place: key.place };
+    Some(DeclaredApp { service, volume, networks: app.networks })
 }
 
-/// The keys of an entry with `folder:`, without those that only an app has.
+/// Returns the fields of an entry with `folder:`, after refusing the keys that only an app may have.
 fn fields_of_folder<'n>(
     key: &Key,
     node: &'n Node,

@@ -1,4 +1,4 @@
-//! The items of a part's `volumes:`, in the short and the long form.
+//! Reads the items of a part's `volumes:`, in the short and the long form.
 
 use super::project::ComposeProject;
 use super::values::{child, close, flag, integer, no_effect, pass_over, size, word};
@@ -11,10 +11,10 @@ use thermidor_model::spec::app_paths::clean;
 pub(super) enum MountKind {
     Bind,
     Volume,
-    /// With its mount options.
+    /// A tmpfs, with its mount options.
     Tmpfs(String),
-    /// `C:\data`
-    OfWindows,
+    /// A Windows path, such as `C:\data`.
+    WindowsPath,
     Other(String),
 }
 
@@ -30,7 +30,7 @@ pub(super) struct MountLine {
     pub place: Place,
 }
 
-/// Of several with the same target the last one counts.
+/// Reads a part's `volumes:`. If several items have the same target, the last one counts.
 pub(super) fn read(
     fields: &mut Fields<'_>,
     project: &ComposeProject<'_>,
@@ -42,6 +42,7 @@ pub(super) fn read(
         "write `SOURCE:/path` or `SOURCE:/path:ro`; if a variable in it is not set, set it in .env",
         project.env_example.as_deref(),
     );
+
     let mut lines: Vec<MountLine> = Vec::new();
     for item in fields.take_items("volumes", findings) {
         let Some(written) = WrittenMount::read(item, &path, is_volume, &help, findings) else { continue };
@@ -65,15 +66,17 @@ fn with_options(written: WrittenMount<'_>, findings: &mut Findings) -> MountLine
     let WrittenMount { kind, source, target, options, mut fields } = written;
     let place = fields.place;
     let mut read_only = flag(&mut fields, "read_only", findings);
-    let [mut bind, mut volume, mut tmpfs] =
-        ["bind", "volume", "tmpfs"].map(|key| child(&mut fields, key, findings));
+    let mut bind = child(&mut fields, "bind", findings);
+    let mut volume = child(&mut fields, "volume", findings);
+    let mut tmpfs = child(&mut fields, "tmpfs", findings);
+
     let tmpfs_options = [
         read_only.then(|| "ro".to_string()),
         size(&mut tmpfs, "size", findings).map(|bytes| format!("size={bytes}")),
         integer::<u32>(&mut tmpfs, "mode", findings).map(|mode| format!("mode={mode:o}")),
     ];
     let kind = match kind.as_str() {
-        _ if source.starts_with("\\\\") || has_drive(&source) => MountKind::OfWindows,
+        _ if source.starts_with("\\\\") || has_drive(&source) => MountKind::WindowsPath,
         "bind" => MountKind::Bind,
         "volume" => MountKind::Volume,
         "tmpfs" => MountKind::Tmpfs(tmpfs_options.into_iter().flatten().collect::<Vec<_>>().join(",")),
@@ -82,6 +85,7 @@ fn with_options(written: WrittenMount<'_>, findings: &mut Findings) -> MountLine
     if matches!(kind, MountKind::Bind) && source.is_empty() {
         findings.error(place, format!("`{}`: a mount of the type `bind` needs `source:`", fields.path));
     }
+
     let mut propagation =
         word(&mut bind, "propagation", findings).filter(|given| !given.ends_with("private"));
     let mut nocopy = flag(&mut volume, "nocopy", findings);
@@ -91,7 +95,7 @@ fn with_options(written: WrittenMount<'_>, findings: &mut Findings) -> MountLine
             "ro" | "rw" => read_only = option == "ro",
             "nocopy" => nocopy = true,
             "shared" | "rshared" | "slave" | "rslave" => propagation = Some(option.to_string()),
-            // The default, and hints that Docker on Linux does not use.
+            // These are the default, and hints that Docker on Linux does not use.
             "" | "private" | "rprivate" | "cached" | "delegated" | "consistent" => {}
             "z" | "Z" => no_effect(place, ":z", NO_LABELS, findings),
             other => {
@@ -99,17 +103,20 @@ fn with_options(written: WrittenMount<'_>, findings: &mut Findings) -> MountLine
             }
         }
     }
+
     pass_over(&mut bind, "selinux", NO_LABELS, findings);
     pass_over(&mut bind, "recursive", "mounts below a folder are always included", findings);
     pass_over(&mut volume, "labels", "an app's volumes are folders in its one volume", findings);
-    // A folder in the app's volume is always created, and one of the radiator never.
+    // A folder in the app's volume is always created, and a folder of the radiator never is.
     bind.take("create_host_path");
     fields.take("consistency");
     fields.take("image");
+
     close(bind, "propagation create_host_path", findings);
     close(volume, "nocopy subpath", findings);
     close(tmpfs, "size mode", findings);
     close(fields, "type source target read_only bind volume tmpfs", findings);
+
     // `.\data` is a folder of the project.
     let source = if source.starts_with('.') { source.replace('\\', "/") } else { source };
     MountLine { kind, source, target: clean(&target), read_only, nocopy, subpath, propagation, place }

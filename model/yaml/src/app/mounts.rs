@@ -1,4 +1,4 @@
-//! `volumes:`, `configs:` and `secrets:` of a part, and the top-level sections that they refer to.
+//! Reads a part's `volumes:`, `configs:` and `secrets:`, and the top-level sections that they refer to.
 
 use super::mount_lines::{self, MountKind, MountLine};
 use super::project::{ComposeProject, MachinePath};
@@ -22,15 +22,15 @@ pub(super) struct MountDraft {
 }
 
 pub(super) enum DraftSource {
-    /// Whether that is data of the app or stays on the radiator depends on all its mounts.
+    /// A path of the machine. Whether it is data of the app or stays on the radiator depends on all its mounts.
     Path { path: MachinePath, seed: bool, propagation: Option<String>, is_config: bool },
-    /// In the app's volume, or in a folder below it.
+    /// A place in the app's volume, or the folder `subpath` below that place.
     Stored { at: String, origin: Origin, seed: bool, subpath: Option<String> },
-    /// Neither.
+    /// A source that needs no place in the app's volume, and is final.
     Settled(MountSource),
 }
 
-/// Adds mounts of the type `tmpfs` to `tmpfs`.
+/// Returns the mounts of a part, except for those of the type `tmpfs`, which are added to `tmpfs`.
 pub(super) fn read(
     part: &str,
     fields: &mut Fields<'_>,
@@ -52,6 +52,7 @@ pub(super) fn read(
             mounts.push(MountDraft { source, target: line.target, read_only, place });
         }
     }
+
     for (section, folder) in [("configs", "/"), ("secrets", "/run/secrets")] {
         let path = fields.at(section);
         for item in fields.take_items(section, findings) {
@@ -62,6 +63,7 @@ pub(super) fn read(
             mounts.push(MountDraft { source, target, read_only: true, place: item.place });
         }
     }
+
     let place = fields.place_of("use_api_socket").unwrap_or(fields.place);
     let target = "/var/run/docker.sock".to_string();
     if flag(fields, "use_api_socket", findings) && mounts.iter().all(|mount| mount.target != target) {
@@ -89,12 +91,12 @@ fn source(
             })
         }
         MountKind::Volume if line.source.is_empty() => {
-            // Where the engine keeps an image's own `VOLUME` of that path.
+            // This is also where the engine keeps an image's own `VOLUME` of that path.
             let at = format!("unnamed/{part}{}", line.target);
             Some(DraftSource::Stored { at, origin: Origin::Nothing, seed: !line.nocopy, subpath: None })
         }
         MountKind::Volume => named_volume(line, project, findings),
-        MountKind::OfWindows => {
+        MountKind::WindowsPath => {
             findings.error(line.place, format!("`{path}`: `{}` is a path of Windows", line.source)).help(
                 format!(
                     "copy the folder beside the Compose file, and mount `./NAME:{}` {OVERRIDE_FILE}",
@@ -122,6 +124,7 @@ fn named_volume(
     let mut fields = project.definition("volumes", key, line.place, findings)?;
     let path = fields.path.clone();
     let place = fields.place;
+
     let (is_external, name) = external(&mut fields, findings);
     if let Some((driver, place)) = placed_word(&mut fields, "driver", findings).filter(|(d, _)| d != "local")
     {
@@ -130,6 +133,7 @@ fn named_volume(
              by `driver_opts:` with `type: nfs` or `cifs`"
         ));
     }
+
     let mut given = child(&mut fields, "driver_opts", findings);
     let device_place = given.place_of("device").unwrap_or(place);
     let options: BTreeMap<String, String> = given
@@ -140,11 +144,11 @@ fn named_volume(
     pass_over(&mut fields, "labels", "an app's volumes are folders in its one volume", findings);
     close(fields, "name driver driver_opts external", findings);
 
+    // `driver_opts:` can make the volume a folder of the machine, or a share of a NAS.
     let option = |name: &str| options.get(name).map_or("", String::as_str);
     let seed = !line.nocopy && line.subpath.is_none();
-    if option("o").split(',').any(|word| matches!(word.trim(), "bind" | "rbind"))
-        && !option("device").is_empty()
-    {
+    let is_bind = option("o").split(',').any(|word| matches!(word.trim(), "bind" | "rbind"));
+    if is_bind && !option("device").is_empty() {
         let written = format!("{}/{}", option("device"), line.subpath.as_deref().unwrap_or_default());
         return Some(DraftSource::Path {
             path: project.machine_path(&written, device_place),
@@ -153,6 +157,7 @@ fn named_volume(
             is_config: false,
         });
     }
+
     if REMOTE_TYPES.contains(&option("type")) {
         return remote_volume(line, options, findings).map(DraftSource::Settled);
     }
@@ -163,11 +168,13 @@ fn named_volume(
         );
         return None;
     }
+
     if is_external {
         let sentence = "the first `apply` looks these external volumes up in its machine's Docker: %; an NFS or CIFS volume stays \
                         on its server, a local one is copied by `thermidor import`, and a missing one starts empty";
         findings.sum_up(place, sentence, key);
     }
+
     // Two keys with the same `name:` are one volume.
     let has_name = |node: &Node| name.is_some() && get(node, "name").and_then(as_text) == name.as_deref();
     let twins = project.declared("volumes").into_iter().filter(|(_, node)| has_name(node));
@@ -181,7 +188,8 @@ fn named_volume(
     })
 }
 
-/// A `subpath` becomes a separate volume. It needs its own name, under which its options are sealed.
+/// Returns the source of a remote volume. A `subpath` becomes a separate volume, which needs its own name, under which
+/// its options are sealed.
 fn remote_volume(
     line: &MountLine,
     mut options: BTreeMap<String, String>,
@@ -191,8 +199,10 @@ fn remote_volume(
     let Some(subpath) = &line.subpath else {
         return Some(MountSource::Remote { name: key.clone(), options });
     };
+
     let has_folders = options.get("type").is_some_and(|kind| NAS_TYPES.contains(&kind.as_str()));
-    let Some(device) = options.get_mut("device").filter(|_| has_folders) else {
+    let device = if has_folders { options.get_mut("device") } else { None };
+    let Some(device) = device else {
         findings
             .error(
                 line.place,
@@ -203,6 +213,7 @@ fn remote_volume(
             .help("declare a separate volume for that folder");
         return None;
     };
+
     *device = format!("{}/{subpath}", device.trim_end_matches('/'));
     let name = format!("{key}/{subpath}");
     let sentence =
@@ -211,11 +222,12 @@ fn remote_volume(
     Some(MountSource::Remote { name, options })
 }
 
-/// An item of a part's `configs:` or `secrets:`.
+/// Reads an item of a part's `configs:` or `secrets:`. Returns its name, and its target if it has one.
 fn file_and_target(item: &Node, path: &str, findings: &mut Findings) -> Option<(String, Option<String>)> {
     if let Some(name) = as_text(item) {
         return Some((name.to_string(), None));
     }
+
     let mut fields = Fields::of(item, item.place, path, findings)?;
     let name = needed_word(&mut fields, "source", findings);
     let target = word(&mut fields, "target", findings);
@@ -229,6 +241,7 @@ fn file_and_target(item: &Node, path: &str, findings: &mut Findings) -> Option<(
     Some((name?.0, target))
 }
 
+/// Reads the top-level definition of a config or secret.
 fn file_source(
     section: &str,
     name: &str,
@@ -243,12 +256,14 @@ fn file_source(
     let file = placed_word(&mut fields, "file", findings);
     let variable = placed_word(&mut fields, "environment", findings);
     let content = fields.take("content").and_then(|node| text(node, &path, findings));
+
     let instead = format!(
         "write `{name}: !override {{ file: PATH }}` or `{{ environment: VARIABLE }}` under `{section}:` {OVERRIDE_FILE}"
     );
     fields.refuse(&["driver", "driver_opts", "template_driver"], &instead, findings);
     pass_over(&mut fields, "labels", "a config or secret is only a file", findings);
     close(fields, "file environment content", findings);
+
     let text = match (is_external, file, variable, content) {
         (false, Some((file, place)), None, None) => {
             return Some(DraftSource::Path {
@@ -283,6 +298,7 @@ fn file_source(
             return None;
         }
     };
+
     let at = format!("{section}/{name}");
     Some(DraftSource::Stored { at, origin: Origin::Text(text), seed: false, subpath: None })
 }

@@ -1,4 +1,4 @@
-//! `network_mode:` and `networks:` of a part, and the top-level `networks:`.
+//! Reads a part's `network_mode:` and `networks:`, and the top-level `networks:`.
 
 use super::part_names::PartNames;
 use super::project::ComposeProject;
@@ -22,22 +22,25 @@ const MAY_OVERLAP: &str = "the app will not start if one of these subnets overla
 
 /// A network of an app, as other projects know it.
 pub(super) struct NetworkName {
+    /// The network's key under `networks:`.
     pub key: String,
+    /// The name that Docker would give the network.
     pub in_docker: String,
-    /// By the file, or by the app's `share_networks:`.
+    /// Whether the file, or the app's `share_networks:`, marks the network as external.
     pub is_external: bool,
-    /// Whether the file itself marks it as external.
+    /// Whether the file itself marks the network as external.
     pub is_of_machine: bool,
-    /// Whether the file gives it a `name:`.
+    /// Whether the file gives the network a `name:`.
     pub is_named: bool,
     pub place: Place,
 }
 
 pub(super) fn name_of(key: &str, project: &ComposeProject<'_>) -> NetworkName {
-    // Its errors were reported when it was declared, and `default` needs no definition.
-    let again = &mut Findings::default();
-    let mut fields = project.definition("networks", key, project.root.place, again);
-    let (is_external, name) = fields.as_mut().map(|fields| external(fields, again)).unwrap_or_default();
+    // Errors were reported when the network was declared, and `default` needs no definition.
+    let discarded = &mut Findings::default();
+    let mut fields = project.definition("networks", key, project.root.place, discarded);
+    let (is_external, name) = fields.as_mut().map(|fields| external(fields, discarded)).unwrap_or_default();
+
     let usual = if is_external { key.to_owned() } else { format!("{}_{key}", project.name) };
     let place = fields.map_or(project.root.place, |fields| fields.place);
     NetworkName {
@@ -50,7 +53,7 @@ pub(super) fn name_of(key: &str, project: &ComposeProject<'_>) -> NetworkName {
     }
 }
 
-/// Adds the networks that the part joins to `networks`.
+/// Reads how a part is networked, and adds the networks that it joins to `networks`.
 pub(super) fn read(
     name: &str,
     service: &mut Fields<'_>,
@@ -64,9 +67,10 @@ pub(super) fn read(
     let container_name = word(service, "container_name", findings);
     // The home finds its other containers by such names.
     options.container_name =
-        container_name.clone().filter(|it| is_compose_name(it) && !it.starts_with("thermidor"));
+        container_name.clone().filter(|name| is_compose_name(name) && !name.starts_with("thermidor"));
     own_names.extend(container_name);
     own_names.extend(options.hostname.clone());
+
     let mut listed = child(service, "networks", findings);
     let entries = listed.take_all();
     if let Some((mode, place)) = placed_word(service, "network_mode", findings) {
@@ -77,6 +81,7 @@ pub(super) fn read(
                 .also(listed.place, "`networks:` is here")
                 .help("keep one of them; `networks: !reset []` takes those of an earlier file away");
         }
+
         match mode.as_str() {
             "host" => return PartNetwork::Host,
             "none" => return PartNetwork::Off,
@@ -86,7 +91,7 @@ pub(super) fn read(
                     .sharing(&mode, place, &path, findings)
                     .map_or(PartNetwork::Off, PartNetwork::OfPart);
             }
-            // The name of a network in Docker.
+            // Any other mode is the name of a network in Docker.
             other => findings.sum_up(place, BY_MODE, other),
         }
     }
@@ -103,6 +108,7 @@ pub(super) fn read(
         let mut attachment = attachment(&mut fields, network, findings);
         attachment.names.extend(own_names.iter().cloned());
         options.mac_address = word(&mut fields, "mac_address", findings).or(options.mac_address.take());
+
         let others = "priority gw_priority interface_name link_local_ips driver_opts";
         pass_over(&mut fields, others, "the engine sets up a part's interfaces", findings);
         close(fields, "aliases ipv4_address ipv6_address mac_address", findings);
@@ -125,6 +131,7 @@ fn attachment(fields: &mut Fields<'_>, network: &AppNetwork, findings: &mut Find
     }
 }
 
+/// Returns the network `name`, whose definition is read when the first part joins it.
 fn declare<'n>(
     name: &str,
     place: Place,
@@ -144,18 +151,19 @@ fn declare<'n>(
 fn network(name: &str, mut fields: Fields<'_>, findings: &mut Findings) -> AppNetwork {
     let (is_external, in_docker) = external(&mut fields, findings);
     let driver = placed_word(&mut fields, "driver", findings);
-    let of_host = (is_external && in_docker.as_deref().unwrap_or(name) == "host").then(|| "host".to_string());
-    match driver.or(of_host.map(|host| (host, fields.place))) {
-        Some((driver, place)) if !matches!(driver.as_str(), "bridge" | "overlay" | "default") => {
-            findings.error(place, format!("`{}`: a network of the kind `{driver}` is refused", fields.path)).help(
-                format!(
-                    "an app is reached by its `ports:` at the home's address, which moves with it: write `{name}: \
-                     !override {{}}` under `networks:` {OVERRIDE_FILE}; or give the service `network_mode: host`"
-                ),
-            );
-        }
-        _ => {}
+    let is_host_network = is_external && in_docker.as_deref().unwrap_or(name) == "host";
+    let implied_driver = is_host_network.then(|| ("host".to_string(), fields.place));
+    if let Some((driver, place)) = driver.or(implied_driver)
+        && !matches!(driver.as_str(), "bridge" | "overlay" | "default")
+    {
+        findings.error(place, format!("`{}`: a network of the kind `{driver}` is refused", fields.path)).help(
+            format!(
+                "an app is reached by its `ports:` at the home's address, which moves with it: write `{name}: \
+                 !override {{}}` under `networks:` {OVERRIDE_FILE}; or give the service `network_mode: host`"
+            ),
+        );
     }
+
     let mut driver_options = child(&mut fields, "driver_opts", findings);
     let mut ipam = child(&mut fields, "ipam", findings);
     let mut subnets = Vec::new();
@@ -169,18 +177,20 @@ fn network(name: &str, mut fields: Fields<'_>, findings: &mut Findings) -> AppNe
         mtu: integer(&mut driver_options, "com.docker.network.driver.mtu", findings),
         shared: None,
     };
-    let why = "Thermidor sets up an app's networks";
+
+    let reason = "Thermidor sets up an app's networks";
     for (key, _) in driver_options.take_all() {
-        no_effect(key.place, &key.text, why, findings);
+        no_effect(key.place, &key.text, reason, findings);
     }
     if yes_or_no(&mut fields, "enable_ipv4", findings) == Some(false) {
-        no_effect(fields.place, "enable_ipv4", why, findings);
+        no_effect(fields.place, "enable_ipv4", reason, findings);
     }
     if word(&mut ipam, "driver", findings).is_some_and(|driver| driver != "default") {
-        no_effect(ipam.place, "ipam.driver", why, findings);
+        no_effect(ipam.place, "ipam.driver", reason, findings);
     }
-    pass_over(&mut ipam, "options", why, findings);
-    pass_over(&mut fields, "attachable labels", why, findings);
+    pass_over(&mut ipam, "options", reason, findings);
+    pass_over(&mut fields, "attachable labels", reason, findings);
+
     close(ipam, "driver config", findings);
     close(fields, "name driver driver_opts ipam external internal enable_ipv6", findings);
     network
@@ -193,6 +203,7 @@ fn subnet(mut fields: Fields<'_>, findings: &mut Findings) -> Option<AppSubnet> 
         (prefix.parse::<u8>().ok()? <= bits).then(|| given.to_string())
     };
     let address = |given: &str| given.parse::<IpAddr>().ok().map(|_| given.to_string());
+
     let subnet = parsed(&mut fields, "subnet", "a range such as `172.28.0.0/16`", range, findings);
     let ip_range = parsed(&mut fields, "ip_range", "a range such as `172.28.5.0/24`", range, findings);
     let gateway = parsed(&mut fields, "gateway", "an address", address, findings);
@@ -203,7 +214,7 @@ fn subnet(mut fields: Fields<'_>, findings: &mut Findings) -> Option<AppSubnet> 
 
 pub(super) fn has_fixed_address(part: &PartSpec) -> bool {
     let PartNetwork::Joined(networks) = &part.network else { return false };
-    networks.values().any(|it| it.ipv4_address.is_some() || it.ipv6_address.is_some())
+    networks.values().any(|attachment| attachment.ipv4_address.is_some() || attachment.ipv6_address.is_some())
 }
 
 /// Warns of the subnets of a project that collide with the home's LAN.
@@ -213,7 +224,9 @@ pub(super) fn warn_of_subnets(
     place: Place,
     findings: &mut Findings,
 ) {
-    for subnet in app.networks.values().flat_map(|network| &network.subnets).map(|it| it.subnet.as_str()) {
+    for subnet in
+        app.networks.values().flat_map(|network| &network.subnets).map(|range| range.subnet.as_str())
+    {
         let range = subnet
             .split_once('/')
             .and_then(|(ip, prefix)| ip.parse::<IpAddr>().ok().zip(prefix.parse::<u8>().ok()));

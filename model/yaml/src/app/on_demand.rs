@@ -1,6 +1,6 @@
-//! The services of inactive profiles, for `thermidor run`. They must not change the app or have it refused, so one that has
-//! an error, or needs something that the active parts lack, is left out with a notice. Those that the app's `on_demand:`
-//! names may add their own builds and files, and the default network.
+//! Reads the services of inactive profiles, for `thermidor run`. They must not change the app or have it refused, so a
+//! service that has an error, or needs something that the active parts lack, is left out with a notice. The services
+//! that the app's `on_demand:` names may add their own builds and files, and the default network.
 
 use super::contents;
 use super::entry::AppEntry;
@@ -17,6 +17,7 @@ use thermidor_model::spec::{AppSpec, Condition, Content, EnvValue, MountSource, 
 
 const LEFT_OUT: &str = "`thermidor run` can't use these services until their profile is active: %";
 
+/// Why `thermidor run` can't use an inactive service.
 #[derive(Debug, thiserror::Error)]
 enum NotRunnable {
     #[error("it has an error")]
@@ -31,6 +32,7 @@ enum NotRunnable {
 
 type OwnContents = BTreeMap<String, Content>;
 
+/// An app whose active parts have been read, against which its inactive services are checked.
 pub(super) struct ActiveApp<'a, 'p> {
     pub spec: &'a AppSpec,
     pub project: &'a ComposeProject<'p>,
@@ -40,17 +42,23 @@ pub(super) struct ActiveApp<'a, 'p> {
 }
 
 impl ActiveApp<'_, '_> {
-    /// `drafts` are those of the active parts. Also returns what the services add to the app's volume.
+    /// Returns the inactive services that can be run, and what they add to the app's volume. `drafts` are the drafts
+    /// of the active parts.
     pub fn read_inactive(
         &self,
         services: Vec<(Key, Node)>,
         mut drafts: BTreeMap<PartName, PartDraft>,
         findings: &mut Findings,
     ) -> (BTreeMap<PartName, PartSpec>, OwnContents) {
-        let mut leave_out = |key: &Key, why: NotRunnable| {
+        let mut leave_out = |key: &Key, reason: NotRunnable| {
             let profile = &self.names.of_other_profiles[&key.text];
-            findings.sum_up(key.place, LEFT_OUT, format!("{} (`profiles: [ {profile} ]`; {why})", key.text));
+            findings.sum_up(
+                key.place,
+                LEFT_OUT,
+                format!("{} (`profiles: [ {profile} ]`; {reason})", key.text),
+            );
         };
+
         let mut waiting: Vec<(Key, PartDraft)> = Vec::new();
         let mut added = OwnContents::new();
         let mut unlisted = Vec::<Key>::new();
@@ -58,16 +66,21 @@ impl ActiveApp<'_, '_> {
             match self.read(&key, node, &drafts, &mut added) {
                 Ok(draft) => waiting.push((key, draft)),
                 Err(NotRunnable::NotListed) => unlisted.push(key),
-                Err(why) => leave_out(&key, why),
+                Err(reason) => leave_out(&key, reason),
             }
         }
+
+        // A service is usable once all that it depends on is usable.
         while let Some(at) = waiting.iter().position(|(_, draft)| self.has_dependencies(&draft.spec, &drafts))
         {
             let (key, draft) = waiting.remove(at);
             drafts.insert(key.text.clone(), draft);
             contents::inherit_mounts(&key.text, &mut drafts);
         }
-        waiting.iter().for_each(|(key, _)| leave_out(key, NotRunnable::Dependency));
+        for (key, _) in &waiting {
+            leave_out(key, NotRunnable::Dependency);
+        }
+
         drafts.retain(|name, _| !self.spec.parts.contains_key(name));
         self.propose_listing(&unlisted, findings);
         (drafts.into_iter().map(|(name, draft)| (name, draft.spec)).collect(), added)
@@ -78,6 +91,7 @@ impl ActiveApp<'_, '_> {
         let listed = self.entry.on_demand.iter().map(|(name, _)| name.as_str());
         let names: Vec<&str> = listed.chain(unlisted.iter().map(|key| key.text.as_str())).collect();
         let line = format!("on_demand: [ {} ]", names.join(", "));
+
         let profiles: BTreeSet<&str> =
             unlisted.iter().map(|key| self.names.of_other_profiles[&key.text].as_str()).collect();
         let profiles = Vec::from_iter(profiles).join(", ");
@@ -109,28 +123,28 @@ impl ActiveApp<'_, '_> {
         refuse_secrets_of_service(&mut node, &mut findings);
         let draft =
             part::read(key, &node, self.entry, self.project, self.names, &mut networks, &mut findings);
+
         let mut alone = BTreeMap::from([(key.text.clone(), draft.ok_or(NotRunnable::Invalid)?)]);
         let contents = contents::place(&mut alone, self.entry, self.project, self.folders, &mut findings);
-        // It need not mount all that `host:` names.
+        // A single service need not mount all that `host:` names.
         findings.problems.retain(|problem| self.entry.host.iter().all(|(_, place)| *place != problem.place));
-        let mut draft =
-            alone.remove(&key.text).filter(|_| findings.problems.is_empty()).ok_or(NotRunnable::Invalid)?;
-        // A declared one may have a subnet, or tie the app to others.
+        let mut draft = alone.remove(&key.text).ok_or(NotRunnable::Invalid)?;
+        if !findings.problems.is_empty() {
+            return Err(NotRunnable::Invalid);
+        }
+
+        // Only an undeclared default network may be added. A declared one may have a subnet, or tie the app to others.
         let adds_network = self.project.declared("networks").iter().all(|(name, _)| *name != "default")
             && networks.remove("default").is_some()
             && !self.spec.networks.contains_key("default");
         if let Some(name) = networks.keys().find(|name| !self.spec.networks.contains_key(*name)) {
             return Err(NotRunnable::Needs(format!("the network {name}")));
         }
+
         let part = &mut draft.spec;
-        let untagged =
-            |image: &Option<String>| image.as_ref().map(|it| it.trim_end_matches(":latest").to_owned());
-        let image = untagged(&part.image);
-        if let Some(builder) = active.values().find(|it| image.is_some() && untagged(&it.built_as) == image) {
-            (part.image, part.build) = (None, builder.spec.build.clone());
-            part.build_target.clone_from(&builder.spec.build_target);
-        }
+        use_build_of_active_part(part, active);
         let has_own_build = part.build.is_some() && self.spec.part_with_image_of(part).is_none();
+
         for value in part.environment.values() {
             if let EnvValue::Secret(name) = value
                 && self.spec.secrets().all(|used| used != name)
@@ -138,6 +152,28 @@ impl ActiveApp<'_, '_> {
                 return Err(NotRunnable::Needs(format!("`secret:{}`", name.0)));
             }
         }
+
+        let own = self.place_mounts(part, &contents, added)?;
+
+        let adds_to_app = has_own_build || adds_network || !own.is_empty();
+        if adds_to_app && self.entry.on_demand.iter().all(|(name, _)| *name != key.text) {
+            return Err(NotRunnable::NotListed);
+        }
+
+        for (at, mut content) in own {
+            content.read_only &= added.get(&at).is_none_or(|earlier| earlier.read_only);
+            added.insert(at, content);
+        }
+        Ok(draft)
+    }
+
+    /// Points the mounts of an inactive part at the contents that the app has, and returns the contents that it lacks.
+    fn place_mounts(
+        &self,
+        part: &mut PartSpec,
+        contents: &OwnContents,
+        added: &OwnContents,
+    ) -> Result<OwnContents, NotRunnable> {
         let mut own = OwnContents::new();
         for mount in &mut part.mounts {
             match &mut mount.source {
@@ -151,19 +187,10 @@ impl ActiveApp<'_, '_> {
                 _ => {}
             }
         }
-        if (has_own_build || adds_network || !own.is_empty())
-            && self.entry.on_demand.iter().all(|(name, _)| *name != key.text)
-        {
-            return Err(NotRunnable::NotListed);
-        }
-        for (at, mut content) in own {
-            content.read_only &= added.get(&at).is_none_or(|earlier| earlier.read_only);
-            added.insert(at, content);
-        }
-        Ok(draft)
+        Ok(own)
     }
 
-    /// Whether it is a path that neither contains nor lies in one that the app has, so that adding it moves no data.
+    /// Whether `content` is a path that overlaps none that the app has, so that adding it moves no data.
     fn is_apart(&self, at: &str, content: &Content, added: &OwnContents) -> bool {
         let Origin::Path(path) = &content.origin else { return false };
         let path = self.project.whole(path);
@@ -175,9 +202,9 @@ impl ActiveApp<'_, '_> {
         })
     }
 
-    /// Where the app's volume has what the service alone would keep `at` this place.
+    /// Finds where the app's volume has the content that the service alone would keep `at` this place.
     fn place_of(&self, at: &str, content: &Content) -> Result<String, NotRunnable> {
-        let found =
+        let existing =
             self.spec.contents.iter().find_map(|(place, active)| match (&active.origin, &content.origin) {
                 (Origin::Path(outer), Origin::Path(path)) => {
                     let outer = self.project.whole(outer);
@@ -187,6 +214,19 @@ impl ActiveApp<'_, '_> {
                 _ => (place == at).then(|| at.to_owned()),
             });
         let unnamed = below("unnamed", at).map(|_| at.to_owned());
-        found.or(unnamed).ok_or_else(|| NotRunnable::Needs(content.source_text(at)))
+        existing.or(unnamed).ok_or_else(|| NotRunnable::Needs(content.source_text(at)))
+    }
+}
+
+/// Gives `part` the build of the active part that builds its image, if there is one.
+fn use_build_of_active_part(part: &mut PartSpec, active: &BTreeMap<PartName, PartDraft>) {
+    let untagged =
+        |image: &Option<String>| image.as_ref().map(|name| name.trim_end_matches(":latest").to_owned());
+    let image = untagged(&part.image);
+    if let Some(builder) = active.values().find(|draft| image.is_some() && untagged(&draft.built_as) == image)
+    {
+        part.image = None;
+        part.build = builder.spec.build.clone();
+        part.build_target.clone_from(&builder.spec.build_target);
     }
 }

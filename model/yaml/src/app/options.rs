@@ -1,4 +1,4 @@
-//! The keys of a part that are handed to the engine as they are.
+//! Reads the keys of a part that are handed to the engine as they are.
 
 use super::environment::pairs;
 use super::project::ComposeProject;
@@ -36,7 +36,7 @@ pub(super) fn read(
         security_opt: security_options(fields, project, findings),
         group_add: words(fields, "group_add", findings),
         device_cgroup_rules: words(fields, "device_cgroup_rules", findings),
-        sysctls: texts(fields, "sysctls", project, findings),
+        sysctls: text_map(fields, "sysctls", project, findings),
         ulimits: ulimits(fields, findings),
         tmpfs: words(fields, "tmpfs", findings)
             .iter()
@@ -53,6 +53,13 @@ pub(super) fn read(
         logging: log_driver(fields, findings),
         ..EngineOptions::default()
     };
+
+    read_devices(fields, &mut options, findings);
+    options
+}
+
+/// Reads `devices:`, whose items are paths on the radiator, or names that the engine resolves.
+fn read_devices(fields: &mut Fields<'_>, options: &mut EngineOptions, findings: &mut Findings) {
     let path = fields.at("devices");
     for item in fields.take_items("devices", findings) {
         let Some(device) = device(item, &path, findings) else { continue };
@@ -60,7 +67,7 @@ pub(super) fn read(
             options.devices.retain(|earlier| earlier.path != device.path);
             options.devices.push(device);
         } else if device.host.contains('=') {
-            // A name of the Container Device Interface: `nvidia.com/gpu=all`.
+            // This is a name of the Container Device Interface, such as `nvidia.com/gpu=all`.
             let driver = Some("cdi".to_string());
             let device_ids = vec![device.host];
             options.device_requests.push(DeviceRequestSpec { driver, device_ids, ..Default::default() });
@@ -70,10 +77,9 @@ pub(super) fn read(
                 .help("write its path on the radiator, as in `/dev/ttyUSB0:/dev/ttyUSB0`");
         }
     }
-    options
 }
 
-/// Only the engine can judge a driver and its options, so nothing is refused here.
+/// Reads `logging:`. Only the engine can judge a driver and its options, so nothing is refused here.
 fn log_driver(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<LogDriver> {
     let (key, node) = fields.take_entry("logging")?;
     let driver = get(node, "driver").and_then(as_text).unwrap_or_default();
@@ -81,12 +87,13 @@ fn log_driver(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<LogDri
         no_effect(key.place, "logging", "logs are kept bounded and shown by `thermidor logs`", findings);
         return None;
     }
+
     let given = get(node, "options").map(entries).unwrap_or_default();
     let options = given.iter().filter_map(|(key, node)| Some((key.text.clone(), as_text(node)?.to_owned())));
     Some(LogDriver { driver: driver.to_owned(), options: options.collect() })
 }
 
-fn texts(
+fn text_map(
     fields: &mut Fields<'_>,
     key: &str,
     project: &ComposeProject<'_>,
@@ -104,11 +111,11 @@ fn labels(
     let files = placed_words(fields, "label_file", findings);
     let files: Vec<_> = files.iter().map(|(file, place)| (project.path(file, *place), *place)).collect();
     let mut labels = project.read_env_files(&files, &Variables::new(), findings);
-    labels.extend(texts(fields, "labels", project, findings));
+    labels.extend(text_map(fields, "labels", project, findings));
     labels
 }
 
-/// The engine takes the content of a seccomp profile, not its path.
+/// Reads `security_opt:`. The path of a seccomp profile is replaced by its content, which is what the engine takes.
 fn security_options(
     fields: &mut Fields<'_>,
     project: &ComposeProject<'_>,
@@ -123,11 +130,12 @@ fn security_options(
                 continue;
             }
         };
+
         let Some(text) = project.read(&file, place, findings) else { continue };
         match serde_json::from_str::<serde_json::Value>(text.trim_start_matches('\u{feff}')) {
             Ok(profile) => options.push(format!("seccomp={profile}")),
-            Err(why) => {
-                findings.error(place, format!("{file} is not a seccomp profile: {why}"));
+            Err(error) => {
+                findings.error(place, format!("{file} is not a seccomp profile: {error}"));
             }
         }
     }
@@ -149,6 +157,7 @@ fn ulimits(service: &mut Fields<'_>, findings: &mut Findings) -> BTreeMap<String
                 soft.zip(hard)
             }
         };
+
         if let Some(limit) = limit {
             limits.insert(key.text.clone(), limit);
         } else {
@@ -173,6 +182,7 @@ fn extra_hosts(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> 
                 .help("write `nas.lan=192.168.1.5`");
             continue;
         };
+
         for address in addresses.split(',') {
             hosts.push(format!("{name}:{}", address.trim().trim_matches(['[', ']'])));
         }
@@ -181,10 +191,10 @@ fn extra_hosts(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> 
 }
 
 fn device(item: &Node, path: &str, findings: &mut Findings) -> Option<DeviceMapping> {
-    let (host, inside, permissions) = match as_text(item) {
+    let (host, target, permissions) = match as_text(item) {
         Some(line) => {
-            let mut pieces = line.splitn(3, ':').map(str::to_string);
-            match (pieces.next()?, pieces.next(), pieces.next()) {
+            let mut segments = line.splitn(3, ':').map(str::to_string);
+            match (segments.next()?, segments.next(), segments.next()) {
                 (host, Some(second), None) if !second.starts_with('/') => (host, None, Some(second)),
                 all => all,
             }
@@ -192,12 +202,13 @@ fn device(item: &Node, path: &str, findings: &mut Findings) -> Option<DeviceMapp
         None => {
             let mut fields = Fields::of(item, item.place, path, findings)?;
             let host = needed_word(&mut fields, "source", findings);
-            let inside = word(&mut fields, "target", findings);
+            let target = word(&mut fields, "target", findings);
             let permissions = word(&mut fields, "permissions", findings);
             close(fields, "source target permissions", findings);
-            (host?.0, inside, permissions)
+            (host?.0, target, permissions)
         }
     };
+
     let permissions = permissions.filter(|given| !given.is_empty()).unwrap_or_else(|| "rwm".into());
-    Some(DeviceMapping { path: inside.unwrap_or_else(|| host.clone()), host, permissions })
+    Some(DeviceMapping { path: target.unwrap_or_else(|| host.clone()), host, permissions })
 }

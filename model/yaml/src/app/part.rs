@@ -1,4 +1,4 @@
-//! One service of a Compose file. Every key is read, has no effect for a reason that is said, or is refused.
+//! Reads one service of a Compose file. Every key is either read, ignored with a stated reason, or refused.
 
 use super::command_line::command;
 use super::entry::AppEntry;
@@ -23,7 +23,7 @@ use thermidor_model::spec::{
 pub(super) const RUN_IT_ITSELF: &str =
     "that needs a plugin of Docker's: run it as a service with an `image:`";
 
-/// For suggestions.
+/// The keys that are suggested in place of an unknown key.
 const KEYS: &str = "build cap_add cap_drop cgroup command configs container_name cpu_shares cpus cpuset depends_on \
     deploy device_cgroup_rules devices dns dns_opt dns_search domainname entrypoint env_file environment expose extends \
     extra_hosts gpus group_add healthcheck hostname image init ipc label_file labels links logging mac_address mem_limit \
@@ -32,6 +32,7 @@ const KEYS: &str = "build cap_add cap_drop cgroup command configs container_name
     security_opt shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs tty ulimits user userns_mode uts volumes \
     volumes_from working_dir";
 
+/// The keys that are ignored, separated by spaces, and the reason for each group.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("attach", "logs are kept bounded and shown by `thermidor logs`"),
     ("develop", "that is for development"),
@@ -47,23 +48,23 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
 /// Compose's default of `stop_grace_period`.
 const STOP_DEFAULT_MS: u64 = 10_000;
 
-/// A part, and what of it is settled only once all parts are read.
+/// A part, with the settings that can be settled only once all parts are read.
 pub(super) struct PartDraft {
     pub spec: PartSpec,
     pub place: Place,
     /// The name that Compose would give the image that it builds.
     pub built_as: Option<String>,
-    /// How many there are, if more than one.
+    /// The number of instances, if there is more than one.
     pub instances: Option<(u32, Place)>,
     pub ports: Vec<port_lines::FilePort>,
     pub mounts: Vec<MountDraft>,
-    /// Each with whether it is read-only.
+    /// The parts whose mounts this part inherits, each with whether it gets them read-only.
     pub volumes_from: Vec<(PartName, bool)>,
-    /// Other parts, each with a further name.
+    /// The parts that `links:` names, each with its alias.
     pub links: Vec<(PartName, String)>,
 }
 
-/// Adds the networks that it joins to `networks`.
+/// Reads a part, and adds the networks that it joins to `networks`.
 pub(super) fn read(
     key: &Key,
     node: &Node,
@@ -87,11 +88,13 @@ pub(super) fn read(
         options: options::read(&mut fields, project, findings),
         ..PartSpec::default()
     };
+
     let is_pulled = entry.pull.iter().any(|(name, _)| *name == key.text);
     let built_as = build::read(&key.text, &mut fields, project, is_pulled, &mut spec, findings);
-    let instances = deployment(&mut fields, &mut spec, findings);
+    let instances = read_deployment(&mut fields, &mut spec, findings);
     spec.network =
         networks::read(&key.text, &mut fields, project, names, &mut spec.options, networks, findings);
+
     let mut draft = PartDraft {
         ports: port_lines::read(&mut fields, project, findings),
         mounts: mounts::read(&key.text, &mut fields, project, &mut spec.options.tmpfs, findings),
@@ -102,9 +105,10 @@ pub(super) fn read(
         volumes_from: Vec::new(),
         links: Vec::new(),
     };
-    implied_dependencies(&mut fields, names, &mut draft, findings);
-    for (keys, why) in WITHOUT_EFFECT {
-        pass_over(&mut fields, keys, why, findings);
+    add_implied_dependencies(&mut fields, names, &mut draft, findings);
+
+    for (keys, reason) in WITHOUT_EFFECT {
+        pass_over(&mut fields, keys, reason, findings);
     }
     fields.refuse(&["provider", "models"], RUN_IT_ITSELF, findings);
     let instead = "make it a service, and wait for it with `condition: service_completed_successfully`";
@@ -142,6 +146,7 @@ fn health(service: &mut Fields<'_>, findings: &mut Findings) -> Option<HealthSpe
             test
         }
     };
+
     let spec = HealthSpec {
         test: if flag(&mut fields, "disable", findings) { vec!["NONE".to_string()] } else { test },
         interval_ms: duration(&mut fields, "interval", findings).unwrap_or(0),
@@ -149,6 +154,7 @@ fn health(service: &mut Fields<'_>, findings: &mut Findings) -> Option<HealthSpe
         start_period_ms: duration(&mut fields, "start_period", findings).unwrap_or(0),
         retries: integer(&mut fields, "retries", findings).unwrap_or(0),
     };
+
     pass_over(&mut fields, "start_interval", "it is not passed on", findings);
     close(fields, "test interval timeout retries start_period start_interval disable", findings);
     Some(spec)
@@ -177,18 +183,23 @@ fn hooks(
     hooks
 }
 
-/// `restart:`, `scale:`, `deploy:` and the limits, which may stand there too. Returns [`PartDraft::instances`].
-fn deployment(fields: &mut Fields<'_>, spec: &mut PartSpec, findings: &mut Findings) -> Option<(u32, Place)> {
+/// Reads `restart:`, `scale:`, `deploy:` and the limits, which may be under `deploy:` too. Returns
+/// [`PartDraft::instances`].
+fn read_deployment(
+    fields: &mut Fields<'_>,
+    spec: &mut PartSpec,
+    findings: &mut Findings,
+) -> Option<(u32, Place)> {
     let mut deploy = child(fields, "deploy", findings);
     resources::read(fields, &mut deploy, &mut spec.options, findings);
     let scale = instances::read(fields, "scale", findings);
     let replicas = instances::read(&mut deploy, "replicas", findings);
     let restart =
-        parsed(fields, "restart", "no, always, on-failure or unless-stopped", restart_named, findings);
+        parsed(fields, "restart", "no, always, on-failure or unless-stopped", parse_restart, findings);
 
     let has_policy = deploy.place_of("restart_policy").is_some();
     let mut policy = child(&mut deploy, "restart_policy", findings);
-    let condition = parsed(&mut policy, "condition", "none, on-failure or any", restart_named, findings);
+    let condition = parsed(&mut policy, "condition", "none, on-failure or any", parse_restart, findings);
     spec.restart = match (condition.or(restart), integer::<u32>(&mut policy, "max_attempts", findings)) {
         (Some(Restart::OnFailure), Some(attempts @ 1..)) => Restart::OnFailureUpTo(attempts),
         (Some(restart), _) => restart,
@@ -197,15 +208,16 @@ fn deployment(fields: &mut Fields<'_>, spec: &mut PartSpec, findings: &mut Findi
     };
     pass_over(&mut policy, "delay window", "Thermidor has its own pauses", findings);
     close(policy, "condition max_attempts delay window", findings);
-    let of_swarm = "mode endpoint_mode labels placement update_config rollback_config";
-    for (key, _) in of_swarm.split(' ').filter_map(|key| deploy.take_entry(key)) {
+
+    let swarm_keys = "mode endpoint_mode labels placement update_config rollback_config";
+    for (key, _) in swarm_keys.split(' ').filter_map(|key| deploy.take_entry(key)) {
         no_effect(key.place, &format!("deploy.{}", key.text), "that is for Swarm", findings);
     }
     close(deploy, "replicas resources restart_policy", findings);
     scale.or(replicas)
 }
 
-fn restart_named(given: &str) -> Option<Restart> {
+fn parse_restart(given: &str) -> Option<Restart> {
     match given {
         "no" | "none" | "false" => Some(Restart::No),
         "always" | "unless-stopped" | "any" => Some(Restart::Always),
@@ -220,34 +232,36 @@ fn dependencies(
     findings: &mut Findings,
 ) -> BTreeMap<PartName, Dependency> {
     let mut all = child(service, "depends_on", findings);
-    let condition_named = |given: &str| match given {
+    let parse_condition = |given: &str| match given {
         "service_started" => Some(Condition::Started),
         "service_healthy" => Some(Condition::Healthy),
         "service_completed_successfully" => Some(Condition::Completed),
         _ => None,
     };
     let expected = "service_started, service_healthy or service_completed_successfully";
-    let mut found = BTreeMap::new();
+
+    let mut dependencies = BTreeMap::new();
     for (key, node) in all.take_all() {
         let Some(mut fields) = Fields::of(node, key.place, &all.at(&key.text), findings) else { continue };
-        let condition = parsed(&mut fields, "condition", expected, condition_named, findings);
+        let condition = parsed(&mut fields, "condition", expected, parse_condition, findings);
         let dependency = Dependency {
             condition: condition.unwrap_or(Condition::Started),
             is_optional: yes_or_no(&mut fields, "required", findings) == Some(false),
             restarts: flag(&mut fields, "restart", findings),
         };
         close(fields, "condition required restart", findings);
+
         let is_off = names.without_instance.contains(&key.text)
             || (dependency.is_optional && names.of_other_profiles.contains_key(&key.text));
         if !is_off && let Some(name) = names.part(&key.text, key.place, &all.path, findings) {
-            found.insert(name, dependency);
+            dependencies.insert(name, dependency);
         }
     }
-    found
+    dependencies
 }
 
-/// Reads `links:`, `volumes_from:`, `pid:` and `ipc:`. The part starts after those that these name.
-fn implied_dependencies(
+/// Reads `links:`, `volumes_from:`, `pid:` and `ipc:`. The part starts after the parts that these keys name.
+fn add_implied_dependencies(
     fields: &mut Fields<'_>,
     names: &PartNames,
     draft: &mut PartDraft,
@@ -260,6 +274,7 @@ fn implied_dependencies(
         draft.spec.depends_on.entry(other.clone()).or_insert(started(true));
         draft.links.push((other, alias.to_string()));
     }
+
     let path = fields.at("volumes_from");
     for (line, place) in placed_words(fields, "volumes_from", findings) {
         let name = line.trim_end_matches(":ro").trim_end_matches(":rw");
@@ -271,18 +286,20 @@ fn implied_dependencies(
         draft.spec.depends_on.entry(other.clone()).or_insert(started(false));
         draft.volumes_from.push((other, line.ends_with(":ro")));
     }
-    let mut shared = Vec::new();
+
+    let mut namespace_owners = Vec::new();
     if let PartNetwork::OfPart(other) = &draft.spec.network {
-        shared.push(other.clone());
+        namespace_owners.push(other.clone());
     }
     for (key, mode) in [("pid", &mut draft.spec.options.pid), ("ipc", &mut draft.spec.options.ipc)] {
         let Some((given, place)) = placed_word(fields, key, findings) else { continue };
         let other = names.sharing(&given, place, &fields.at(key), findings);
         *mode = Some(other.as_ref().map_or(given, |other| format!("service:{other}")));
-        shared.extend(other);
+        namespace_owners.extend(other);
     }
-    for other in shared {
-        // A name space ends with its container, so this holds whatever `depends_on:` says.
+
+    for other in namespace_owners {
+        // A namespace ends with its container, so the part restarts with its owner whatever `depends_on:` says.
         draft.spec.depends_on.entry(other).or_insert(started(true)).restarts = true;
     }
 }

@@ -1,4 +1,4 @@
-//! Which services of a project run, and what the names mean by which they refer to one another.
+//! Decides which services of a project run, and resolves the names by which they refer to one another.
 
 use super::docker_tools::is_image_of;
 use super::entry::AppEntry;
@@ -10,16 +10,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::app_paths::is_compose_name;
 use thermidor_model::spec::{PartName, nearest};
 
+/// The services of a project, sorted by whether they run.
 #[derive(Default)]
 pub(super) struct PartNames {
     active: BTreeSet<PartName>,
-    /// With `scale: 0`, or replaced by `auto_update`.
+    /// The services that have `scale: 0`, or that `auto_update` replaces.
     pub without_instance: BTreeSet<PartName>,
-    /// Those that are in no active profile, each with one of its own.
+    /// The services that are in no active profile, each with the first of its own profiles.
     pub of_other_profiles: BTreeMap<PartName, String>,
-    /// The same as they are written.
+    /// The definitions of the services in `of_other_profiles`.
     inactive: Vec<(Key, Node)>,
-    /// By the names that Compose gives their containers.
+    /// The active parts, by the names that Compose gives their containers.
     containers: BTreeMap<String, PartName>,
 }
 
@@ -36,6 +37,7 @@ impl PartNames {
         } else {
             entry.profiles.iter().map(|(name, _)| name.as_str()).collect()
         };
+
         let services = get(&project.root, "services").map(entries).unwrap_or_default();
         if services.is_empty() {
             findings
@@ -43,20 +45,22 @@ impl PartNames {
                 .help("they stand in a mapping below `services:`");
             return None;
         }
+
         let mut names = Self::default();
-        // With the socket it still updates the containers that are not the home's.
+        // A Watchtower that has the socket is kept, since it still updates the containers that are not the home's.
         let replaces_watchtower = entry.auto_update.is_some() && !entry.may_use_socket && services.len() > 1;
-        let mut known = BTreeSet::new();
+        let mut known_profiles = BTreeSet::new();
         for (key, service) in services {
             let name = key.text.clone();
             let profiles = get(service, "profiles").map(|node| items(node, "profiles", findings));
             let profiles: Vec<&str> = profiles.unwrap_or_default().iter().filter_map(as_text).collect();
-            known.extend(profiles.iter().copied());
+            known_profiles.extend(profiles.iter().copied());
             let is_wanted = wanted.iter().any(|wanted| *wanted == "*" || profiles.contains(wanted));
+
             if !is_compose_name(&name) {
                 let message = format!("`{name}` is not a valid name: use letters, digits, `.`, `_` and `-`");
                 findings.error(key.place, message);
-            } else if let (false, Some(first)) = (is_wanted, profiles.first()) {
+            } else if !is_wanted && let Some(first) = profiles.first() {
                 names.of_other_profiles.insert(name, first.to_string());
                 names.inactive.push((key.clone(), service.clone()));
             } else if instances(service).and_then(whole_number) == Some(0) {
@@ -75,22 +79,29 @@ impl PartNames {
                 names.active.insert(name);
             }
         }
-        let all = known.iter().copied().collect::<Vec<&str>>().join(", ");
+
+        names.check_selection(&known_profiles, entry, findings);
+        retain(get_mut(&mut project.root, "services")?, |key, _| names.active.contains(&key.text));
+        Some(names)
+    }
+
+    /// Refuses profiles that the project lacks, and a selection that leaves nothing to run.
+    fn check_selection(&self, known_profiles: &BTreeSet<&str>, entry: &AppEntry, findings: &mut Findings) {
+        let all = known_profiles.iter().copied().collect::<Vec<&str>>().join(", ");
         let help = if all.is_empty() { "it has none".to_string() } else { format!("its profiles: {all}") };
         for (name, place) in entry.profiles.iter().filter(|(name, _)| name != "*") {
-            if !known.contains(name.as_str()) {
+            if !known_profiles.contains(name.as_str()) {
                 findings.error(*place, format!("{} has no profile `{name}`", entry.name)).help(help.as_str());
             }
         }
-        if names.active.is_empty() && !names.of_other_profiles.is_empty() {
+
+        if self.active.is_empty() && !self.of_other_profiles.is_empty() {
             findings
                 .error(entry.place, format!("no service of {} runs without a profile", entry.name))
                 .help(format!("choose with `profiles: [ NAME ]` at the app; {help}"));
-        } else if names.active.is_empty() && !names.without_instance.is_empty() {
+        } else if self.active.is_empty() && !self.without_instance.is_empty() {
             findings.error(entry.place, format!("no service of {} has an instance to run", entry.name));
         }
-        retain(get_mut(&mut project.root, "services")?, |key, _| names.active.contains(&key.text));
-        Some(names)
     }
 
     /// Returns the services of inactive profiles, which can be named from now on.
@@ -99,11 +110,12 @@ impl PartNames {
         std::mem::take(&mut self.inactive)
     }
 
-    /// The part that a service's key at `path` names.
+    /// Resolves the name of a service that is written at `path`, and reports an error if no such service runs.
     pub fn part(&self, name: &str, place: Place, path: &str, findings: &mut Findings) -> Option<PartName> {
         if self.active.contains(name) {
             return Some(name.to_string());
         }
+
         let problem = findings.error(place, format!("`{path}`: no service `{name}` runs in this app"));
         let near = nearest(name, self.active.iter().map(String::as_str));
         match (self.of_other_profiles.get(name), near) {
@@ -117,7 +129,7 @@ impl PartNames {
         None
     }
 
-    /// The same for the name of a container.
+    /// Like [`Self::part`], for the name of a container.
     pub fn container(
         &self,
         name: &str,
@@ -137,7 +149,8 @@ impl PartNames {
         None
     }
 
-    /// The part that `service:NAME` or `container:NAME` means; `None` also for any other mode.
+    /// Resolves `service:NAME` or `container:NAME`. Returns `None` without an error for any other mode.
+    #[deprecated = "sharing=>namespace_owner"]
     pub fn sharing(&self, mode: &str, place: Place, path: &str, findings: &mut Findings) -> Option<PartName> {
         match mode.split_once(':')? {
             ("service", name) => self.part(name, place, path, findings),
@@ -147,7 +160,7 @@ impl PartNames {
     }
 }
 
-/// `scale:` or `deploy.replicas:`
+/// The value of `scale:`, or else of `deploy.replicas:`.
 fn instances(service: &Node) -> Option<&str> {
     get(service, "scale").or_else(|| get(get(service, "deploy")?, "replicas")).and_then(as_text)
 }

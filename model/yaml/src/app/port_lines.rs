@@ -1,4 +1,4 @@
-//! `ports:` and `expose:` of a part, as its Compose file has them.
+//! Reads a part's `ports:` and `expose:`, as its Compose file has them.
 
 use super::project::ComposeProject;
 use super::values::{no_effect, pass_over, placed_words};
@@ -7,18 +7,19 @@ use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use std::net::{IpAddr, Ipv4Addr};
 
+/// One port as a Compose file publishes it.
 #[derive(Clone, Copy)]
 pub(super) struct FilePort {
-    /// `None`: Docker would choose one.
+    /// `None` if Docker would choose the number.
     pub published: Option<u16>,
     pub target: u16,
     pub udp: bool,
-    /// `None`: all addresses of the machine.
+    /// `None` if the port is bound to all addresses of the machine.
     pub ip: Option<IpAddr>,
     pub place: Place,
 }
 
-/// Each port of a range by itself.
+/// Reads `ports:`. A range yields one item for each of its ports.
 pub(super) fn read(
     fields: &mut Fields<'_>,
     project: &ComposeProject<'_>,
@@ -31,12 +32,12 @@ pub(super) fn read(
         else {
             continue;
         };
-        match of_line(&line, item.place) {
-            Ok(more) if project.spend(more.len(), item.place, findings).is_none() => return Vec::new(),
-            Ok(more) => ports.extend(more),
-            Err(why) => {
+        match ports_of_line(&line, item.place) {
+            Ok(range) if project.spend(range.len(), item.place, findings).is_none() => return Vec::new(),
+            Ok(range) => ports.extend(range),
+            Err(error) => {
                 findings
-                    .error(item.place, format!("`{path}`: `{line}` is not a port: {why}"))
+                    .error(item.place, format!("`{path}`: `{line}` is not a port: {error}"))
                     .help("write `\"8080:80\"`, published:container, and `/udp` after it for UDP");
             }
         }
@@ -46,12 +47,15 @@ pub(super) fn read(
 
 fn take_unused(fields: &mut Fields<'_>, findings: &mut Findings) {
     pass_over(fields, "mode", "ports are published on the home's address", findings);
-    // These only describe it.
+    // These keys only describe the port.
     fields.take("name");
     fields.take("app_protocol");
 }
 
-fn of_line(line: &str, place: Place) -> Result<impl ExactSizeIterator<Item = FilePort> + use<>, PortError> {
+fn ports_of_line(
+    line: &str,
+    place: Place,
+) -> Result<impl ExactSizeIterator<Item = FilePort> + use<>, PortError> {
     let WrittenPort { host, published, targets, udp } = WrittenPort::parse(line)?;
     let ip = match host.unwrap_or_default().trim_matches(['[', ']']) {
         "" => None,
@@ -59,16 +63,18 @@ fn of_line(line: &str, place: Place) -> Result<impl ExactSizeIterator<Item = Fil
         given => Some(given.parse::<IpAddr>().map_err(|_| PortError::Host)?),
     };
     let ip = ip.filter(|ip| !ip.is_unspecified());
-    // For one port in the container Docker takes the first free one of a range.
+
+    // A range may be published for a single target: Docker then takes the first free port of the range.
     if targets.len() > 1 && published.as_ref().is_some_and(|published| published.len() != targets.len()) {
         return Err(PortError::Ranges);
     }
+
     let first = *targets.start();
-    let one = move |target: u16| {
+    let file_port = move |target: u16| {
         let published = published.as_ref().map(|published| published.start() + (target - first));
         FilePort { published, target, udp, ip, place }
     };
-    Ok(targets.map(one))
+    Ok(targets.map(file_port))
 }
 
 /// The TCP ports of `expose:`.
@@ -79,10 +85,10 @@ pub(super) fn exposed(
 ) -> Vec<u16> {
     let mut ports = Vec::new();
     for (line, place) in placed_words(fields, "expose", findings) {
-        match of_line(&line, place) {
-            Ok(more) if project.spend(more.len(), place, findings).is_none() => return Vec::new(),
-            Ok(more) => ports.extend(more.filter(|port| !port.udp).map(|port| port.target)),
-            Err(why) => no_effect(place, &format!("expose: {line}"), &why.to_string(), findings),
+        match ports_of_line(&line, place) {
+            Ok(range) if project.spend(range.len(), place, findings).is_none() => return Vec::new(),
+            Ok(range) => ports.extend(range.filter(|port| !port.udp).map(|port| port.target)),
+            Err(error) => no_effect(place, &format!("expose: {line}"), &error.to_string(), findings),
         }
     }
     ports

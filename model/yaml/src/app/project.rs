@@ -14,11 +14,11 @@ use thermidor_model::spec::app_paths::{
 };
 use thermidor_model::spec::nearest;
 
-/// The variable that tells the reader of home.yaml the absolute path of that file's folder. Without it an app's `host:`
-/// takes no relative path, and a relative and an absolute path are never the same.
+/// The variable that tells the reader of home.yaml the absolute path of that file's folder. Without it an app's
+/// `host:` takes no relative path, and a relative and an absolute path are never the same.
 pub const HOME_FOLDER_VARIABLE: &str = "THERMIDOR_HOME_FOLDER";
 
-/// The most that a project's files and all copies of their values may weigh; see [`crate::yaml_tree::measure`].
+/// The largest total weight of a project's files and of all copies of their values; see [`crate::yaml_tree::measure`].
 const WEIGHT_MAX: usize = 1_000_000;
 
 fn without_tilde(inputs: &SpecInputs<'_>, path: &str) -> String {
@@ -37,43 +37,45 @@ pub(super) fn whole_path(inputs: &SpecInputs<'_>, path: &str) -> String {
 /// What the paths and variables of one file mean.
 #[derive(Default)]
 pub(super) struct FileScope {
-    /// Relative to home.yaml, or absolute.
+    /// The folder in which the file's paths begin. It is relative to home.yaml, or absolute.
     pub folder: String,
     pub variables: Variables,
 }
 
 /// A file or folder of the machine, which a Compose file names.
 pub(super) struct MachinePath {
-    /// Absolute, below `~`, or relative to home.yaml.
+    /// The path, which is absolute, below `~`, or relative to home.yaml.
     pub origin: String,
-    /// The same as an absolute path, if that is known.
+    /// `origin` as an absolute path, if that is known.
     pub whole: String,
-    /// Whether it was written from `/` on.
+    /// Whether the Compose file writes the path with a leading `/`.
     pub is_absolute: bool,
-    /// Its place in the app's volume, unless another of the app's paths contains it.
+    /// The path's place in the app's volume, unless another of the app's paths contains it.
     pub at: String,
-    /// The variables in it that are not set and have no default.
+    /// The variables in the path that are not set and have no default.
     pub unset: Vec<String>,
 }
 
+/// The merged files of a project, with what is needed to resolve the paths and variables in them.
 pub(super) struct ComposeProject<'a> {
     inputs: &'a SpecInputs<'a>,
     pub name: String,
     pub root: Node,
     pub marks: YamlMarks,
-    /// That of the files which home.yaml names.
+    /// The scope of the files that home.yaml names.
     pub own: Rc<FileScope>,
-    /// By [`Place::file`].
+    /// The scope of each file, by [`Place::file`].
     pub scopes: BTreeMap<usize, Rc<FileScope>>,
     /// The variables that home.yaml gives.
     pub given: Variables,
-    /// Those of them that no file has named yet.
+    /// The variables of `given` that no file has mentioned yet.
+    #[deprecated = "unnamed=>unused_variables"]
     pub unnamed: RefCell<BTreeSet<String>>,
     /// [`MachinePath::unset`], by the position of the mount.
     pub unset_in_sources: BTreeMap<Place, Vec<String>>,
     /// The files that the parts read so far have under `env_file:`, each as [`Self::whole`] gives it.
     pub env_files_of_parts: RefCell<BTreeSet<String>>,
-    /// The example of a `.env` that the project lacks.
+    /// The path of an example `.env`, if the project has one but lacks the `.env` itself.
     pub env_example: Option<String>,
     weight: Cell<usize>,
 }
@@ -96,7 +98,8 @@ impl<'a> ComposeProject<'a> {
         }
     }
 
-    /// Counts what a few words can make large, such as a file, an extended service or a range of ports.
+    /// Charges the project's budget for something that a few words can make large, such as a file, an extended service
+    /// or a range of ports. Reports an error and returns `None` once the budget is exceeded.
     pub fn spend(&self, weight: usize, place: Place, findings: &mut Findings) -> Option<()> {
         self.weight.set(self.weight.get().saturating_add(weight));
         if self.weight.get() > WEIGHT_MAX {
@@ -109,17 +112,19 @@ impl<'a> ComposeProject<'a> {
         Some(())
     }
 
-    /// Spends the weight of these variables.
+    /// Spends the weight of these variables, and returns them if the budget allows.
+    #[deprecated = "counted=>spend_on_variables"]
     pub fn counted(&self, variables: Variables, place: Place, findings: &mut Findings) -> Option<Variables> {
         let weight = variables.values().map(|value| text_weight(value)).sum();
-        self.spend(weight, place, findings).map(|()| variables)
+        self.spend(weight, place, findings)?;
+        Some(variables)
     }
 
     pub fn scope(&self, place: Place) -> &FileScope {
         self.scopes.get(&place.file).unwrap_or(&self.own)
     }
 
-    /// The path from home.yaml of one that is written at `place`.
+    /// Converts a path that is written at `place` into a path from home.yaml.
     pub fn path(&self, written: &str, place: Place) -> String {
         match written.strip_prefix(PROJECT_FOLDER) {
             Some(rest) if rest.is_empty() || rest.starts_with('/') => resolve(&self.own.folder, written),
@@ -131,7 +136,7 @@ impl<'a> ComposeProject<'a> {
         without_tilde(self.inputs, path)
     }
 
-    /// A path from home.yaml as an absolute one, if that is known.
+    /// Makes a path from home.yaml absolute, if the folder of home.yaml is known.
     pub fn whole(&self, path: &str) -> String {
         whole_path(self.inputs, path)
     }
@@ -161,11 +166,15 @@ impl<'a> ComposeProject<'a> {
     /// Reads a file that is named at `place`.
     pub fn read(&self, path: &str, place: Place, findings: &mut Findings) -> Option<String> {
         match self.text(path) {
-            Ok(text) => self.spend(text_weight(&text), place, findings).map(|()| text),
-            Err(why) => {
-                let why = why.to_string();
-                let why = why.split_once(&format!("{path}: ")).map_or(why.as_str(), |(_, reason)| reason);
-                let problem = findings.error(place, format!("{path} can't be read: {why}"));
+            Ok(text) => {
+                self.spend(text_weight(&text), place, findings)?;
+                Some(text)
+            }
+            Err(error) => {
+                let message = error.to_string();
+                let reason =
+                    message.split_once(&format!("{path}: ")).map_or(message.as_str(), |(_, reason)| reason);
+                let problem = findings.error(place, format!("{path} can't be read: {reason}"));
                 if !self.has_file(path) && path.contains("env") {
                     problem.help("many projects ship an example of it, which is to be copied and filled in");
                 }
@@ -174,7 +183,7 @@ impl<'a> ComposeProject<'a> {
         }
     }
 
-    /// The variables of env files, of which a later one wins. Their values may use those of `outer`.
+    /// Reads the variables of env files, of which a later file wins. Their values may use the variables of `outer`.
     pub fn read_env_files(
         &self,
         files: &[(String, Place)],
@@ -196,7 +205,7 @@ impl<'a> ComposeProject<'a> {
         all.iter().map(|(key, node)| (key.text.as_str(), node)).collect()
     }
 
-    /// One of them, which is named at `place`.
+    /// Returns the entry `name` of such a top-level section, or reports at `place` that there is none.
     pub fn definition(
         &self,
         section: &str,
@@ -214,6 +223,7 @@ impl<'a> ComposeProject<'a> {
             findings.error(place, format!("the top-level `{section}:` has no `{name}`")).help(help);
             return None;
         };
+
         if section != "networks" && !is_compose_name(name) {
             findings.error(
                 key.place,

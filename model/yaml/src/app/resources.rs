@@ -1,4 +1,4 @@
-//! Memory, processors and GPUs of a part, from its own keys and from `deploy.resources:`, which wins.
+//! Reads the memory, processors and GPUs of a part, from its own keys and from `deploy.resources:`, which wins.
 
 use super::values::{
     child, children, close, flag, integer, parsed, pass_over, size, size_or_unlimited, word, words,
@@ -8,10 +8,10 @@ use crate::fields::{Fields, items};
 use crate::yaml_tree::as_text;
 use thermidor_model::spec::{DeviceRequestSpec, EngineOptions};
 
-/// The kernel's default of `cpu_period`, µs.
+/// The kernel's default for `cpu_period`.
 const PERIOD_DEFAULT_US: f64 = 100_000.0;
 
-/// The engine starts no container with less.
+/// The engine starts no container with less memory than this.
 const MEMORY_MIN_BYTES: u64 = 6 << 20;
 
 pub(super) fn read(
@@ -48,6 +48,7 @@ pub(super) fn read(
     for fields in children(&mut reserved, "devices", findings) {
         options.device_requests.push(device_request(fields, findings));
     }
+
     pass_over(&mut reserved, "cpus generic_resources", "only memory and devices are reserved", findings);
     close(limits, "cpus memory pids", findings);
     close(reserved, "memory devices", findings);
@@ -65,7 +66,7 @@ fn memory(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option
     Some(bytes)
 }
 
-/// 0 and less mean no limit.
+/// Reads a limit. Returns `None` for 0 and less, which mean that there is no limit.
 fn positive(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<f64> {
     let read = |given: &str| given.parse::<f64>().ok().filter(|number| number.is_finite());
     parsed(fields, key, "a number", read, findings).filter(|number| *number > 0.0)
@@ -74,6 +75,7 @@ fn positive(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Opti
 fn gpus(service: &mut Fields<'_>, findings: &mut Findings) -> Vec<DeviceRequestSpec> {
     let path = service.at("gpus");
     let Some(node) = service.take("gpus") else { return Vec::new() };
+
     let mut requests = Vec::new();
     if as_text(node) == Some("all") {
         requests.push(DeviceRequestSpec { count: Some(-1), ..Default::default() });
@@ -83,6 +85,7 @@ fn gpus(service: &mut Fields<'_>, findings: &mut Findings) -> Vec<DeviceRequestS
             requests.push(device_request(fields, findings));
         }
     }
+
     for request in requests.iter_mut().filter(|request| !request.capabilities.iter().any(|c| c == "gpu")) {
         request.capabilities.push("gpu".into());
     }
@@ -100,6 +103,7 @@ fn device_request(mut fields: Fields<'_>, findings: &mut Findings) -> DeviceRequ
         device_ids,
         capabilities: words(&mut fields, "capabilities", findings),
     };
+
     pass_over(&mut fields, "options", "a device's options are not passed on", findings);
     close(fields, "driver count device_ids capabilities", findings);
     request

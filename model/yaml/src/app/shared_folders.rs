@@ -13,13 +13,15 @@ use thermidor_model::spec::sharing::FOLDER_CONTENT;
 use thermidor_model::spec::system_paths::{PathKind, kind_of};
 use thermidor_model::spec::{AppSpec, Arrival, Content, MountSource, Origin};
 
+/// The keys that an entry with `folder:` may have.
 pub(super) const FOLDER_KEYS: &[&str] =
     &["folder", "size", "replicas", "durability", "on_degraded", "place", "backup"];
 
 pub(super) struct SharedFolder {
     pub name: ServiceName,
-    /// Absolute, below `~`, or relative to home.yaml.
+    /// The folder's path, which is absolute, below `~`, or relative to home.yaml.
     pub origin: String,
+    /// `origin` as an absolute path, if that is known.
     pub whole: String,
     pub place: Place,
 }
@@ -49,13 +51,13 @@ pub(super) fn read(
 ) -> Vec<SharedFolder> {
     let mut all: Vec<SharedFolder> = Vec::new();
     for (key, node) in entries {
+        let Some(node) = get(node, "folder") else { continue };
         // A wrong name is reported with the rest of its entry.
-        let (Some(node), Ok(name)) = (get(node, "folder"), ServiceName::new(key.text.as_str())) else {
-            continue;
-        };
+        let Ok(name) = ServiceName::new(key.text.as_str()) else { continue };
         let path = format!("apps.{name}.folder");
         let Some(origin) = non_empty_text(node, &path, findings).map(clean) else { continue };
         let whole = whole_path(inputs, &origin);
+
         if origin.starts_with('/') && !matches!(kind_of(&origin), PathKind::Data | PathKind::DataIfWritten) {
             findings
                 .error(node.place, format!("`{path}`: {origin} belongs to the radiator's system"))
@@ -76,6 +78,7 @@ pub(super) fn read(
 pub(super) fn settle(mount: &mut MountDraft, folders: &[SharedFolder], findings: &mut Findings) {
     let DraftSource::Path { path, is_config: false, .. } = &mount.source else { return };
     let Some(folder) = folders.iter().find(|folder| overlap(&folder.whole, &path.whole)) else { return };
+
     if let Some(rest) = below(&folder.whole, &path.whole) {
         let at = clean(&format!("{FOLDER_CONTENT}/{rest}"));
         mount.source = DraftSource::Settled(MountSource::Shared { folder: folder.name.clone(), at });

@@ -23,7 +23,8 @@ pub(super) fn mark_listed(entry: &AppEntry, networks: &mut [NetworkName], findin
     }
 }
 
-/// Compose would join them unasked. Here that would expose running apps to each other and tie them to one radiator.
+/// Suggests sharing a named network that several apps define. Compose would join them automatically, but here that
+/// would expose running apps to each other and tie them to one radiator.
 fn propose_sharing(name: &str, apps: &BTreeMap<&ServiceName, &NetworkName>, findings: &mut Findings) {
     if apps.len() > 1
         && let Some(network) = apps.values().find(|network| network.is_named)
@@ -48,6 +49,7 @@ pub(super) fn join(
     for (app, network) in names {
         by_name.entry(&network.in_docker).or_default().entry(app).or_insert(network);
     }
+
     for (name, apps) in by_name {
         let Some((app, external)) = apps.iter().find(|(_, network)| network.is_external) else {
             propose_sharing(name, &apps, findings);
@@ -58,6 +60,7 @@ pub(super) fn join(
                 report_bypass(app, network, services, inputs, findings);
             }
         }
+
         if apps.len() > 1 && is_compose_name(name) {
             share(name, &apps, services, findings);
         } else {
@@ -69,7 +72,8 @@ pub(super) fn join(
     }
 }
 
-/// No app defines this network, so under Compose it is one that somebody has made on the machine.
+/// Reports that an app may bypass a VPN. No app defines this network, so under Compose it is a network that somebody
+/// has made on the machine.
 fn report_bypass(
     name: &ServiceName,
     network: &NetworkName,
@@ -95,6 +99,7 @@ fn report_bypass(
         .report(name, app, inputs, findings);
 }
 
+/// Marks a network as shared in each of its apps, and warns of settings in which they disagree.
 fn share(
     name: &str,
     apps: &BTreeMap<&ServiceName, &NetworkName>,
@@ -111,6 +116,7 @@ fn share(
                 format!("{app} has `lan: false`, so no app reaches the LAN through the network {name}"),
             );
         }
+
         let Some(network) = spec.app.as_mut().and_then(|app| app.networks.get_mut(&named.key)) else {
             continue;
         };

@@ -1,5 +1,5 @@
-//! Values of a Compose file by type, as leniently as Compose reads them. An empty text, which a variable that is not set
-//! leaves, counts as not given.
+//! Reads the values of a Compose file by type, as leniently as Compose does. An empty text, which is what a variable
+//! that is not set leaves, counts as not given.
 
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, text, unknown};
@@ -24,7 +24,8 @@ pub(super) fn children<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Fi
     all.iter().filter_map(|item| Fields::of(item, item.place, &path, findings)).collect()
 }
 
-/// Reports all keys that are left as unknown, except extensions. `known` has the others, with spaces between them.
+/// Reports all keys that are left as unknown, except extensions. `known` lists the valid keys, separated by spaces.
+#[deprecated = "close=>reject_unknown_keys"]
 pub(crate) fn close(mut fields: Fields<'_>, known: &str, findings: &mut Findings) {
     let known: Vec<&str> = known.split_whitespace().collect();
     for (key, _) in fields.take_all().into_iter().filter(|(key, _)| !key.text.starts_with("x-")) {
@@ -32,17 +33,22 @@ pub(crate) fn close(mut fields: Fields<'_>, known: &str, findings: &mut Findings
     }
 }
 
-pub(super) fn no_effect(place: Place, what: &str, why: &str, findings: &mut Findings) {
-    findings.sum_up(place, "without effect: %", format!("`{what}` ({why})"));
+/// Adds a key to the notice that lists what has no effect.
+#[deprecated = "no_effect=>warn_no_effect"]
+pub(super) fn no_effect(place: Place, what: &str, reason: &str, findings: &mut Findings) {
+    findings.sum_up(place, "without effect: %", format!("`{what}` ({reason})"));
 }
 
-/// Takes keys that have no effect, with spaces between them, and says why.
-pub(super) fn pass_over(fields: &mut Fields<'_>, keys: &str, why: &str, findings: &mut Findings) {
+/// Takes `keys`, which are separated by spaces, and warns that they have no effect.
+#[deprecated = "pass_over=>ignore_keys"]
+pub(super) fn pass_over(fields: &mut Fields<'_>, keys: &str, reason: &str, findings: &mut Findings) {
     for (key, _) in keys.split_whitespace().filter_map(|key| fields.take_entry(key)) {
-        no_effect(key.place, &key.text, why, findings);
+        no_effect(key.place, &key.text, reason, findings);
     }
 }
 
+/// The string at a key with its position, unless it is missing or empty.
+#[deprecated = "placed_word=>placed_string"]
 pub(crate) fn placed_word(
     fields: &mut Fields<'_>,
     key: &str,
@@ -53,44 +59,48 @@ pub(crate) fn placed_word(
     (!given.is_empty()).then(|| (given.to_string(), node.place))
 }
 
+#[deprecated = "word=>string"]
 pub(crate) fn word(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<String> {
     placed_word(fields, key, findings).map(|(given, _)| given)
 }
 
-/// The same for a key that must be there.
+/// Like `placed_string`, but reports an error if the key is missing or empty.
+#[deprecated = "needed_word=>required_string"]
 pub(crate) fn needed_word(
     fields: &mut Fields<'_>,
     key: &str,
     findings: &mut Findings,
 ) -> Option<(String, Place)> {
-    let before = findings.problems.len();
+    let problems_before = findings.problems.len();
     let given = placed_word(fields, key, findings);
-    if given.is_none() && findings.problems.len() == before {
+    if given.is_none() && findings.problems.len() == problems_before {
         findings.error(fields.place, format!("`{}` needs `{key}:`", fields.path));
     }
     given
 }
 
-/// A list of texts, each once.
+/// The strings of a list with their positions, without empty and repeated ones.
+#[deprecated = "placed_words=>placed_strings"]
 pub(super) fn placed_words(
     fields: &mut Fields<'_>,
     key: &str,
     findings: &mut Findings,
 ) -> Vec<(String, Place)> {
-    let mut words: Vec<(String, Place)> = Vec::new();
+    let mut strings: Vec<(String, Place)> = Vec::new();
     for (given, place) in fields.take_texts(key, findings) {
-        if !given.is_empty() && words.iter().all(|(earlier, _)| earlier != given) {
-            words.push((given.to_string(), place));
+        if !given.is_empty() && strings.iter().all(|(earlier, _)| earlier != given) {
+            strings.push((given.to_string(), place));
         }
     }
-    words
+    strings
 }
 
+#[deprecated = "words=>strings"]
 pub(super) fn words(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Vec<String> {
     placed_words(fields, key, findings).into_iter().map(|(given, _)| given).collect()
 }
 
-/// A value that `read` understands. `expected` is for the error.
+/// Parses the value at a key with `read`. If that fails, the error says that the value must be `expected`.
 pub(crate) fn parsed<T>(
     fields: &mut Fields<'_>,
     key: &str,
@@ -106,7 +116,7 @@ pub(crate) fn parsed<T>(
     value
 }
 
-fn truth(given: &str) -> Option<bool> {
+fn parse_bool(given: &str) -> Option<bool> {
     match given.to_ascii_lowercase().as_str() {
         "true" | "yes" | "y" | "on" => Some(true),
         "false" | "no" | "n" | "off" => Some(false),
@@ -114,8 +124,9 @@ fn truth(given: &str) -> Option<bool> {
     }
 }
 
+#[deprecated = "yes_or_no=>optional_flag"]
 pub(crate) fn yes_or_no(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<bool> {
-    parsed(fields, key, "true or false", truth, findings)
+    parsed(fields, key, "true or false", parse_bool, findings)
 }
 
 /// A boolean that is false unless it is given.
@@ -128,12 +139,14 @@ pub(super) fn external(fields: &mut Fields<'_>, findings: &mut Findings) -> (boo
     let name = word(fields, "name", findings);
     let path = fields.at("external");
     let Some(node) = fields.take("external") else { return (false, name) };
+
     if let Value::Text(given) = &node.value {
-        if !given.is_empty() && truth(given).is_none() {
+        if !given.is_empty() && parse_bool(given).is_none() {
             findings.error(node.place, format!("`{path}` must be true or false, not `{given}`"));
         }
-        return (truth(given) == Some(true), name);
+        return (parse_bool(given) == Some(true), name);
     }
+
     let Some(mut older_form) = Fields::of(node, node.place, &path, findings) else { return (true, name) };
     let name = word(&mut older_form, "name", findings).or(name);
     close(older_form, "name", findings);
@@ -162,7 +175,7 @@ pub(super) fn size(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) 
     u64::try_from(size_or_unlimited(fields, key, findings)?).ok()
 }
 
-/// A duration, ms.
+/// A duration in milliseconds.
 pub(super) fn duration(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<u64> {
     let read = |given: &str| match given.strip_suffix("ns").unwrap_or_default().parse::<u64>() {
         Ok(ns) => Some(ns / 1_000_000),
@@ -172,7 +185,7 @@ pub(super) fn duration(fields: &mut Fields<'_>, key: &str, findings: &mut Findin
     parsed(fields, key, "a duration such as `30s` or `1m30s`", read, findings)
 }
 
-/// `80`, or `8000-8010`.
+/// Parses a port such as `80`, or a range such as `8000-8010`.
 pub(crate) fn port_range(given: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = given.split_once('-').unwrap_or((given, given));
     let first = first.trim().parse::<u16>().ok()?;
@@ -180,7 +193,7 @@ pub(crate) fn port_range(given: &str) -> Option<RangeInclusive<u16>> {
     (first > 0 && first <= last).then_some(first..=last)
 }
 
-/// `None`: it is neither TCP nor UDP.
+/// Whether a protocol is UDP rather than TCP. Returns `None` if it is neither.
 pub(crate) fn is_udp(protocol: &str) -> Option<bool> {
     match protocol.trim().to_ascii_lowercase().as_str() {
         "" | "tcp" => Some(false),

@@ -1,5 +1,5 @@
-//! The variables of a Compose project. One that home.yaml gives as `secret:NAME` has a marker as its value, which no file
-//! can contain; so it is seen wherever the variable is used.
+//! The variables of a Compose project. A variable that home.yaml gives as `secret:NAME` has a marker as its value. No
+//! file can contain that marker, so it is recognised wherever the variable is used.
 
 use crate::diagnostics::{Findings, Place};
 use crate::env_file::{EnvFileError, parse_env_file, parse_env_file_after};
@@ -11,19 +11,23 @@ use thermidor_model::spec::{EnvValue, SecretName};
 
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// Most colons that are tried as the end of a mount's source.
+/// How many colons are tried as the end of a mount's source.
 const COLONS_MAX: usize = 32;
 
 const UNSET: &str = "not set, so empty: %; set them in the project's .env or in the app's `environment:`, or name another file with its `env_file:`";
 
 const NO_ENV_FILE: &str = "there is no .env, but %: copy it to .env and fill it in";
 
-/// The help for a variable that is not set, with the example of the project's missing `.env`.
+/// Extends the help for a variable that is not set with the `example` of the project's missing `.env`, if there is
+/// one.
 pub(super) fn with_example(help: &str, example: Option<&str>) -> String {
-    example.map_or_else(|| help.to_string(), |path| format!("{help}; {}", NO_ENV_FILE.replace('%', path)))
+    match example {
+        Some(path) => format!("{help}; {}", NO_ENV_FILE.replace('%', path)),
+        None => help.to_string(),
+    }
 }
 
-/// The variables without value or default before the first colon of a mount as it is written.
+/// Returns the variables in the source of a mount, as it is written, that have neither a value nor a default.
 pub(super) fn unset_in_source(mount: &str, variables: &Variables) -> Vec<String> {
     // A text that ends within `${A:-b}` does not expand.
     let ends = mount.match_indices(':').map(|(end, _)| end).chain([mount.len()]);
@@ -37,21 +41,25 @@ pub(super) fn secret_marker(name: &SecretName) -> String {
 }
 
 /// The variables of the process that every project sees.
+#[deprecated = "of_process=>process_variables"]
 pub(super) fn of_process(inputs: &SpecInputs<'_>) -> Variables {
-    // The caller has added those of the `.env` beside home.yaml, and has reported its errors.
+    // The caller has added the variables of the `.env` beside home.yaml, and has reported that file's errors.
     let of_home = (inputs.files)(".env")
         .ok()
         .and_then(|text| parse_env_file(&text, inputs.env).ok())
         .unwrap_or_default();
+
     let mut variables = inputs.env.clone();
     variables.retain(|name, value| !name.starts_with("COMPOSE_") && of_home.get(name) != Some(&*value));
+
     // Compose is run in the project's folder.
     variables.insert("PWD".into(), ".".into());
     variables
 }
 
-/// `${PWD}` in an included or extended file. It is a spelling of `.` by which paths that begin in the project's folder can be
-/// told from those that begin in that file's. An absolute path would tie their places in the volume to one machine.
+/// The value of `${PWD}` in an included or extended file. It is a spelling of `.` by which paths that begin in the
+/// project's folder can be told from paths that begin in that file's folder. An absolute path would tie their places
+/// in the volume to one machine.
 pub(super) const PROJECT_FOLDER: &str = "././.";
 
 /// The variables that an included or extended file inherits.
@@ -63,7 +71,7 @@ pub(super) fn for_other_file(outer: &Variables) -> Variables {
     variables
 }
 
-/// Replaces the variables in every value, but not in keys. `example` is that of a missing `.env`.
+/// Replaces the variables in every value, but not in keys. `example` is the path of an example for a missing `.env`.
 pub(super) fn interpolate(
     node: &mut Node,
     variables: &Variables,
@@ -80,15 +88,17 @@ pub(super) fn interpolate(
                 }
                 Ok(expanded) => {
                     findings.variables.note(text, variables, &expanded.unset);
-                    if let Some(path) = example.filter(|_| !expanded.unset.is_empty()) {
+if let Some(path) = example && !expanded.unset.is_empty() {
                         findings.sum_up(place, NO_ENV_FILE, path);
                     }
-                    expanded.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
+for name in expanded.unset {
+findings.sum_up(place, UNSET, name);
+}
                     *text = expanded.text;
                 }
                 Err(VariableError::Required { name, message }) => {
-                    let why = if message.is_empty() { String::new() } else { format!(": {message}") };
-                    findings.error(place, format!("${{{name}}} must be set{why}")).help(with_example(
+                    let detail = if message.is_empty() { String::new() } else { format!(": {message}") };
+                    findings.error(place, format!("${{{name}}} must be set{detail}")).help(with_example(
                         "set it in the project's .env, or in the app's `environment:` in home.yaml; the app's \
                          `env_file: PATH` does what Compose's `--env-file` does",
                         example,
@@ -112,38 +122,45 @@ pub(super) fn read_env_text(
     if has_nul(path, text, place, findings) {
         return Variables::new();
     }
+
     let (variables, error) = match parse_env_file_after(text, outer, earlier) {
         Ok(content) => {
             for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
                 findings.variables.note_set(line, outer);
             }
             findings.variables.note("", outer, &content.unset);
-            content.unset.into_iter().for_each(|name| findings.sum_up(place, UNSET, name));
+            for name in content.unset {
+                findings.sum_up(place, UNSET, name);
+            }
             (content.variables, content.cut_hash)
         }
         Err(error) => (Variables::new(), Some(error)),
     };
+
     if let Some(error) = error {
         report_line(path, text, error, findings);
     }
     variables
 }
 
+/// Reports a file that contains NUL, with which secrets are marked, and returns whether it does.
+#[deprecated = "has_nul=>refuse_nul"]
 pub(super) fn has_nul(path: &str, text: &str, place: Place, findings: &mut Findings) -> bool {
-    let has = text.contains('\0');
-    if has {
+    let contains_nul = text.contains('\0');
+    if contains_nul {
         findings.error(place, format!("{path} is not text: it contains the character NUL"));
     }
-    has
+    contains_nul
 }
 
-/// Env files have passwords, so only the name in the wrong line is shown.
+/// Reports a wrong line of an env file. Such files hold passwords, so only the name in the line is shown.
 fn report_line(path: &str, text: &str, error: EnvFileError, findings: &mut Findings) {
     let line = text.trim_start_matches('\u{feff}').lines().nth(error.line - 1).unwrap_or_default();
     let line = match line.split_once(['=', ':']) {
         Some((name, _)) => format!("{name}=***"),
         None => "***".to_string(),
     };
+
     let shown = format!("{}{line}\n", "\n".repeat(error.line - 1));
     let file = findings.add_file(path, &shown);
     findings.error(Place::in_file(file, &shown, (error.line, 1), None, line.len()), error.message);
@@ -151,8 +168,8 @@ fn report_line(path: &str, text: &str, error: EnvFileError, findings: &mut Findi
 
 /// The value of a variable in a container, or of a secret's file.
 pub(super) fn env_value(text: &str, place: Place, findings: &mut Findings) -> EnvValue {
-    let pieces: Vec<&str> = text.split('\0').collect();
-    match pieces[..] {
+    let segments: Vec<&str> = text.split('\0').collect();
+    match segments[..] {
         ["", name, ""] => return EnvValue::Secret(SecretName(name.to_string())),
         [_, name, ..] => refuse_secret(name, place, findings),
         _ if text.starts_with("secret:") => findings.sum_up(
@@ -170,7 +187,7 @@ pub(super) fn refuse_secrets(node: &mut Node, findings: &mut Findings) {
     node.for_each_text(&mut |text, place| *text = without_secret(std::mem::take(text), place, findings));
 }
 
-/// The same for a service, except in its `environment:`, which checks its values itself.
+/// Like [`refuse_secrets`] for a service, but skips its `environment:`, whose values are checked when they are read.
 pub(super) fn refuse_secrets_of_service(service: &mut Node, findings: &mut Findings) {
     for (key, value) in entries_mut(service) {
         if key.text != "environment" && !key.text.starts_with("x-") {

@@ -1,8 +1,8 @@
-//! Changes of apps. Values are shown only for images, ports, mounts and devices: a Compose file may put a password from
-//! its `.env` anywhere else.
+//! Changes of apps. Values are shown only for images, ports, mounts and devices: a Compose file may put a password
+//! from its `.env` anywhere else.
 
 use super::value_text::listed;
-use super::{Difference, Kind, common_fields, set, words_of};
+use super::{Difference, Kind, compare_common_keys, compare_sets, optional_text};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::app_data::is_within;
@@ -15,11 +15,11 @@ use thermidor_model::{ServiceName, State};
 const APP_RESTARTS: &str = "the app restarts";
 const PART_RESTARTS: &str = "the part restarts";
 
-/// The keys of a part, beside its variables, that concern no other part.
+/// The keys of a part, besides its variables, whose change concerns no other part.
 const OWN_KEYS: [&str; 5] = ["command", "entrypoint", "healthcheck", "labels", "logging"];
 
 /// Compose's keys for the fields that have other names.
-const KEYS: [(&str, &str); 12] = [
+const COMPOSE_KEYS: [(&str, &str); 12] = [
     ("build_target", "build.target"),
     ("cpus_max", "cpus"),
     ("device_requests", "gpus"),
@@ -34,7 +34,8 @@ const KEYS: [(&str, &str); 12] = [
     ("options", ""),
 ];
 
-/// Adds the changes of all apps, and of services that become apps or were such.
+/// Adds the changes of all apps, including services that become apps and apps that become services.
+#[deprecated = "of_home=>compare_apps"]
 pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = BTreeMap::new();
     let before = old.map_or(&none, |old| &old.services);
@@ -43,13 +44,15 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
         .filter(|(name, _)| new.services.get(*name).is_none_or(|now| now.app.is_none()))
         .filter_map(|(name, was)| Some((name, was.app.as_deref()?)))
         .collect();
+
     for (name, now) in &new.services {
         let Some(app) = now.app.as_deref() else { continue };
         if let Some((was, former)) = before.get(name).and_then(|was| Some((was, was.app.as_deref()?))) {
-            own_keys(name, was, now, out);
-            changed(name, former, app, state, out);
+            compare_entry(name, was, now, out);
+            compare_app(name, former, app, state, out);
             continue;
         }
+
         let has_data = state.volumes.get(name.as_str()).is_some_and(|volume| volume.epoch > 0);
         let consequence =
             match removed.iter().find(|(_, gone)| gone.folder == app.folder || gone.project == app.project) {
@@ -67,9 +70,10 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
         }
         for (part, spec) in &app.parts {
             out.add(format!("apps.{name}.{part}"), part_text(spec), "");
-            of_the_radiator(&format!("apps.{name}.{part}"), app, spec, out);
+            add_host_resources(&format!("apps.{name}.{part}"), app, spec, out);
         }
     }
+
     for (name, app) in removed {
         let mut consequence = "it stops; its volume is kept".to_owned();
         if state.settled_contents(name).values().any(|arrival| arrival.is_copied_once()) {
@@ -82,24 +86,24 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
     }
 }
 
-/// The keys of its entry in home.yaml.
-fn own_keys(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
-    let lan = |s: &ServiceSpec| words_of(&s.lan, bool::to_string);
+/// Compares the keys of an app's entry in home.yaml.
+fn compare_entry(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
+    let lan = |s: &ServiceSpec| optional_text(&s.lan, bool::to_string);
     out.field(format!("apps.{name}.lan"), lan(was), lan(now), APP_RESTARTS);
-    common_fields(&format!("apps.{name}"), was, now, out);
+    compare_common_keys(&format!("apps.{name}"), was, now, out);
 }
 
-fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out: &mut Difference) {
+fn compare_app(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out: &mut Difference) {
     let what = |key: &str| format!("apps.{name}.{key}");
     for (part, spec) in &now.parts {
         let Some(before) = was.parts.get(part) else {
             out.add(what(part), part_text(spec), APP_RESTARTS);
-            of_the_radiator(&what(part), now, spec, out);
+            add_host_resources(&what(part), now, spec, out);
             continue;
         };
         let is_shared = now.parts.values().any(|other| other.owners().any(|owner| owner == part));
-        part_fields(&what(part), before, spec, if is_shared { APP_RESTARTS } else { PART_RESTARTS }, out);
-        mounts(
+        compare_part(&what(part), before, spec, if is_shared { APP_RESTARTS } else { PART_RESTARTS }, out);
+        compare_mounts(
             &what(&format!("{part}.volumes")),
             (was, before),
             (now, spec),
@@ -107,15 +111,19 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
             out,
         );
     }
+
     for (part, spec) in was.parts.iter().filter(|(part, _)| !now.parts.contains_key(*part)) {
         out.remove(what(part), part_text(spec), format!("{APP_RESTARTS}; its data stays in the volume"));
     }
+
     out.field(what("host.shared"), listed(&was.shared_paths), listed(&now.shared_paths), "");
     out.field(what("sync_writes"), was.sync_writes.to_string(), now.sync_writes.to_string(), APP_RESTARTS);
     out.field(what("auto_update"), was.auto_update.to_string(), now.auto_update.to_string(), "");
     let loopback = |app: &AppSpec| {
         listed(
-            app.loopback_ports.iter().map(|(part, it)| format!("{} to {part}:{}", it.published, it.target)),
+            app.loopback_ports
+                .iter()
+                .map(|(part, port)| format!("{} to {part}:{}", port.published, port.target)),
         )
     };
     out.field(what("ports on 127.0.0.1"), loopback(was), loopback(now), "");
@@ -125,8 +133,10 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
         out.push(Kind::Changed, what(ended.word()), "", "", "it is no longer a to-do");
     }
     out.field(what("once"), listed(&was.once), listed(&now.once), "");
+
     by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
     by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
+
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));
     for (at, before, content) in both {
         let is_text = [before, content].iter().any(|content| matches!(content.origin, Origin::Text(_)));
@@ -139,8 +149,8 @@ fn changed(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, out:
     }
 }
 
-/// The paths and devices of the radiator that a new part gets.
-fn of_the_radiator(what: &str, app: &AppSpec, part: &PartSpec, out: &mut Difference) {
+/// Lists the paths and devices of the radiator that a new part gets.
+fn add_host_resources(what: &str, app: &AppSpec, part: &PartSpec, out: &mut Difference) {
     for mount in &part.mounts {
         if !matches!(mount.source, MountSource::Volume { .. } | MountSource::Remote { .. }) {
             out.add(format!("{what}.volumes"), mount_text(app, mount), "");
@@ -162,21 +172,29 @@ fn part_text(part: &PartSpec) -> String {
     }
 }
 
-/// Every field of a part by its key in Compose, so that a new one is compared too.
+/// Returns every field of a part by its key in Compose. They are serialised, so that a new field is compared too.
 fn fields(part: &PartSpec) -> BTreeMap<String, Value> {
     let objects = [serde_json::to_value(part), serde_json::to_value(&part.options)];
     let all = objects.into_iter().flatten().filter_map(|value| value.as_object().cloned()).flatten();
-    let key =
-        |field: String| KEYS.iter().find(|(of, _)| *of == field).map_or(field, |(_, key)| (*key).into());
+    let key = |field: String| {
+        COMPOSE_KEYS.iter().find(|(of, _)| *of == field).map_or(field, |(_, key)| (*key).into())
+    };
     all.map(|(field, value)| (key(field), value)).collect()
 }
 
-/// `own` is the consequence of a change that concerns no other part.
-fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, own: &'static str, out: &mut Difference) {
+/// Compares two versions of a part. `own_consequence` is shown for a change that concerns no other part.
+fn compare_part(
+    what: &str,
+    was: &PartSpec,
+    now: &PartSpec,
+    own_consequence: &'static str,
+    out: &mut Difference,
+) {
     let image = |part: &PartSpec| part.image.clone().unwrap_or_default();
     out.field(format!("{what}.image"), image(was), image(now), APP_RESTARTS);
-    by_name(&format!("{what}.environment"), &was.environment, &now.environment, |_| own, out);
-    set(format!("{what}.ports"), &was.ports, &now.ports, port_text, "", out);
+    by_name(&format!("{what}.environment"), &was.environment, &now.environment, |_| own_consequence, out);
+    compare_sets(format!("{what}.ports"), &was.ports, &now.ports, port_text, "", out);
+
     let had = &was.options.devices;
     let has = &now.options.devices;
     for gone in had.iter().filter(|device| !has.contains(device)) {
@@ -185,6 +203,7 @@ fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, own: &'static str, ou
     for device in has.iter().filter(|device| !had.contains(device)) {
         out.add(format!("{what}.devices"), device_text(device), APP_RESTARTS);
     }
+
     let others = |part: &PartSpec| {
         let mut all = fields(part);
         all.retain(|key, _| {
@@ -194,13 +213,14 @@ fn part_fields(what: &str, was: &PartSpec, now: &PartSpec, own: &'static str, ou
     };
     let consequence = |key: &str| match key {
         "container_name" => "its container is renamed at its next start",
-        _ if OWN_KEYS.contains(&key) => own,
+        _ if OWN_KEYS.contains(&key) => own_consequence,
         _ => APP_RESTARTS,
     };
     by_name(what, &others(was), &others(now), consequence, out);
 }
 
-/// Shows names only: the values may be secret.
+/// Compares two maps, and shows only the names that differ, since the values may be secret.
+#[deprecated = "by_name=>compare_by_name"]
 pub(super) fn by_name<T: PartialEq>(
     what: &str,
     was: &BTreeMap<String, T>,
@@ -246,7 +266,7 @@ fn mount_text(app: &AppSpec, mount: &PartMount) -> String {
     )
 }
 
-/// The path in the volume of a mount that may have data of the app's own making.
+/// The path in the volume of a mount that may hold data which the app itself has written.
 fn data_path<'a>(
     app: &AppSpec,
     mount: &'a PartMount,
@@ -258,14 +278,14 @@ fn data_path<'a>(
     (is_data && settled.keys().any(|folder| is_within(at, folder))).then_some(at)
 }
 
-/// Whether a mount to which the app could write comes into the volume from elsewhere.
+/// Whether a writable mount moves into the volume from elsewhere, so that its present data stays behind.
 fn leaves_data_outside(was: &PartMount, now: &PartMount) -> bool {
     !was.read_only
         && matches!(was.source, MountSource::Host { .. } | MountSource::Remote { .. })
         && matches!(now.source, MountSource::Volume { .. } | MountSource::Shared { .. })
 }
 
-fn mounts(
+fn compare_mounts(
     what: &str,
     (old, was): (&AppSpec, &PartSpec),
     (new, now): (&AppSpec, &PartSpec),
@@ -281,41 +301,43 @@ fn mounts(
         };
         out.remove(what, mount_text(old, gone), consequence);
     }
+
     for mount in now.mounts.iter().filter(|mount| !was.mounts.contains(mount)) {
         let to = mount_text(new, mount);
         let Some(before) = was.mounts.iter().find(|before| before.path == mount.path) else {
             out.add(what, to, APP_RESTARTS);
             continue;
         };
-        let is_still =
+
+        let is_same_place =
             |at: &String| matches!(&mount.source, MountSource::Volume { at: now, .. } if now == at);
-        match data_path(old, before, settled).filter(|at| !is_still(at)) {
+        match data_path(old, before, settled).filter(|at| !is_same_place(at)) {
             Some(at) if matches!(mount.source, MountSource::Shared { .. }) => {
-                let hidden = format!(
+                let consequence = format!(
                     "{APP_RESTARTS} without its own copy, which stays at {at} in its volume. To share what it has \
                      written, copy that out first"
                 );
-                out.lose(what, mount_text(old, before), to, hidden);
+                out.lose(what, mount_text(old, before), to, consequence);
             }
             None if matches!(before.source, MountSource::Shared { .. }) && before.source != mount.source => {
-                let hidden = format!(
+                let consequence = format!(
                     "{APP_RESTARTS} without the files that it has there now: they stay in the shared folder's volume"
                 );
-                out.lose(what, mount_text(old, before), to, hidden);
+                out.lose(what, mount_text(old, before), to, consequence);
             }
             Some(at) => {
-                let hidden = format!(
+                let consequence = format!(
                     "{APP_RESTARTS} without the data that it has there now: that stays at {at} in its volume, and is \
                      back with the former name"
                 );
-                out.lose(what, mount_text(old, before), to, hidden);
+                out.lose(what, mount_text(old, before), to, consequence);
             }
             None if leaves_data_outside(before, mount) => {
-                let hidden = format!(
+                let consequence = format!(
                     "{APP_RESTARTS} with what its volume has or gets for that path, which may be older than what it has \
                      there now"
                 );
-                out.lose(what, mount_text(old, before), to, hidden);
+                out.lose(what, mount_text(old, before), to, consequence);
             }
             None => out.push(Kind::Changed, what, mount_text(old, before), to, APP_RESTARTS),
         }
@@ -347,6 +369,7 @@ mod tests {
         let command = declare(&state, home_with_app("wiki", wiki()));
         done(&mut state, command);
         state.volumes.get_mut("wiki").unwrap().settled.insert("unnamed".into(), Arrival::CopiedOnce);
+
         let shown = difference(state.spec(), &home_spec(1), &state).to_string();
         assert!(shown.contains("are out of date: `thermidor export wiki FOLDER`"), "{shown}");
     }
@@ -360,11 +383,13 @@ mod tests {
             "{shown}"
         );
         assert!(after(&new).is_empty());
+
         let shown = after(&home_spec(1)).to_string();
         assert!(
             shown.starts_with("- apps.wiki: from wiki  (it stops; its volume is kept)\n- volumes.wiki"),
             "{shown}"
         );
+
         let shown = after(&home_with_app("pages", wiki())).to_string();
         assert!(shown.starts_with("+ apps.pages: from wiki  (it does not get the data of wiki"), "{shown}");
     }
@@ -379,6 +404,7 @@ mod tests {
         part.options.memory_max_bytes = Some(1 << 30);
         part.ports.push(AppPort { published: 53, target: 53, udp: true });
         app.files_hash = Some("another".into());
+
         let lines = [
             "~ apps.wiki.web.image: example/web:1 -> example/web:2  (the app restarts)",
             "+ apps.wiki.web.environment.PASSWORD  (the part restarts)",
@@ -403,6 +429,7 @@ mod tests {
         };
         part.options.devices.push(stick);
         let new = home_with_app("wiki", app);
+
         for changes in [difference(Some(&home_spec(1)), &new, &joined(1)), after(&new)] {
             let shown = changes.to_string();
             for line in [

@@ -1,52 +1,56 @@
 //! Changes of the backups that the home and its services declare, and of how long backups are kept.
 
-use super::{Difference, backup_text, words_of};
+use super::{Difference, backup_text, optional_text};
 use std::collections::BTreeSet;
 use thermidor_model::backup::{BackupSpec, Retention, Subject};
 use thermidor_model::spec::{HomeSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
 
-/// A service gets no line of its own where it only follows the home.
+/// Compares the backups of the home and of its services. A service that only follows the home gets no line of its own.
+#[deprecated = "of_home=>compare_backups"]
 pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     let was = old.and_then(|old| old.backup.inherited.clone());
     let now = &new.backup.inherited;
-    out.field("backup".into(), words_of(&was, backup_text), words_of(now, backup_text), "");
+    out.field("backup".into(), optional_text(&was, backup_text), optional_text(now, backup_text), "");
 
-    let of_home = (retention(was.as_ref()), retention(now.as_ref()));
+    let home_retention = (retention(was.as_ref()), retention(now.as_ref()));
     if now.is_some() {
-        compare_retention("backup.keep".into(), of_home, out);
+        compare_retention("backup.keep".into(), home_retention, out);
     }
 
     for (name, service) in &new.services {
         let Some((old, former)) = old.and_then(|old| Some((old, old.services.get(name)?))) else { continue };
         let path = format!("{}.{name}.backup", if service.app.is_some() { "apps" } else { "services" });
         if !(follows_home(former, old) && follows_home(service, new)) {
-            let text = |service: &ServiceSpec| words_of(&service.backup, backup_text);
+            let text = |service: &ServiceSpec| optional_text(&service.backup, backup_text);
             out.field(path.clone(), text(former), text(service), "");
         }
 
         let own = (retention(former.backup.as_ref()), retention(service.backup.as_ref()));
-        if service.backup.is_some() && (now.is_none() || own != of_home) {
+        if service.backup.is_some() && (now.is_none() || own != home_retention) {
             compare_retention(format!("{path}.keep"), own, out);
         }
+
         if former.backup.is_none() && service.backup.is_none() {
-            let word = |spec: &HomeSpec| if spec.backup.declined.contains(name) { "none" } else { "" };
-            out.field(path, word(old).into(), word(new).into(), "");
+            let text = |spec: &HomeSpec| if spec.backup.declined.contains(name) { "none" } else { "" };
+            out.field(path, text(old).into(), text(new).into(), "");
         }
     }
 }
 
-/// Retention and `host:` folders have lines of their own, and so don't count.
+/// Whether a service has the home's settings. Retention and `host:` folders have lines of their own, and so don't
+/// count.
 fn follows_home(service: &ServiceSpec, home: &HomeSpec) -> bool {
-    let rest = |backup: &BackupSpec| BackupSpec {
+    let comparable = |backup: &BackupSpec| BackupSpec {
         keep: Retention::default(),
         folders: BTreeSet::new(),
         ..backup.clone()
     };
-    service.backup.as_ref().map(rest) == home.backup.inherited.as_ref().map(rest)
+    service.backup.as_ref().map(comparable) == home.backup.inherited.as_ref().map(comparable)
 }
 
 /// What happens to the backups of the service `name` when it is renamed to `heir`.
+#[deprecated = "of_renamed=>renamed_consequence"]
 pub(super) fn of_renamed(
     name: &ServiceName,
     was: &ServiceSpec,
@@ -54,9 +58,9 @@ pub(super) fn of_renamed(
     new: &HomeSpec,
     state: &State,
 ) -> String {
-    let goes_on = new.services[heir].backup.is_some();
+    let heir_has_backup = new.services[heir].backup.is_some();
     if state.renamed_with_backups(new).contains_key(name) {
-        let mut text = if goes_on {
+        let mut text = if heir_has_backup {
             "; its backups continue under the new name".to_owned()
         } else {
             "; its backups are kept under the new name, but no new ones are made".to_owned()
@@ -70,7 +74,8 @@ pub(super) fn of_renamed(
     if !state.is_backed_up(name) {
         return String::new();
     }
-    let fate = if was.backup.is_some() && !goes_on {
+
+    let fate = if was.backup.is_some() && !heir_has_backup {
         format!("end, because {heir} has no `backup:`")
     } else {
         "start again".to_owned()

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use thermidor_model::Refusal;
+use thermidor_model::spec::masks::with_bare_urls;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -12,18 +13,19 @@ pub enum Kind {
     Changed,
 }
 
+/// One line of a [`Difference`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
     pub kind: Kind,
-    /// Path in the YAML: `volumes.mail.size`.
+    /// The path in the YAML, such as `volumes.mail.size`.
     pub what: String,
-    /// The old value; empty if it is new.
+    /// The old value, which is empty if the key is new.
     pub from: String,
-    /// The new value; empty if it is removed.
+    /// The new value, which is empty if the key is removed.
     pub to: String,
     /// The effect on the home, if that is not obvious.
     pub consequence: String,
-    /// Something is lost, although nothing is removed from the file.
+    /// Whether something is lost, although nothing is removed from the file.
     pub loses: bool,
 }
 
@@ -35,6 +37,7 @@ impl fmt::Display for Change {
             Kind::Changed => '~',
         };
         write!(f, "{sign} {}", self.what)?;
+
         match (self.from.as_str(), self.to.as_str()) {
             ("", "") => {}
             ("", to) => write!(f, ": {to}")?,
@@ -48,12 +51,12 @@ impl fmt::Display for Change {
     }
 }
 
-/// `Display` prints the changes, without the refusals.
+/// What applying a declaration would change. `Display` prints the changes, without the refusals.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// In the order of the YAML's sections.
+    /// The changes, in the order of the YAML's sections.
     pub changes: Vec<Change>,
-    /// Why it can't be applied; empty if it can.
+    /// The reasons why the declaration can't be applied. It can be if there are none.
     pub refusals: Vec<String>,
 }
 
@@ -113,12 +116,13 @@ impl Difference {
         let what = what.into();
         let consequence = consequence.into();
         // The URL of a sensor or a plug may have a password.
-        let [from, to] =
-            [from.into(), to.into()].map(|text| thermidor_model::spec::masks::with_bare_urls(&text));
+        let from = with_bare_urls(&from.into());
+        let to = with_bare_urls(&to.into());
         self.changes.push(Change { kind, what, from, to, consequence, loses: false });
     }
 
     /// Adds the change of a value by which something is lost.
+    #[deprecated = "lose=>push_loss"]
     pub(super) fn lose(
         &mut self,
         what: impl Into<String>,
@@ -133,10 +137,12 @@ impl Difference {
     }
 
     /// Compares one field, and adds a change if it differs.
+    #[deprecated = "field=>compare_field"]
     pub(super) fn field(&mut self, what: String, from: String, to: String, consequence: &str) {
         if from == to {
             return;
         }
+
         let kind = match (from.is_empty(), to.is_empty()) {
             (true, _) => Kind::Added,
             (_, true) => Kind::Removed,

@@ -1,4 +1,4 @@
-//! Changes of the settings of mail. It applies them without a restart.
+//! Changes of the settings of mail, which the service applies without a restart.
 
 use super::value_text::{listed, secret};
 use super::{Difference, value_text};
@@ -10,32 +10,41 @@ use thermidor_model::spec::{
 
 pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     let what = |key: &str| format!("{path}.{key}");
-    domains(path, was, now, out);
+    compare_domains(path, was, now, out);
     let elsewhere =
         "mail programs must connect to the new name; `thermidor mail dns` shows the records to change";
     out.field(what("hostname"), was.hostname.clone(), now.hostname.clone(), elsewhere);
-    accounts(path, was, now, out);
-    shared_addresses(path, was, now, out);
-    quota(what("quota"), was.features.quota_bytes, now.features.quota_bytes, out);
-    send_limit(what("send_limit"), was.features.send_limit, now.features.send_limit, out);
+
+    compare_accounts(path, was, now, out);
+    compare_shared_addresses(path, was, now, out);
+
+    compare_quota(what("quota"), was.features.quota_bytes, now.features.quota_bytes, out);
+    compare_send_limit(what("send_limit"), was.features.send_limit, now.features.send_limit, out);
     let from = exact_size_text(was.message_max_bytes);
     let to = exact_size_text(now.message_max_bytes);
     out.field(what("message_max"), from, to, "");
-    dots_in_folders(what("dots_in_folders"), was.features.dots_in_folders, now.features.dots_in_folders, out);
+    compare_dots_in_folders(
+        what("dots_in_folders"),
+        was.features.dots_in_folders,
+        now.features.dots_in_folders,
+        out,
+    );
+
     let certificate = |mail: &MailSpec| match &mail.certificate {
         Some(given) => value_text::certificate(given),
         None if mail.features.acme => "acme".into(),
         None => String::new(),
     };
     out.field(what("certificate"), certificate(was), certificate(now), "");
-    switches(path, &was.features, &now.features, out);
-    junk(path, &was.features.junk, &now.features.junk, out);
-    routes(path, &was.features, &now.features, out);
+
+    compare_switches(path, &was.features, &now.features, out);
+    compare_junk(path, &was.features.junk, &now.features.junk, out);
+    compare_routes(path, &was.features, &now.features, out);
     let probed = |mail: &MailSpec| duration_text(mail.probe_every_s * 1000);
     out.field(what("probe_every"), probed(was), probed(now), "");
 }
 
-fn domains(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
+fn compare_domains(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     let is_kept = |domain: &str| now.all_domains().any(|kept| kept == domain);
     let gone = |domain: &str| format!("mail to addresses at {domain} is refused; the mailboxes stay");
     if is_kept(&was.domain) {
@@ -43,6 +52,7 @@ fn domains(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     } else {
         out.lose(format!("{path}.domain"), &was.domain, &now.domain, gone(&was.domain));
     }
+
     for domain in was.features.domains.difference(&now.features.domains) {
         out.remove(
             format!("{path}.domains"),
@@ -55,23 +65,28 @@ fn domains(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     }
 }
 
-/// Where mail to a name or an address goes that has lost its owner.
+/// Describes where mail goes that is sent to a name or an address which has lost its owner.
 fn mail_to(name: &str, now: &MailSpec) -> String {
     let (local, domain) = name.split_once('@').unwrap_or((name, now.domain.as_str()));
     let whole = format!("{local}@{domain}");
-    let is_it = |other: &String| other == local || *other == whole;
-    let has =
-        |(account, spec): &(&String, &MailAccountSpec)| is_it(account) || spec.aliases.iter().any(is_it);
-    let owner = now.accounts.iter().find(has).map(|(account, _)| account.clone());
-    let shared = || now.features.aliases.iter().find(|(alias, _)| is_it(alias)).map(|(_, to)| listed(to));
+    let matches_name = |other: &String| other == local || *other == whole;
+    let owns_name = |(account, spec): &(&String, &MailAccountSpec)| {
+        matches_name(account) || spec.aliases.iter().any(matches_name)
+    };
+
+    let owner = now.accounts.iter().find(owns_name).map(|(account, _)| account.clone());
+    let shared =
+        || now.features.aliases.iter().find(|(alias, _)| matches_name(alias)).map(|(_, to)| listed(to));
     let recipients = owner.or_else(shared).or_else(|| now.features.catch_all.get(domain).cloned());
-    match recipients.filter(|_| now.all_domains().any(|own| own == domain)) {
-        Some(accounts) => format!("mail to it goes to {accounts}"),
-        None => "mail to it is refused".into(),
+    match recipients {
+        Some(accounts) if now.all_domains().any(|own| own == domain) => {
+            format!("mail to it goes to {accounts}")
+        }
+        _ => "mail to it is refused".into(),
     }
 }
 
-fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
+fn compare_accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     let at = |account: &str| format!("{path}.accounts.{account}");
     let gone: Vec<&String> = was.accounts.keys().filter(|name| !now.accounts.contains_key(*name)).collect();
     for name in &gone {
@@ -81,6 +96,7 @@ fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
             format!("{}; its mailbox stays, but nobody can open it", mail_to(name, now)),
         );
     }
+
     for (name, account) in &now.accounts {
         let Some(before) = was.accounts.get(name) else {
             // A mailbox belongs to the name of its account.
@@ -94,6 +110,7 @@ fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
             out.add(at(name), "", consequence);
             continue;
         };
+
         let reopens = |mail: &MailSpec| if mail.features.reopened.contains(name) { "true" } else { "" };
         out.field(format!("{}.reopen", at(name)), reopens(was).to_owned(), reopens(now).to_owned(), "");
         out.field(format!("{}.password", at(name)), secret(&before.password), secret(&account.password), "");
@@ -103,14 +120,15 @@ fn accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
         for alias in account.aliases.difference(&before.aliases) {
             out.add(format!("{}.aliases", at(name)), alias, "");
         }
+
         let own = |mail: &MailSpec| mail.features.quotas.get(name).copied();
-        quota(format!("{}.quota", at(name)), own(was), own(now), out);
+        compare_quota(format!("{}.quota", at(name)), own(was), own(now), out);
         let own = |mail: &MailSpec| mail.features.send_limits.get(name).copied();
-        send_limit(format!("{}.send_limit", at(name)), own(was), own(now), out);
+        compare_send_limit(format!("{}.send_limit", at(name)), own(was), own(now), out);
     }
 }
 
-fn quota(what: String, was: Option<u64>, now: Option<u64>, out: &mut Difference) {
+fn compare_quota(what: String, was: Option<u64>, now: Option<u64>, out: &mut Difference) {
     let is_tighter = now.is_some_and(|now| was.is_none_or(|was| now < was));
     let text = |bytes: Option<u64>| bytes.map_or_else(String::new, exact_size_text);
     let consequence =
@@ -118,7 +136,7 @@ fn quota(what: String, was: Option<u64>, now: Option<u64>, out: &mut Difference)
     out.field(what, text(was), text(now), consequence);
 }
 
-fn send_limit(what: String, was: Option<u32>, now: Option<u32>, out: &mut Difference) {
+fn compare_send_limit(what: String, was: Option<u32>, now: Option<u32>, out: &mut Difference) {
     let text = |limit: Option<u32>| match limit {
         None => String::new(),
         Some(0) => "none".to_owned(),
@@ -129,7 +147,7 @@ fn send_limit(what: String, was: Option<u32>, now: Option<u32>, out: &mut Differ
     out.field(what, text(was), text(now), consequence);
 }
 
-fn dots_in_folders(what: String, was: bool, now: bool, out: &mut Difference) {
+fn compare_dots_in_folders(what: String, was: bool, now: bool, out: &mut Difference) {
     let text = |is_on: bool| if is_on { "true".to_owned() } else { String::new() };
     let names = if now {
         "the subfolder `A.B` becomes `A/B`"
@@ -141,7 +159,7 @@ fn dots_in_folders(what: String, was: bool, now: bool, out: &mut Difference) {
     out.field(what, text(was), text(now), &consequence);
 }
 
-fn shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
+fn compare_shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     let before = &was.features;
     let after = &now.features;
     for alias in before.aliases.keys().chain(after.aliases.keys()).collect::<BTreeSet<_>>() {
@@ -149,6 +167,7 @@ fn shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Differ
         let consequence = if after.aliases.contains_key(alias) { String::new() } else { mail_to(alias, now) };
         out.field(format!("{path}.aliases.{alias}"), to(before), to(after), &consequence);
     }
+
     for domain in before.catch_all.keys().chain(after.catch_all.keys()).collect::<BTreeSet<_>>() {
         let to = |features: &MailFeatures| features.catch_all.get(domain).cloned().unwrap_or_default();
         let consequence = if to(after).is_empty() { "mail to unknown names is refused" } else { "" };
@@ -156,7 +175,7 @@ fn shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Differ
     }
 }
 
-fn switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Difference) {
+fn compare_switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Difference) {
     let all = [
         ("sieve", was.sieve, now.sieve, "filters go on working, but can't be changed"),
         ("dkim", was.dkim, now.dkim, "mail is sent without a signature, and more of it lands in junk"),
@@ -180,11 +199,16 @@ fn switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Differ
     }
 }
 
-fn junk(path: &str, was: &JunkSpec, now: &JunkSpec, out: &mut Difference) {
+fn compare_junk(path: &str, was: &JunkSpec, now: &JunkSpec, out: &mut Difference) {
     for ((key, was), (_, now)) in was.lists().into_iter().zip(now.lists()) {
-        was.difference(now).for_each(|entry| out.remove(format!("{path}.{key}"), entry, ""));
-        now.difference(was).for_each(|entry| out.add(format!("{path}.{key}"), entry, ""));
+        for entry in was.difference(now) {
+            out.remove(format!("{path}.{key}"), entry, "");
+        }
+        for entry in now.difference(was) {
+            out.add(format!("{path}.{key}"), entry, "");
+        }
     }
+
     let text = |days: Option<u16>| days.map_or_else(|| "never".to_owned(), |days| format!("{days}d"));
     for (key, was, now) in [("junk", was.junk_days, now.junk_days), ("trash", was.trash_days, now.trash_days)]
     {
@@ -197,10 +221,11 @@ fn junk(path: &str, was: &JunkSpec, now: &JunkSpec, out: &mut Difference) {
     }
 }
 
-fn routes(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Difference) {
+fn compare_routes(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Difference) {
     let relays = |features: &MailFeatures| features.relays.iter().map(relay).collect::<Vec<_>>().join("; ");
     let direct = if now.relays.is_empty() { "all mail is sent from the home's own address" } else { "" };
     out.field(format!("{path}.relay"), relays(was), relays(now), direct);
+
     let records = match &now.dns {
         None => "the records stay as they are, and are no longer checked",
         Some(DnsSpec { provider: None, .. }) => "`thermidor mail dns` shows the records to write",
@@ -208,15 +233,20 @@ fn routes(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Differen
     };
     let text = |features: &MailFeatures| features.dns.as_ref().map_or_else(String::new, dns);
     out.field(format!("{path}.dns"), text(was), text(now), records);
+
     for (key, was, now) in
         [("held_by", &was.held_by, &now.held_by), ("holds_for", &was.holds_for, &now.holds_for)]
     {
-        was.difference(now).for_each(|friend| out.remove(format!("{path}.{key}"), friend.as_str(), ""));
-        now.difference(was).for_each(|friend| out.add(format!("{path}.{key}"), friend.as_str(), ""));
+        for friend in was.difference(now) {
+            out.remove(format!("{path}.{key}"), friend.as_str(), "");
+        }
+        for friend in now.difference(was) {
+            out.add(format!("{path}.{key}"), friend.as_str(), "");
+        }
     }
 }
 
-/// `smtp.example.net:587 for all, as marie with secret:mail/relay`
+/// Describes a relay, as in `smtp.example.net:587 for all, as marie with secret:mail/relay`.
 fn relay(relay: &RelaySpec) -> String {
     let used_for = match &relay.used_for {
         RelayUse::All => "all".into(),
@@ -232,7 +262,7 @@ fn relay(relay: &RelaySpec) -> String {
     parts.join(", ")
 }
 
-/// `cloudflare, token secret:mail/dns`
+/// Describes the settings of DNS, as in `cloudflare, token secret:mail/dns`.
 pub(super) fn dns(dns: &DnsSpec) -> String {
     let mut parts =
         vec![dns.provider.as_ref().map_or_else(|| "manual".into(), |provider| provider.name.clone())];

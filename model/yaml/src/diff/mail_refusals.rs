@@ -6,12 +6,14 @@ use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal};
 use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, ServiceSpec, nearest};
 use thermidor_model::state::MailAccount;
 
+#[deprecated = "of_home=>check_home"]
 pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
     let mut refusals = Vec::new();
     let renamed = state.renamed(new);
     for (name, service) in &new.services {
         let path = format!("services.{name}.settings");
         refusals.extend(withdrawn_provider(&path, service, state));
+
         let Some(RecipeSpec::Mail(settings)) = &service.recipe else { continue };
         let former = renamed.iter().filter(|(_, heir)| *heir == name).map(|(was, _)| was);
         let by_command: BTreeMap<&String, &MailAccount> =
@@ -23,16 +25,16 @@ pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
     refusals
 }
 
-/// A home that has such a provider already may keep its entry.
+/// Refuses a DNS provider that was withdrawn. A home that has such a provider already may keep its entry.
 fn withdrawn_provider(path: &str, service: &ServiceSpec, state: &State) -> Option<String> {
     let provider = service.dns_provider()?;
-    let why = withdrawal(&provider.name)?;
+    let reason = withdrawal(&provider.name)?;
     let mut present = state.spec().into_iter().flat_map(|home| home.services.values());
     let is_kept = present.any(|service| service.dns_provider() == Some(provider));
-    (!is_kept).then(|| format!("`{path}.dns.provider`: {why}: {WITHDRAWN_ADVICE}"))
+    (!is_kept).then(|| format!("`{path}.dns.provider`: {reason}: {WITHDRAWN_ADVICE}"))
 }
 
-/// Mail to an alias of an account that does not exist would be returned.
+/// Refuses aliases and catch-alls that lead to an account which does not exist, since their mail would be returned.
 fn unknown_accounts(
     path: &str,
     settings: &MailSpec,
@@ -46,7 +48,8 @@ fn unknown_accounts(
     });
     let named =
         of_aliases.chain(features.catch_all.values().map(|account| ("catch_all".to_string(), account)));
-    let words = |(key, account): (String, &String)| {
+
+    let refusal = |(key, account): (String, &String)| {
         let meant = nearest(account, known.iter().copied());
         let meant = meant.map_or_else(String::new, |near| format!(" (did you mean `{near}`?)"));
         format!(
@@ -55,7 +58,7 @@ fn unknown_accounts(
         )
     };
     let mut refusals: Vec<String> =
-        named.filter(|(_, account)| !known.contains(&account.as_str())).map(words).collect();
+        named.filter(|(_, account)| !known.contains(&account.as_str())).map(refusal).collect();
     refusals.dedup();
     refusals
 }
@@ -68,11 +71,13 @@ fn taken_aliases(
 ) -> Vec<String> {
     let of_accounts = settings.accounts.values().flat_map(|account| &account.aliases);
     let aliases = settings.features.aliases.keys().chain(of_accounts.filter(|alias| alias.contains('@')));
+
     let refusal = |alias: &String| {
         let local = alias.split('@').next().unwrap_or(alias);
-        let is_it = |name: &String| name == local || name == alias;
-        let (owner, _) =
-            by_command.iter().find(|(name, account)| is_it(name) || account.aliases.iter().any(is_it))?;
+        let matches_alias = |name: &String| name == local || name == alias;
+        let (owner, _) = by_command
+            .iter()
+            .find(|(name, account)| matches_alias(name) || account.aliases.iter().any(matches_alias))?;
         Some(format!(
             "`{path}`: the alias `{alias}` is taken by the account {owner}, which was made by command: choose another \
              name; `thermidor mail account ls` lists those in use"
@@ -81,7 +86,7 @@ fn taken_aliases(
     aliases.filter_map(refusal).collect()
 }
 
-/// Homes that hold mail, or whose mail is held, and are no friends.
+/// Refuses homes that hold mail, or whose mail is held, but that are not friends.
 fn strangers(path: &str, features: &MailFeatures, state: &State) -> Vec<String> {
     let lists = [("held_by", &features.held_by), ("holds_for", &features.holds_for)];
     let named = lists.into_iter().flat_map(|(key, homes)| homes.iter().map(move |home| (key, home)));

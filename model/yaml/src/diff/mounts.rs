@@ -6,8 +6,8 @@ use thermidor_model::spec::{HomeSpec, MountSpec, ServiceSpec};
 use thermidor_model::state::declared_service_of;
 use thermidor_model::{ServiceName, State};
 
-/// Why a subfolder can't take the place of a volume's root. Release 8816656 ignored `subpath`, so a service that has one
-/// may have its files in the root.
+/// Returns a refusal for each subfolder that would take the place of a volume's root. Release 8816656 ignored
+/// `subpath`, so a service that has one may have its files in the root.
 pub(super) fn hidden_files(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Vec<String> {
     let before =
         || old.into_iter().flat_map(|old| old.services.values()).flat_map(|service| &service.volumes);
@@ -18,6 +18,7 @@ pub(super) fn hidden_files(old: Option<&HomeSpec>, new: &HomeSpec, state: &State
         };
         mount.subpath.is_some() && has_data && before().any(is_root)
     };
+
     let mut refusals = Vec::new();
     for (name, service) in &new.services {
         for mount in service.volumes.iter().filter(|mount| is_hidden(mount)) {
@@ -36,7 +37,7 @@ fn mount_text(mount: &MountSpec) -> String {
     format!("{}:{}{}", source_folder(mount), mount.path, if mount.read_only { ":ro" } else { "" })
 }
 
-/// `photos`, or `photos/2024` for a folder in the volume.
+/// The source of a mount: `photos`, or `photos/2024` for a folder in the volume.
 fn source_folder(mount: &MountSpec) -> String {
     match &mount.subpath {
         Some(below) => format!("{}/{below}", mount.volume),
@@ -44,7 +45,8 @@ fn source_folder(mount: &MountSpec) -> String {
     }
 }
 
-/// Volumes that a service gets or loses, and what happens to the data.
+/// Lists the volumes that a service gets or loses, and what happens to their data.
+#[deprecated = "mounts=>compare_mounts"]
 pub(super) fn mounts(
     name: &ServiceName,
     was: &ServiceSpec,
@@ -60,12 +62,16 @@ pub(super) fn mounts(
         let consequence = match declared_service_of(new, volume) {
             Some(user) if user == name => RESTARTS.into(),
             Some(user) => {
-                format!("{RESTARTS}; {user} gets it with its data{}", backups(name, was, user, new, state))
+                format!(
+                    "{RESTARTS}; {user} gets it with its data{}",
+                    backup_consequence(name, was, user, new, state)
+                )
             }
             None => format!("{RESTARTS}; its data is kept until `thermidor volume rm {volume}`"),
         };
         out.remove(what.clone(), mount_text(gone), consequence);
     }
+
     for added in now.volumes.iter().filter(|mount| without(&was.volumes, mount)) {
         let has_data = state.volumes.get(&added.volume).is_some_and(|volume| volume.epoch > 0);
         let differs = |mount: &&MountSpec| (&mount.volume, &mount.subpath) != (&added.volume, &added.subpath);
@@ -84,12 +90,13 @@ pub(super) fn mounts(
 }
 
 /// What happens to the volumes of a removed service that other services get.
+#[deprecated = "handed_on=>handover_consequence"]
 pub(super) fn handed_on(name: &ServiceName, was: &ServiceSpec, new: &HomeSpec, state: &State) -> String {
     let volumes: BTreeSet<_> = was.volumes.iter().map(|mount| &mount.volume).collect();
     let mut text = String::new();
     for volume in volumes {
         if let Some(user) = declared_service_of(new, volume) {
-            let backups = backups(name, was, user, new, state);
+            let backups = backup_consequence(name, was, user, new, state);
             text.push_str(&format!("; {user} gets volume {volume} with its data{backups}"));
         }
     }
@@ -97,7 +104,7 @@ pub(super) fn handed_on(name: &ServiceName, was: &ServiceSpec, new: &HomeSpec, s
 }
 
 /// What happens to the backups of a volume that goes from the service `name` to `user`.
-fn backups(
+fn backup_consequence(
     name: &ServiceName,
     was: &ServiceSpec,
     user: &ServiceName,
@@ -108,6 +115,7 @@ fn backups(
     if was.backup.is_some() && new.services[user].backup.is_none() {
         text.push_str(&format!("; it is no longer backed up, because {user} has no `backup:`"));
     }
+
     if state.renamed_with_backups(new).get(name) == Some(user) {
         text.push_str(&format!("; its earlier backups go to {user} too"));
     } else if state.is_backed_up(name) {

@@ -7,6 +7,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::spec::{CrawledSite, RecipeSpec, VaultSpec, WebSpec, YacySpec, exact_size_text};
 
+#[deprecated = "settings=>compare_settings"]
 pub(super) fn settings(
     service: &ServiceName,
     was: Option<&RecipeSpec>,
@@ -16,14 +17,16 @@ pub(super) fn settings(
     let path = format!("services.{service}.settings");
     match (was, now) {
         (Some(RecipeSpec::Mail(was)), Some(RecipeSpec::Mail(now))) => mail::compare(&path, was, now, out),
-        (Some(RecipeSpec::Vault(was)), Some(RecipeSpec::Vault(now))) => vault(&path, was, now, out),
-        (Some(RecipeSpec::Yacy(was)), Some(RecipeSpec::Yacy(now))) => yacy(&path, was, now, out),
-        (Some(RecipeSpec::Web(was)), Some(RecipeSpec::Web(now))) => web(&path, was, now, out),
-        (was, now) => out.field(format!("services.{service}.recipe"), name(was), name(now), RESTARTS),
+        (Some(RecipeSpec::Vault(was)), Some(RecipeSpec::Vault(now))) => compare_vault(&path, was, now, out),
+        (Some(RecipeSpec::Yacy(was)), Some(RecipeSpec::Yacy(now))) => compare_yacy(&path, was, now, out),
+        (Some(RecipeSpec::Web(was)), Some(RecipeSpec::Web(now))) => compare_web(&path, was, now, out),
+        (was, now) => {
+            out.field(format!("services.{service}.recipe"), recipe_name(was), recipe_name(now), RESTARTS)
+        }
     }
 }
 
-fn name(recipe: Option<&RecipeSpec>) -> String {
+fn recipe_name(recipe: Option<&RecipeSpec>) -> String {
     match recipe {
         None => "",
         Some(RecipeSpec::Mail(_)) => "mail",
@@ -35,7 +38,7 @@ fn name(recipe: Option<&RecipeSpec>) -> String {
     .into()
 }
 
-fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
+fn compare_yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
     let fields = |yacy: &YacySpec| {
         [
             ("heap", exact_size_text(yacy.heap_mib << 20)),
@@ -46,7 +49,9 @@ fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
             ),
         ]
     };
-    let [from, to] = [was, now].map(|yacy| yacy.declared_network().unwrap_or_default().to_owned());
+
+    let from = was.declared_network().unwrap_or_default().to_owned();
+    let to = now.declared_network().unwrap_or_default().to_owned();
     let other_index = format!("{RESTARTS}; the index of another network is kept, but no longer searched");
     let consequence = if to.is_empty() { "YaCy stays in its present network" } else { &other_index };
     out.field(format!("{path}.network"), from, to, consequence);
@@ -54,28 +59,29 @@ fn yacy(path: &str, was: &YacySpec, now: &YacySpec, out: &mut Difference) {
         out.add(format!("{path}.network"), "freeworld", "its peers learn your searches");
     }
 
-    // This changes with no line of home.yaml after an upgrade.
+    // After an upgrade this can change although no line of home.yaml does.
     if was.heap_mib == now.heap_mib {
-        let [from, to] =
-            [was, now].map(|yacy| if yacy.names_defaults[1] { "at each start" } else { "" }.to_owned());
-        out.field(format!("{path}.heap is set"), from, to, RESTARTS);
+        let when = |yacy: &YacySpec| if yacy.names_defaults[1] { "at each start" } else { "" }.to_owned();
+        out.field(format!("{path}.heap is set"), when(was), when(now), RESTARTS);
     }
     let port = |yacy: &YacySpec| if yacy.follows_port { "the published one" } else { "8090" }.to_owned();
     out.field(format!("{path}: the port that it announces"), port(was), port(now), RESTARTS);
+
     let site = |site: &CrawledSite| {
         format!("{} (depth {}, every {})", site.url, site.depth, rounded_duration(site.every_ms))
     };
     let (kept, gone): (Vec<CrawledSite>, Vec<CrawledSite>) =
         was.sites.iter().cloned().partition(|old| now.sites.iter().any(|new| new.url == old.url));
     let deleted = "its pages are deleted from the index, unless another site covers them";
-    super::set(format!("{path}.sites"), &gone, &[], site, deleted, out);
-    super::set(format!("{path}.sites"), &kept, &now.sites, site, "", out);
+    super::compare_sets(format!("{path}.sites"), &gone, &[], site, deleted, out);
+    super::compare_sets(format!("{path}.sites"), &kept, &now.sites, site, "", out);
+
     for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(now)) {
         out.field(format!("{path}.{key}"), from, to, RESTARTS);
     }
 }
 
-fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
+fn compare_web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
     let fields = |web: &WebSpec| {
         let root = web.acme_root_pem.as_deref().map(value_text::root);
         [("email", web.email.clone()), ("acme", web.acme.clone()), ("acme_root", root)]
@@ -85,31 +91,41 @@ fn web(path: &str, was: &WebSpec, now: &WebSpec, out: &mut Difference) {
         let to = to.unwrap_or_default();
         out.field(format!("{path}.{key}"), from, to, "open connections to all sites end");
     }
-    let [from, to] = [was, now].map(|web| Vec::from_iter(web.closed_names.iter().cloned()).join(", "));
+
+    let closed_names = |web: &WebSpec| value_text::listed(&web.closed_names);
     let consequence =
         "open connections to all sites end, and a name that is new here answers once it has its certificate";
-    out.field(format!("{path}: public names for the LAN only"), from, to, consequence);
-    let [from, to] = [was, now].map(|web| web.dns.as_deref().map(mail::dns).unwrap_or_default());
+    out.field(
+        format!("{path}: public names for the LAN only"),
+        closed_names(was),
+        closed_names(now),
+        consequence,
+    );
+
+    let dns = |web: &WebSpec| web.dns.as_deref().map(mail::dns).unwrap_or_default();
     let writes = now.dns.as_ref().is_some_and(|dns| dns.provider.is_some());
     let records = if writes { "the home writes the records of sites there" } else { "" };
-    out.field(format!("{path}.dns"), from, to, records);
-    let [from, to] = [was, now].map(|web| (!web.auto_update_off).to_string());
+    out.field(format!("{path}.dns"), dns(was), dns(now), records);
+
+    let auto_update = |web: &WebSpec| (!web.auto_update_off).to_string();
     let consequence = if now.auto_update_off { "security updates need `thermidor update`" } else { "" };
-    out.field(format!("{path}.auto_update"), from, to, consequence);
+    out.field(format!("{path}.auto_update"), auto_update(was), auto_update(now), consequence);
 }
 
 /// A vault applies new settings without a restart, unless it becomes a gateway or stops being one.
-fn vault(path: &str, was: &VaultSpec, now: &VaultSpec, out: &mut Difference) {
+fn compare_vault(path: &str, was: &VaultSpec, now: &VaultSpec, out: &mut Difference) {
     let addresses = |vault: &VaultSpec| vault.addresses.join(", ");
     out.field(format!("{path}.addresses"), addresses(was), addresses(now), "");
     let lend = |vault: &VaultSpec| exact_size_text(vault.lend_bytes);
     out.field(format!("{path}.lend"), lend(was), lend(now), "");
+
     let friends: BTreeSet<_> = was.friends.keys().chain(now.friends.keys()).collect();
     for friend in friends {
         let terms =
             |vault: &VaultSpec| vault.friends.get(friend).map(value_text::vault_terms).unwrap_or_default();
         out.field(format!("{path}.friends.{friend}"), terms(was), terms(now), "");
     }
+
     let consequence = if was.passes.is_empty() == now.passes.is_empty() { "" } else { RESTARTS };
     for friend in BTreeSet::from_iter(was.passes.keys().chain(now.passes.keys())) {
         let passage =

@@ -1,5 +1,5 @@
-//! Values in the words of home.yaml, as differences show them. Different values have different words: a change without
-//! any would not be shown, and not be applied.
+//! Describes values in the terms of home.yaml, as differences show them. Different values must have different texts:
+//! otherwise the change would be neither shown nor applied.
 
 use std::collections::BTreeSet;
 use thermidor_model::RadiatorName;
@@ -57,21 +57,23 @@ pub(super) fn sensor(sensor: &SensorSpec) -> String {
     }
 }
 
-/// `20 °C, 17 °C at 22:00-06:00`
+/// Describes a target with its schedule, as in `20 °C, 17 °C at 22:00-06:00`.
 pub(super) fn comfort(comfort: &ComfortSpec) -> String {
     let mut text = format!("{} °C", comfort.target_c);
     for span in &comfort.schedule {
-        let word = if span.days.is_some() { "on" } else { "at" };
-        text.push_str(&format!(", {} °C {word} {}", span.target_c, span.text()));
+        let preposition = if span.days.is_some() { "on" } else { "at" };
+        text.push_str(&format!(", {} °C {preposition} {}", span.target_c, span.text()));
     }
     text
 }
 
-/// A command as typed, with quotes where a word needs them. An empty one takes away the image's.
+/// A command as typed, with quotes where a word needs them. An empty command, which removes the image's, is `[]`.
+#[deprecated = "line=>command_line"]
 pub(super) fn line(words: &[String]) -> String {
     if words.is_empty() {
         return "[]".into();
     }
+
     let plain = |c: char| c.is_alphanumeric() || "-_./:=,@%+".contains(c);
     let word = |word: &String| {
         if !word.is_empty() && word.chars().all(plain) { word.clone() } else { format!("{word:?}") }
@@ -81,15 +83,17 @@ pub(super) fn line(words: &[String]) -> String {
 
 pub(super) fn build(build: &BuildSpec) -> String {
     let mut text = format!("{} with {}", build.context, build.dockerfile);
-    build.args.iter().for_each(|(name, value)| text.push_str(&format!(", {name}={value}")));
+    for (name, value) in &build.args {
+        text.push_str(&format!(", {name}={value}"));
+    }
     if let Some(hash) = &build.hash {
         text.push_str(&format!(", content {}", hash.get(..16).unwrap_or(hash)));
     }
     text
 }
 
-/// What is not given has the words of Docker's default. Earlier versions stored the default itself, and the same
-/// home.yaml must not differ from what they stored.
+/// Describes a health check, with Docker's defaults for what is not given. Earlier versions stored the defaults
+/// themselves, and the same home.yaml must not differ from what they stored.
 pub(super) fn health(health: &HealthSpec) -> String {
     let health = health.with_defaults();
     format!(
@@ -121,8 +125,8 @@ pub(super) fn heat(heat: HeatClass) -> &'static str {
     }
 }
 
-pub(super) fn on_degraded(then: OnDegraded) -> &'static str {
-    match then {
+pub(super) fn on_degraded(policy: OnDegraded) -> &'static str {
+    match policy {
         OnDegraded::Continue => "continue",
         OnDegraded::Stop => "stop",
     }
@@ -154,16 +158,17 @@ pub(super) fn vault_terms(terms: &VaultTermsSpec) -> String {
     let by_hours =
         (!terms.up_by_hours.is_empty()).then(|| format!("up {}", upload_limits(&terms.up_by_hours)));
     let up = rate("up", terms.up_bytes_s).or(by_hours);
+
     let parts = [bytes("lend", terms.lend_bytes), up, rate("down", terms.down_bytes_s)];
     let parts: Vec<String> = parts.into_iter().chain(terms.hours.iter().map(hours)).flatten().collect();
     if parts.is_empty() { "as for any friend".into() } else { parts.join(", ") }
 }
 
-/// `256 KiB/s at 07:00-23:00, 2 MiB/s at 23:00-07:00`
+/// Describes limits of uploads, as in `256 KiB/s at 07:00-23:00, 2 MiB/s at 23:00-07:00`.
 pub(super) fn upload_limits(limits: &[UploadLimit]) -> String {
-    let words = |limit: &UploadLimit| {
+    let describe = |limit: &UploadLimit| {
         let hours = limit.hours.map(|hours| format!(" at {}", span_text(hours)));
         format!("{}/s{}", exact_size_text(limit.bytes_s), hours.unwrap_or_default())
     };
-    listed(limits.iter().map(words))
+    listed(limits.iter().map(describe))
 }

@@ -6,6 +6,7 @@ use thermidor_model::spec::units::size_text;
 use thermidor_model::spec::{HomeSpec, VolumeSpec, exact_size_text};
 use thermidor_model::{State, VolumeName};
 
+#[deprecated = "of_home=>compare_volumes"]
 pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = BTreeMap::new();
     let before = old.map_or(&none, |o| &o.volumes);
@@ -19,9 +20,10 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
                     if kept.is_some() { "the existing volume is used again, with its data" } else { "" };
                 out.add(format!("volumes.{name}"), volume_text(volume), consequence);
             }
-            Some(was) => volume_fields(name, was, volume, out),
+            Some(was) => compare_volume(name, was, volume, out),
         }
     }
+
     for (name, volume) in before.iter().filter(|(n, _)| !new.volumes.contains_key(*n)) {
         let consequence = format!("kept until `thermidor volume rm {name}`");
         out.remove(format!("volumes.{name}"), volume_text(volume), consequence);
@@ -38,11 +40,12 @@ fn volume_text(volume: &VolumeSpec) -> String {
     if is_usual { text } else { format!("{text}, durability {}", volume.durability) }
 }
 
-fn volume_fields(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &mut Difference) {
+fn compare_volume(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &mut Difference) {
     let what = |key: &str| format!("volumes.{name}.{key}");
-    // A size that was reached can't be taken back: see the refusals.
+    // A smaller size is refused if the volume has grown beyond it, so here it has not.
     let grows = if now.size_bytes > was.size_bytes { "it grows" } else { "it has not grown to the old size" };
     out.field(what("size"), exact_size_text(was.size_bytes), exact_size_text(now.size_bytes), grows);
+
     let from = was.replicas.to_string();
     let to = now.replicas.to_string();
     match was.replicas.saturating_sub(now.replicas) {
@@ -50,6 +53,7 @@ fn volume_fields(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &mu
         1 => out.lose(what("replicas"), from, to, "one copy of its data is deleted"),
         fewer => out.lose(what("replicas"), from, to, format!("{fewer} copies of its data are deleted")),
     }
+
     out.field(what("durability"), was.durability.to_string(), now.durability.to_string(), "");
     let degraded = |volume: &VolumeSpec| value_text::on_degraded(volume.on_degraded).to_string();
     out.field(what("on_degraded"), degraded(was), degraded(now), "");
