@@ -7,7 +7,7 @@ use super::sensor::{self, SensorUse};
 use super::yaml_tree::{Node, Value};
 use thermidor_model::spec::{EnergySpec, HouseLimit, PriceSpec};
 
-/// The highest price of a kWh, euros: more is a price in cents. Prices may be as far below 0.
+/// The highest price of a kWh, in euros. A larger number is a price in cents. Prices may be as far below 0.
 const PRICE_MAX: f64 = 5.0;
 
 pub(super) fn read(node: &Node, findings: &mut Findings) -> Option<EnergySpec> {
@@ -34,30 +34,38 @@ fn limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<HouseLimit>
         .iter()
         .filter_map(|node| name(text(node, "energy.shed", findings)?, node.place, findings))
         .collect();
-    if let (None, Some((key, _))) = (limit, listed) {
+
+    if limit.is_none()
+        && let Some((key, _)) = listed
+    {
         findings.error(key.place, "`energy.shed` needs `energy.limit`").help("write `limit: 6000`, in watts");
     }
-    Some(HouseLimit { limit_w: number(limit?, "energy.limit", "in watts", 100.0..=1e6, findings)?, shed })
+
+    let limit_w = number(limit?, "energy.limit", "in watts", 100.0..=1e6, findings)?;
+    Some(HouseLimit { limit_w, shed })
 }
 
 fn euros(node: &Node, path: &str, findings: &mut Findings) -> Option<f64> {
     number(node, path, "in euros for a kWh", -PRICE_MAX..=PRICE_MAX, findings)
 }
 
+/// Reads `energy.price`, which is a number, a table of prices by the hour, or a sensor.
 fn price(node: &Node, findings: &mut Findings) -> Option<PriceSpec> {
     const PATH: &str = "energy.price";
     let Value::Map(entries) = &node.value else {
         return Some(PriceSpec::Fixed { usual: euros(node, PATH, findings)?, hours: Vec::new() });
     };
+
     let mut fields = Fields::of(node, node.place, PATH, findings)?;
-    if entries
+    let is_by_hours = entries
         .iter()
-        .any(|(key, _)| key.text == "usual" || key.text.starts_with(|c: char| c.is_ascii_digit()))
-    {
+        .any(|(key, _)| key.text == "usual" || key.text.starts_with(|c: char| c.is_ascii_digit()));
+    if is_by_hours {
         let usual = fields.read_needed("usual", "0.25", euros, findings);
         let hours = day_spans::read(fields, "0.18", "euros", findings, euros);
         return Some(PriceSpec::Fixed { usual: usual?, hours });
     }
+
     let add = fields.read("add", euros, findings);
     Some(PriceSpec::Read { from: sensor::read(fields, SensorUse::Price, &["add"], findings)?, add })
 }

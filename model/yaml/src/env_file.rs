@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::iter::Enumerate;
 use std::str::Lines;
 
-/// Longest value, bytes: lines that each double the one before would fill the memory.
+/// The longest value. Without a limit, lines that each double the one before would fill the memory.
 const VALUE_MAX_BYTES: usize = 1 << 20;
 
 const CUT_HASH: &str = "a piece of this hash would be taken for a variable: put it between single quotes";
@@ -19,10 +19,11 @@ pub(super) struct EnvFileContent {
     pub unset: Vec<String>,
     /// The values before variables and escapes are replaced.
     written: BTreeMap<String, String>,
-    /// About the first hash of a password that has lost a piece.
+    /// The error for the first password hash of which a part was taken for a variable.
     pub cut_hash: Option<EnvFileError>,
 }
 
+/// The variables of a file of answers; see [`parse_answers_file`].
 #[derive(Debug)]
 pub struct Answers {
     pub values: BTreeMap<String, String>,
@@ -46,8 +47,8 @@ pub fn parse_env_file(
     Ok(parse_env_file_after(text, env, &BTreeMap::new())?.variables)
 }
 
-/// Reads such a file of answers. A value of which an unset variable would leave only a part stays as it is written,
-/// because it is probably a password with a `$`.
+/// Reads a file of answers, which has the format of a `.env`. If an unset variable would leave only a part of a value,
+/// the value stays as it is written, because it is probably a password with a `$`.
 pub fn parse_answers_file(text: &str) -> Result<Answers, EnvFileError> {
     let content = read(text, &BTreeMap::new(), &BTreeMap::new(), true)?;
     Ok(Answers { values: content.variables, written: content.written })
@@ -66,65 +67,68 @@ fn read(
     text: &str,
     env: &BTreeMap<String, String>,
     earlier: &BTreeMap<String, String>,
-    keeps_cut: bool,
+    keeps_cut_values: bool,
 ) -> Result<EnvFileContent, EnvFileError> {
     let mut content = EnvFileContent::default();
-    let mut all_bytes = 0;
+    let mut total_bytes = 0;
     let mut scope = earlier.clone();
     scope.extend(env.clone());
+
     let mut lines = text.trim_start_matches('\u{feff}').lines().enumerate();
     while let Some((number, line)) = lines.next() {
         let line = line.trim_start();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let wrong = |message: &str| EnvFileError { line: number + 1, message: message.to_string() };
-        let (name, written) = name_and_value(line).map_err(wrong)?;
+
+        let line_error = |message: &str| EnvFileError { line: number + 1, message: message.to_string() };
+        let (name, written) = split_name_and_value(line).map_err(line_error)?;
         let Some(written) = written else {
-            content.variables.extend(scope.get(name).map(|value| (name.to_string(), value.clone())));
+            if let Some(value) = scope.get(name) {
+                content.variables.insert(name.to_string(), value.clone());
+            }
             continue;
         };
+
         let is_literal = written.starts_with('\'');
-        let (literal, raw) = match written.chars().next() {
-            Some(quote @ ('\'' | '"')) => {
-                let inside = |is_literal, further: &mut Enumerate<Lines<'_>>| {
-                    quoted(&written[1..], quote, is_literal, further).map_err(|what| wrong(&what))
-                };
-                (inside(true, &mut lines.clone())?, inside(is_literal, &mut lines)?)
-            }
-            _ => {
-                let bare = written.split(" #").next().unwrap_or("").trim_end();
-                (bare.to_string(), bare.to_string())
-            }
-        };
+        let (literal, raw) =
+            read_value(written, is_literal, &mut lines).map_err(|message| line_error(&message))?;
+
         let value = if is_literal {
             raw
         } else {
             let escaped = escape_lone_dollars(&raw);
             let expanded = expand(&escaped, &scope, 0).map_err(|failure| match failure {
-                VariableError::Required { name, .. } => wrong(&format!("${{{name}}} must be set")),
-                VariableError::TooLarge => wrong(TOO_LARGE),
-                VariableError::Malformed(_) => wrong("a ${ begins no variable: write $$ for a dollar sign"),
+                VariableError::Required { name, .. } => line_error(&format!("${{{name}}} must be set")),
+                VariableError::TooLarge => line_error(TOO_LARGE),
+                VariableError::Malformed(_) => {
+                    line_error("a ${ begins no variable: write $$ for a dollar sign")
+                }
             })?;
+
             let is_hash = is_cut_hash(&raw, &expanded);
             if is_hash {
-                // Released versions take a hash of which every piece reads as a variable, so only apps refuse that.
+                // Released versions accept a hash of which every part reads as a variable, so only apps refuse that.
                 if escaped != raw {
-                    return Err(wrong(CUT_HASH));
+                    return Err(line_error(CUT_HASH));
                 }
-                content.cut_hash.get_or_insert(wrong(CUT_HASH));
+                content.cut_hash.get_or_insert(line_error(CUT_HASH));
             }
-            let stays = keeps_cut && !expanded.unset.is_empty() && (is_hash || !expanded.text.is_empty());
+
+            let stays_as_written =
+                keeps_cut_values && !expanded.unset.is_empty() && (is_hash || !expanded.text.is_empty());
             content.unset.extend(expanded.unset);
-            if stays { literal.clone() } else { expanded.text }
+            if stays_as_written { literal.clone() } else { expanded.text }
         };
+
         if value.len() > VALUE_MAX_BYTES {
-            return Err(wrong("the value is longer than 1 MiB"));
+            return Err(line_error("the value is longer than 1 MiB"));
         }
-        all_bytes += value.len();
-        if all_bytes > EXPANDED_MAX_BYTES {
-            return Err(wrong(TOO_LARGE));
+        total_bytes += value.len();
+        if total_bytes > EXPANDED_MAX_BYTES {
+            return Err(line_error(TOO_LARGE));
         }
+
         if !env.contains_key(name) {
             scope.insert(name.to_string(), value.clone());
         }
@@ -134,36 +138,57 @@ fn read(
     Ok(content)
 }
 
+/// Reads the value that begins with `written`. Returns it twice: taken literally, and with its escapes replaced unless
+/// `is_literal`. A quoted value may go on in `next_lines`.
+fn read_value(
+    written: &str,
+    is_literal: bool,
+    next_lines: &mut Enumerate<Lines<'_>>,
+) -> Result<(String, String), String> {
+    let Some(quote @ ('\'' | '"')) = written.chars().next() else {
+        let bare = written.split(" #").next().unwrap_or("").trim_end();
+        return Ok((bare.to_string(), bare.to_string()));
+    };
+
+    let inner = &written[1..];
+    let literal = read_quoted(inner, quote, true, &mut next_lines.clone())?;
+    let unescaped = read_quoted(inner, quote, is_literal, next_lines)?;
+    Ok((literal, unescaped))
+}
+
 /// Splits `NAME=value`, `NAME: value` and `NAME`.
-fn name_and_value(line: &str) -> Result<(&str, Option<&str>), &'static str> {
+fn split_name_and_value(line: &str) -> Result<(&str, Option<&str>), &'static str> {
     if line.starts_with("```") {
         return Err("leave out the ``` lines");
     }
+
     let line = line.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(line);
     let (name, value) = match line.split_once(['=', ':']) {
         Some((name, value)) => (name.trim(), Some(value.trim_start())),
         None => (line.trim(), None),
     };
+
     if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_.-[]".contains(c)) {
         return Err("expected NAME=value, with a name of letters, digits, _, . and -");
     }
     Ok((name, value))
 }
 
-/// The value in `inner`, the rest of a line after its opening quote, and in as many `further` lines as it has. As in
-/// Compose, a backslash that begins no escape stays, and in a literal value the only escape is that of the quote.
-fn quoted(
+/// Reads a quoted value. It begins with `inner`, the rest of the line after the opening quote, and may go on in
+/// `next_lines`. As in Compose, a backslash that begins no escape stays, and in a literal value only the quote can be
+/// escaped.
+fn read_quoted(
     inner: &str,
     quote: char,
     is_literal: bool,
-    further: &mut Enumerate<Lines<'_>>,
+    next_lines: &mut Enumerate<Lines<'_>>,
 ) -> Result<String, String> {
     let mut out = String::new();
     let mut chars = inner.chars();
     loop {
         match chars.next() {
             None => {
-                chars = further.next().ok_or_else(|| format!("a {quote} is not closed"))?.1.chars();
+                chars = next_lines.next().ok_or_else(|| format!("a {quote} is not closed"))?.1.chars();
                 out.push('\n');
             }
             Some(c) if c == quote => break,
@@ -188,6 +213,7 @@ fn quoted(
             Some(c) => out.push(c),
         }
     }
+
     let rest = chars.as_str().trim_start();
     if !rest.is_empty() && !rest.starts_with('#') {
         return Err(format!(r"text follows the closing {quote}: write \{quote} for one within the value"));
@@ -225,6 +251,7 @@ mod tests {
         let expected =
             [("D", "$5"), ("E", ""), ("V", "1"), ("W", "v"), ("X", "1"), ("Y", "a b 1"), ("Z", "$X")];
         assert_eq!(read, expected.map(|(k, v)| (k.to_string(), v.to_string())).into());
+
         for (bad, line) in
             [("X Y", "line 1"), ("A=1\n=2", "line 2"), ("X='a\nb", "line 1"), ("X=$2a$10$abc", "line 1")]
         {
@@ -244,15 +271,16 @@ mod tests {
         for (written, meant) in cases {
             assert_eq!(parse_env_file(&format!("P={written}"), &env()).unwrap()["P"], meant, "{written}");
         }
+
         let refused = [
             ("'Let's go!'", r"text follows the closing ': write \' for one"),
             (r#""a"b"#, "text follows the closing \""),
             (r"'a\'", "a ' is not closed"),
             (r#""\0123""#, r"\0 is not supported"),
         ];
-        for (written, words) in refused {
-            let why = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err().to_string();
-            assert!(why.starts_with(&format!("line 2: {words}")), "{written}: {why}");
+        for (written, message) in refused {
+            let error = parse_env_file(&format!("\nP={written}"), &env()).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("line 2: {message}")), "{written}: {error}");
         }
     }
 
@@ -263,6 +291,7 @@ mod tests {
             let answers = parse_answers_file(&format!("A=1\nP={quote}{value}{quote}")).unwrap();
             assert_eq!(answers.written["P"], value);
         }
+
         let commented = parse_answers_file("P='a #b' # c\nQ=a #b").unwrap().written;
         assert_eq!(Vec::from_iter(commented.into_values()), ["a #b", "a"]);
     }

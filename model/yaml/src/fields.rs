@@ -1,4 +1,4 @@
-//! Helpers that read mappings key by key, and values by type. What does not fit becomes an error.
+//! Helpers that read mappings key by key, and values by type. A value that does not fit is reported as an error.
 
 use super::diagnostics::{Findings, Place};
 use super::yaml_tree::{Key, Node, Value};
@@ -8,30 +8,33 @@ use thermidor_model::spec::units::{duration_ms, duration_text, size_text};
 use thermidor_model::spec::{nearest, size_bytes};
 
 /// Reports a value that is not one of the allowed ones.
-pub(super) fn choice(node: &Node, path: &str, given: &str, words: &[&str], findings: &mut Findings) {
+#[deprecated = "choice=>report_invalid_choice"]
+pub(super) fn choice(node: &Node, path: &str, given: &str, allowed: &[&str], findings: &mut Findings) {
     let problem =
-        findings.error(node.place, format!("`{path}` must be {}, not `{given}`", words.join(" or ")));
-    if let Some(near) = nearest(given, words.iter().copied()) {
+        findings.error(node.place, format!("`{path}` must be {}, not `{given}`", allowed.join(" or ")));
+    if let Some(near) = nearest(given, allowed.iter().copied()) {
         problem.help(format!("did you mean `{near}`?"));
     }
 }
 
-/// What the given word stands for.
+/// Reads a value that must be one of the words in `choices`, and returns what that word stands for.
 pub(super) fn one_of<T: Clone>(
     node: &Node,
     path: &str,
-    all: &[(&str, T)],
+    choices: &[(&str, T)],
     findings: &mut Findings,
 ) -> Option<T> {
     let given = text(node, path, findings)?;
-    let found = all.iter().find(|(word, _)| *word == given);
-    if found.is_none() {
-        choice(node, path, given, &Vec::from_iter(all.iter().map(|(word, _)| *word)), findings);
+    if let Some((_, value)) = choices.iter().find(|(word, _)| *word == given) {
+        return Some(value.clone());
     }
-    found.map(|(_, value)| value.clone())
+
+    let allowed: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
+    choice(node, path, given, &allowed, findings);
+    None
 }
 
-/// A mapping that is being read: each known key is taken once; what is left is unknown.
+/// A mapping that is being read. Each known key is taken once, and [`Self::finish`] reports the rest as unknown.
 pub(super) struct Fields<'n> {
     /// Path of the mapping, such as `volumes.mail`; empty for the file itself.
     pub path: String,
@@ -45,7 +48,7 @@ pub(super) struct Fields<'n> {
 impl<'n> Fields<'n> {
     /// Reads a node as a mapping. An empty value (`volumes: { data: }`) counts as an empty mapping.
     pub fn of(node: &'n Node, place: Place, path: &str, findings: &mut Findings) -> Option<Self> {
-        let all = match &node.value {
+        let written = match &node.value {
             Value::Map(entries) => entries.as_slice(),
             Value::Null => &[],
             other => {
@@ -56,8 +59,9 @@ impl<'n> Fields<'n> {
                 return None;
             }
         };
+
         let mut entries: Vec<(&Key, &Node)> = Vec::new();
-        for (key, value) in all {
+        for (key, value) in written {
             match entries.iter().find(|(k, _)| k.text == key.text) {
                 Some((first, _)) => {
                     let help = match value.value {
@@ -72,10 +76,11 @@ impl<'n> Fields<'n> {
                 None => entries.push((key, value)),
             }
         }
+
         Some(Self { path: path.to_string(), place, entries, short: None })
     }
 
-    /// The same where a single value may stand for the one required key, which [`Self::read_needed`] reads.
+    /// Like [`Self::of`], but a single value may stand for the one required key, which [`Self::read_required`] reads.
     pub fn of_or_short(node: &'n Node, place: Place, path: &str, findings: &mut Findings) -> Option<Self> {
         match node.value {
             Value::Text(_) => Some(Self { short: Some(node), ..Self::empty(place, path) }),
@@ -88,7 +93,7 @@ impl<'n> Fields<'n> {
         Self { path: path.to_string(), place, entries: Vec::new(), short: None }
     }
 
-    /// Takes a key's value; `None` if it is missing or empty.
+    /// Takes a key's value. Returns `None` if the key is missing or empty.
     pub fn take(&mut self, key: &str) -> Option<&'n Node> {
         self.take_entry(key).map(|(_, node)| node)
     }
@@ -103,7 +108,7 @@ impl<'n> Fields<'n> {
         reader(self.take(key)?, &self.at(key), findings)
     }
 
-    /// The same for a value that must be within a range.
+    /// Like [`Self::read`], for a value that must be within `range`.
     pub fn read_within<T>(
         &mut self,
         key: &str,
@@ -114,7 +119,8 @@ impl<'n> Fields<'n> {
         reader(self.take(key)?, &self.at(key), range, findings)
     }
 
-    /// The same for a required key.
+    /// Like [`Self::read`], for a required key. If the mapping is written in its short form, reads that value.
+    #[deprecated = "read_needed=>read_required"]
     pub fn read_needed<T>(
         &mut self,
         key: &str,
@@ -128,7 +134,7 @@ impl<'n> Fields<'n> {
         }
     }
 
-    /// Takes a key and its value; `None` if it is missing or empty.
+    /// Takes a key and its value. Returns `None` if the key is missing or empty.
     pub fn take_entry(&mut self, key: &str) -> Option<(&'n Key, &'n Node)> {
         self.take_entry_or_empty(key).filter(|(_, node)| !matches!(node.value, Value::Null))
     }
@@ -144,16 +150,18 @@ impl<'n> Fields<'n> {
         (!matches!(node.value, Value::Null)).then_some(key.place)
     }
 
-    /// Takes a required key.
+    /// Takes the value of a required key. If the key is missing, reports an error whose hint shows `example`.
+    #[deprecated = "need=>require"]
     pub fn need(&mut self, key: &str, example: &str, findings: &mut Findings) -> Option<&'n Node> {
-        let found = self.take(key);
-        if found.is_none() {
-            let of = if self.path.is_empty() { "the file".to_string() } else { format!("`{}`", self.path) };
+        let node = self.take(key);
+        if node.is_none() {
+            let owner =
+                if self.path.is_empty() { "the file".to_string() } else { format!("`{}`", self.path) };
             findings
-                .error(self.place, format!("{of} needs `{key}:`"))
+                .error(self.place, format!("{owner} needs `{key}:`"))
                 .help(format!("write `{key}: {example}`"));
         }
-        found
+        node
     }
 
     /// Takes the items of the list at a key.
@@ -161,23 +169,26 @@ impl<'n> Fields<'n> {
         self.take(key).map(|node| items(node, &self.at(key), findings)).unwrap_or_default()
     }
 
-    /// The same for a list of single values.
+    /// Takes the single values of the list at a key, each with its position.
     pub fn take_texts(&mut self, key: &str, findings: &mut Findings) -> Vec<(&'n str, Place)> {
         let path = self.at(key);
-        let all = self.take_items(key, findings);
-        all.iter().filter_map(|item| Some((text(item, &path, findings)?, item.place))).collect()
+        let list = self.take_items(key, findings);
+        list.iter().filter_map(|item| Some((text(item, &path, findings)?, item.place))).collect()
     }
 
     /// Takes the entries of the mapping at a key.
     pub fn take_entries(&mut self, key: &str, findings: &mut Findings) -> Vec<(&'n Key, &'n Node)> {
         let Some((given, node)) = self.take_entry(key) else { return Vec::new() };
-        Self::of(node, given.place, &self.at(key), findings).map_or_else(Vec::new, |inner| inner.entries)
+        match Self::of(node, given.place, &self.at(key), findings) {
+            Some(inner) => inner.entries,
+            None => Vec::new(),
+        }
     }
 
     /// Takes keys that have no effect, and says why.
-    pub fn ignore(&mut self, keys: &[&str], why: &str, findings: &mut Findings) {
+    pub fn ignore(&mut self, keys: &[&str], reason: &str, findings: &mut Findings) {
         for (key, _) in keys.iter().filter_map(|key| self.take_entry(key)) {
-            findings.notice(key.place, format!("`{}` is ignored: {why}", key.text));
+            findings.notice(key.place, format!("`{}` is ignored: {reason}", key.text));
         }
     }
 
@@ -194,7 +205,8 @@ impl<'n> Fields<'n> {
         std::mem::take(&mut self.entries)
     }
 
-    /// The path of one of its keys.
+    /// Returns the full path of a key of this mapping.
+    #[deprecated = "at=>path_of"]
     pub fn at(&self, key: &str) -> String {
         join(&self.path, key)
     }
@@ -208,20 +220,23 @@ impl<'n> Fields<'n> {
 }
 
 /// Reports an unknown key, and suggests a known one.
+#[deprecated = "unknown=>report_unknown_key"]
 pub(super) fn unknown(key: &Key, path: &str, known: &[&str], findings: &mut Findings) {
-    let of = if path.is_empty() { String::new() } else { format!(" in `{path}`") };
+    let within = if path.is_empty() { String::new() } else { format!(" in `{path}`") };
     let help = match nearest(&key.text, known.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("known here: {}", known.join(", ")),
     };
-    findings.error(key.place, format!("unknown key `{}`{of}", key.text)).help(help);
+    findings.error(key.place, format!("unknown key `{}`{within}", key.text)).help(help);
 }
 
+#[deprecated = "join=>join_path"]
 pub(super) fn join(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_string() } else { format!("{path}.{key}") }
 }
 
 /// The last key of a path.
+#[deprecated = "last=>last_key"]
 pub(super) fn last(path: &str) -> &str {
     path.rsplit('.').next().unwrap_or(path)
 }
@@ -273,7 +288,7 @@ pub(super) fn boolean(node: &Node, path: &str, findings: &mut Findings) -> Optio
     }
 }
 
-/// A number within a range. `unit` is only for messages: the file contains the bare number.
+/// Reads a number within a range. `unit` is only for messages: the file contains the bare number.
 pub(super) fn number(
     node: &Node,
     path: &str,
@@ -282,9 +297,10 @@ pub(super) fn number(
     findings: &mut Findings,
 ) -> Option<f64> {
     let given = text(node, path, findings)?;
-    let of = if unit.is_empty() { "a number".to_string() } else { format!("a number, {unit}") };
+    let expected = if unit.is_empty() { "a number".to_string() } else { format!("a number, {unit}") };
+
     let Some(value) = given.trim().parse::<f64>().ok().filter(|v| v.is_finite()) else {
-        let problem = findings.error(node.place, format!("`{path}` must be {of}, not `{given}`"));
+        let problem = findings.error(node.place, format!("`{path}` must be {expected}, not `{given}`"));
         let is_kilo = unit == "in watts" && given.trim().to_lowercase().ends_with("kw");
         match leading_number(given).map(|n| if is_kilo { (n * 1000.0).round() } else { n }) {
             Some(n) if unit.is_empty() => problem.help(format!("write `{}: {n}`", last(path))),
@@ -293,14 +309,16 @@ pub(super) fn number(
         };
         return None;
     };
+
     if !range.contains(&value) {
-        out_of_range(node, path, value, &range, unit, findings);
+        report_out_of_range(node, path, value, &range, unit, findings);
         return None;
     }
     Some(value)
 }
 
-/// A whole number within a range.
+/// Reads a whole number within a range.
+#[deprecated = "whole=>bounded_integer"]
 pub(super) fn whole<T>(
     node: &Node,
     path: &str,
@@ -314,7 +332,7 @@ where
     match given.trim().parse::<T>() {
         Ok(value) if range.contains(&value) => Some(value),
         Ok(value) => {
-            out_of_range(node, path, value, &range, "", findings);
+            report_out_of_range(node, path, value, &range, "", findings);
             None
         }
         Err(_) => {
@@ -329,7 +347,7 @@ where
     }
 }
 
-fn out_of_range<T: Display>(
+fn report_out_of_range<T: Display>(
     node: &Node,
     path: &str,
     value: T,
@@ -344,7 +362,7 @@ fn out_of_range<T: Display>(
     );
 }
 
-/// A duration with its unit, ms.
+/// Reads a duration that is written with its unit, and returns it in milliseconds.
 pub(super) fn duration(
     node: &Node,
     path: &str,
@@ -352,6 +370,7 @@ pub(super) fn duration(
     findings: &mut Findings,
 ) -> Option<u64> {
     let given = text(node, path, findings)?;
+
     let Some(ms) = duration_ms(given) else {
         let help = match given.trim().parse::<f64>() {
             Ok(n) => format!("add the unit: `{n}s`, `{n}m` or `{n}h`"),
@@ -360,6 +379,7 @@ pub(super) fn duration(
         findings.error(node.place, format!("`{path}` must be a duration, not `{given}`")).help(help);
         return None;
     };
+
     if !range_ms.contains(&ms) {
         let from = duration_text(*range_ms.start());
         let to = duration_text(*range_ms.end());
@@ -369,7 +389,7 @@ pub(super) fn duration(
     Some(ms)
 }
 
-/// A size with its unit, bytes.
+/// Reads a size that is written with its unit, and returns it in bytes.
 pub(super) fn size(
     node: &Node,
     path: &str,
@@ -377,12 +397,14 @@ pub(super) fn size(
     findings: &mut Findings,
 ) -> Option<u64> {
     let given = text(node, path, findings)?;
+
     let Some(bytes) = size_bytes(given) else {
         findings
             .error(node.place, format!("`{path}` must be a size, not `{given}`"))
             .help("units are k, m, g and t (powers of 1024), as in `512m` or `50g`");
         return None;
     };
+
     if !range.contains(&bytes) {
         let from = size_text(*range.start());
         let to = size_text(*range.end());
@@ -396,6 +418,7 @@ pub(super) fn size(
     Some(bytes)
 }
 
+/// Reads a temperature in °C. If the value seems to be in °F, the hint converts it.
 pub(super) fn temperature(
     node: &Node,
     path: &str,
@@ -442,7 +465,7 @@ fn leading_number(text: &str) -> Option<f64> {
     text[..end].parse().ok()
 }
 
-/// A name within the home; an error suggests a valid one.
+/// Parses a name within the home. If the name is invalid, the error suggests a valid one.
 pub(super) fn name<T: std::str::FromStr<Err = thermidor_model::name::BadName>>(
     given: &str,
     place: Place,
@@ -450,17 +473,18 @@ pub(super) fn name<T: std::str::FromStr<Err = thermidor_model::name::BadName>>(
 ) -> Option<T> {
     match given.parse::<T>() {
         Ok(name) => Some(name),
-        Err(bad) => {
-            let tamed: String = given
+        Err(error) => {
+            let suggestion: String = given
                 .to_ascii_lowercase()
                 .chars()
                 .map(|c| if c.is_ascii_alphanumeric() { c } else { '-' })
                 .skip_while(|c| !c.is_ascii_alphabetic())
                 .take(40)
                 .collect();
-            let problem = findings.error(place, bad.to_string());
-            if tamed.parse::<T>().is_ok() {
-                problem.help(format!("`{tamed}` would do"));
+
+            let problem = findings.error(place, error.to_string());
+            if suggestion.parse::<T>().is_ok() {
+                problem.help(format!("`{suggestion}` would do"));
             }
             None
         }

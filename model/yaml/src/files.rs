@@ -1,4 +1,4 @@
-//! How the reader gets the files that a home.yaml leads to.
+//! How the reader gets the files that a home.yaml refers to.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -11,7 +11,7 @@ pub enum FileError {
     /// No file is at that path.
     #[error("{0}")]
     Missing(String),
-    /// A file may be there, but it is forbidden, too large, no text, or on a failing disk.
+    /// A file may be there, but it is forbidden, too large, not text, or on a failing disk.
     #[error("{0}")]
     Unreadable(String),
 }
@@ -37,12 +37,12 @@ mod tests {
 
     #[test]
     fn the_kind_of_an_error_tells_whether_the_file_is_there_whatever_its_name() {
-        let of = |kind| FileError::new(Path::new("UTF-8.env"), &io::Error::new(kind, "no"));
-        assert_eq!(of(ErrorKind::NotFound), FileError::Missing("UTF-8.env: no".into()));
+        let error_of = |kind| FileError::new(Path::new("UTF-8.env"), &io::Error::new(kind, "no"));
+        assert_eq!(error_of(ErrorKind::NotFound), FileError::Missing("UTF-8.env: no".into()));
         for kind in
             [ErrorKind::PermissionDenied, ErrorKind::FileTooLarge, ErrorKind::InvalidData, ErrorKind::Other]
         {
-            assert_eq!(of(kind), FileError::Unreadable("UTF-8.env: no".into()));
+            assert_eq!(error_of(kind), FileError::Unreadable("UTF-8.env: no".into()));
         }
     }
 }

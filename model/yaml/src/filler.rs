@@ -10,38 +10,41 @@ use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{FillerSpec, HeatClass, RecipeSpec, WorkerSpec, nearest};
 
-const BOINC: &str = "{ recipe: boinc, settings: { project: secret:boinc-url, key: secret:boinc-key } }";
+const BOINC_EXAMPLE: &str =
+    "{ recipe: boinc, settings: { project: secret:boinc-url, key: secret:boinc-key } }";
 const WORKER_KEYS: [&str; 6] = ["name", "image", "command", "environment", "env_file", "data"];
 
 pub(super) fn read(
     node: &Node,
     services: &BTreeMap<ServiceName, Draft>,
-    outside: &SpecInputs<'_>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Vec<FillerSpec> {
-    let mut read: Vec<(FillerSpec, Place)> = Vec::new();
+    let mut fillers: Vec<(FillerSpec, Place)> = Vec::new();
     for item in items(node, "filler", findings) {
-        let Some(filler) = entry(item, outside, findings) else { continue };
-        let named = label(&filler);
-        if let Some((_, first)) = read.iter().find(|(other, _)| label(other) == named) {
+        let Some(filler) = read_entry(item, inputs, findings) else { continue };
+        let description = label(&filler);
+
+        if let Some((_, first)) = fillers.iter().find(|(other, _)| label(other) == description) {
             findings
-                .error(item.place, format!("`filler` names {named} twice"))
+                .error(item.place, format!("`filler` names {description} twice"))
                 .also(*first, "first here")
                 .help("once is enough");
-        } else if let Some((_, load)) = read.iter().find(|(other, _)| *other == FillerSpec::Load) {
+        } else if let Some((_, load)) = fillers.iter().find(|(other, _)| *other == FillerSpec::Load) {
             findings
                 .error(
                     item.place,
-                    format!("`filler`: {named} comes after `load`, which leaves it no heat to make"),
+                    format!("`filler`: {description} comes after `load`, which leaves it no heat to make"),
                 )
                 .also(*load, "`load` is here")
                 .help("put `load` last");
         } else if let FillerSpec::Service(service) = &filler {
             check_service(service, item.place, services, findings);
         }
-        read.push((filler, item.place));
+        fillers.push((filler, item.place));
     }
-    read.into_iter().map(|(filler, _)| filler).collect()
+
+    fillers.into_iter().map(|(filler, _)| filler).collect()
 }
 
 fn label(filler: &FillerSpec) -> String {
@@ -53,7 +56,7 @@ fn label(filler: &FillerSpec) -> String {
     }
 }
 
-fn entry(node: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Option<FillerSpec> {
+fn read_entry(node: &Node, inputs: &SpecInputs<'_>, findings: &mut Findings) -> Option<FillerSpec> {
     let service = |node: &Node, findings: &mut Findings| {
         name(text(node, "filler", findings)?, node.place, findings).map(FillerSpec::Service)
     };
@@ -62,24 +65,29 @@ fn entry(node: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Opti
         Value::Map(_) => Fields::of(node, node.place, "filler", findings)?,
         _ => return service(node, findings),
     };
+
     let image = fields.take("image");
-    let named = fields.take("name");
+    let name_node = fields.take("name");
     if WORKER_KEYS.iter().any(|key| node.key_at(key).is_some()) {
-        return worker(fields, image, named, outside, findings).map(FillerSpec::Worker);
+        return worker(fields, image, name_node, inputs, findings).map(FillerSpec::Worker);
     }
-    let given = (fields.take("service"), fields.take("recipe"), fields.take("settings"));
-    let before = findings.problems.len();
+
+    let service_node = fields.take("service");
+    let recipe = fields.take("recipe");
+    let settings = fields.take("settings");
+    let problems_before = findings.problems.len();
     fields.finish(&[&["service", "recipe", "settings"], &WORKER_KEYS[..]].concat(), findings);
+
     // The settings are read in any case, so that a key in plain text is never shown.
-    let settings = given.2.map(|settings| boinc(settings, findings));
-    match (given.0, given.1, settings) {
-        (Some(named), None, None) => service(named, findings),
+    let settings = settings.map(|settings| boinc(settings, findings));
+    match (service_node, recipe, settings) {
+        (Some(node), None, None) => service(node, findings),
         (None, Some(recipe), Some(boinc)) => one_of(recipe, "filler.recipe", &[("boinc", boinc)], findings)?,
-        _ if findings.problems.len() > before => None,
+        _ if findings.problems.len() > problems_before => None,
         _ => {
             findings
                 .error(node.place, "an entry of `filler` has `service:`, or `name:` and `image:`, or `recipe:` and `settings:`")
-                .help(format!("write a service's name, `load`, or `{BOINC}`"));
+                .help(format!("write a service's name, `load`, or `{BOINC_EXAMPLE}`"));
             None
         }
     }
@@ -88,24 +96,27 @@ fn entry(node: &Node, outside: &SpecInputs<'_>, findings: &mut Findings) -> Opti
 fn worker(
     mut fields: Fields<'_>,
     image: Option<&Node>,
-    named: Option<&Node>,
-    outside: &SpecInputs<'_>,
+    name_node: Option<&Node>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Option<WorkerSpec> {
-    if image.and(named).is_none() {
+    if image.is_none() || name_node.is_none() {
         findings
             .error(fields.place, "an image in `filler` needs `name:` and `image:`")
             .help("write `{ name: folding, image: IMAGE }`");
     }
+
     let command = fields.read("command", argv, findings);
-    let environment = environment::read(&mut fields, outside, findings);
+    let environment = environment::read(&mut fields, inputs, findings);
     let data = fields.read("data", absolute, findings);
     fields.finish(&WORKER_KEYS, findings);
+
     let image = non_empty_text(image?, "filler.image", findings)?.to_owned();
-    let name: ServiceName = name(text(named?, "filler.name", findings)?, named?.place, findings)?;
+    let name_node = name_node?;
+    let name: ServiceName = name(text(name_node, "filler.name", findings)?, name_node.place, findings)?;
     if name.as_str() == "boinc" {
         findings
-            .error(named?.place, "`filler`: the name `boinc` is the recipe's")
+            .error(name_node.place, "`filler`: the name `boinc` is the recipe's")
             .help("choose another name");
     }
     Some(WorkerSpec { name, image, command, environment, data })
@@ -113,14 +124,17 @@ fn worker(
 
 fn boinc(settings: &Node, findings: &mut Findings) -> Option<FillerSpec> {
     let mut fields = Fields::of(settings, settings.place, "filler.settings", findings)?;
-    let [project, key] = [("project", "boinc-url"), ("key", "boinc-key")].map(|(key, secret)| {
+    let mut required_secret = |key: &str, secret: &str| {
         let node = fields.need(key, &format!("secret:{secret}"), findings)?;
         password(node, &fields.at(key), secret, findings)
-    });
+    };
+    let project = required_secret("project", "boinc-url");
+    let key = required_secret("key", "boinc-key");
     fields.finish(&["project", "key"], findings);
     Some(FillerSpec::Boinc { project: project?, key: key? })
 }
 
+/// Checks that a service that `filler:` names exists and is elastic.
 fn check_service(
     service: &ServiceName,
     place: Place,
@@ -148,7 +162,9 @@ fn check_service(
             let elastic =
                 services.iter().filter(|(_, draft)| is_elastic(draft)).map(|(name, _)| name.as_str());
             let help = match nearest(service.as_str(), elastic.chain(["load"])) {
-                _ if service.as_str() == "boinc" => format!("for volunteer computing write `{BOINC}`"),
+                _ if service.as_str() == "boinc" => {
+                    format!("for volunteer computing write `{BOINC_EXAMPLE}`")
+                }
                 Some(near) => format!("did you mean `{near}`?"),
                 None => {
                     "if it was renamed, write its new name; if it was removed, take it out of `filler`".into()

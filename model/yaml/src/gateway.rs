@@ -10,7 +10,7 @@ use thermidor_model::spec::{HomeSpec, PAGE_PORT, VAULT_PORT};
 
 const SENDS_MAX: u32 = 100_000;
 
-/// `home` has all other sections.
+/// Reads `gateway:`. All other sections must be in `home` already.
 pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findings) -> Option<GatewaySpec> {
     let publisher = |port: u16| {
         home.services.iter().find(|(_, service)| service.ports.iter().any(|it| it.published == port))
@@ -23,15 +23,18 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
             )
             .help(format!("publish {service} on another port"));
     }
-    let (via, ports, sends) = match node.value {
-        Value::Map(_) => {
-            let mut fields = Fields::of(node, key.place, "gateway", findings)?;
-            let taken = (fields.need("via", "porte", findings), fields.take("ports"), fields.take("sends"));
-            fields.finish(&["via", "ports", "sends"], findings);
-            taken
-        }
-        _ => (Some(node), None, None),
-    };
+
+    let mut via = Some(node);
+    let mut ports = None;
+    let mut sends = None;
+    if matches!(node.value, Value::Map(_)) {
+        let mut fields = Fields::of(node, key.place, "gateway", findings)?;
+        via = fields.need("via", "porte", findings);
+        ports = fields.take("ports");
+        sends = fields.take("sends");
+        fields.finish(&["via", "ports", "sends"], findings);
+    }
+
     let ports = ports.map(|node| port_list(node, "gateway.ports", findings));
     for (port, place) in ports.iter().flatten().filter(|(port, _)| publisher(**port).is_none()) {
         findings
@@ -39,28 +42,32 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
             .help("name only published ports; without `ports:`, those of mail, web and vault are accepted");
     }
     let sends = sends.and_then(|node| boolean(node, "gateway.sends", findings));
-    let given = text(via?, "gateway", findings)?;
-    let place = via?.place;
+
+    let via = via?;
+    let given = text(via, "gateway", findings)?;
+    let place = via.place;
     if given.contains(['.', ':']) || given == home.home.as_str() {
         findings
             .error(place, format!("`gateway` must be the name of a friend, not `{given}`"))
             .help("pair with the gateway first; `thermidor friend ls` then shows its name");
         return None;
     }
+
     let ports = ports.map(|ports| ports.into_keys().collect());
     Some(GatewaySpec { via: name(given, place, findings)?, ports, sends })
 }
 
-/// Each friend has a list of ports, or `ports:` and `sends:`.
+/// Reads `passes:`, in which each friend has a list of ports, or `ports:` and `sends:`.
 pub(super) fn passes(settings: &mut Fields<'_>, findings: &mut Findings) -> BTreeMap<HomeName, Passage> {
-    let mut all = BTreeMap::new();
+    let mut passages = BTreeMap::new();
     let mut owners = BTreeMap::new();
     for (key, node) in settings.take_entries("passes", findings) {
         let path = format!("{}.{}", settings.at("passes"), key.text);
         let (ports, sends_a_day) = terms(key, node, &path, findings);
         // Every friend has the vault's port, whether it is named or not.
-        let ports = BTreeMap::from_iter(ports.into_iter().filter(|(port, _)| *port != VAULT_PORT));
-        let mut free = BTreeSet::new();
+        let ports: BTreeMap<_, _> = ports.into_iter().filter(|(port, _)| *port != VAULT_PORT).collect();
+
+        let mut granted = BTreeSet::new();
         for (port, place) in ports {
             if matches!(port, OUTGOING_PORT..=PAGE_PORT | 7500..=7599) {
                 findings.error(place, format!("`{path}`: port {port} is one that Thermidor itself needs"));
@@ -72,18 +79,23 @@ pub(super) fn passes(settings: &mut Fields<'_>, findings: &mut Findings) -> BTre
                         "only the vault's port is shared: a second home with mail needs a gateway of its own",
                     );
             } else {
-                free.insert(port);
+                granted.insert(port);
             }
         }
-        all.extend(name(&key.text, key.place, findings).zip(Some(Passage { ports: free, sends_a_day })));
+
+        if let Some(friend) = name(&key.text, key.place, findings) {
+            passages.insert(friend, Passage { ports: granted, sends_a_day });
+        }
     }
-    all
+    passages
 }
 
+/// Returns a friend's ports with their positions, and how many outgoing mail connections it may make in a day.
 fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> (BTreeMap<u16, Place>, u32) {
     if !matches!(node.value, Value::Map(_)) {
         return (port_list(node, path, findings), 0);
     }
+
     let Some(mut fields) = Fields::of(node, key.place, path, findings) else { return Default::default() };
     let ports = fields.take("ports").map(|node| port_list(node, &fields.at("ports"), findings));
     let sends = fields.take("sends").and_then(|node| match &node.value {
@@ -126,6 +138,7 @@ mod tests {
             "{ alpes: [], lac: , col: [8443, 7746], port: { ports: [25], sends: true }, val: { sends: 20 } }";
         let vault = home(passes, "").unwrap().services.remove("vault").unwrap();
         assert_eq!(Vec::from_iter(vault.ports.iter().map(|it| it.published)), [7746, 8443, 25]);
+
         let Some(RecipeSpec::Vault(settings)) = vault.recipe else { panic!("no vault") };
         let read =
             Vec::from_iter(settings.passes.iter().map(|(friend, passage)| format!("{friend}: {passage}")));
@@ -150,7 +163,7 @@ mod tests {
 
     #[test]
     fn wrong_settings_are_refused() {
-        for (passes, more, words) in [
+        for (passes, more, message) in [
             ("{ a: [25], b: [25] }", "", "port 25 is passed to a and to b"),
             ("{ a: [8080] }", "", "port 8080 is published by wiki and by vault"),
             ("{ a: [7470] }", "", "one that Thermidor itself needs"),
@@ -163,7 +176,7 @@ mod tests {
             ("", "gateway: { via: porte, ports: [22] }", "no service or app publishes TCP port 22"),
         ] {
             let refused = home(passes, more).unwrap_err();
-            assert!(refused.contains(words), "{refused}");
+            assert!(refused.contains(message), "{refused}");
         }
     }
 }

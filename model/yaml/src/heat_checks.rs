@@ -1,4 +1,4 @@
-//! Checks of the keys for heat across sections: what needs another key, and what is used twice.
+//! Checks the keys for heat across sections: keys that need another key, and plugs that are used twice.
 
 use super::diagnostics::Findings;
 use super::yaml_tree::Node;
@@ -6,16 +6,23 @@ use thermidor_model::RadiatorName;
 use thermidor_model::spec::units::METER_SIGN_HINT;
 use thermidor_model::spec::{AirMailSpec, HeatClass, HomeSpec, RecipeSpec, SensorSpec, SwitchSpec};
 
-/// `spec` has what could be read of `root`.
+/// Runs all checks. `spec` has the parts of `root` that could be read.
 pub(super) fn check(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     if root.key_at("mqtt").is_none() {
-        broker_is_missing(spec, root, findings);
+        report_missing_broker(spec, root, findings);
     }
-    plugs(spec, root, findings);
-    house_limit(spec, root, findings);
+    check_shared_plugs(spec, root, findings);
+    check_house_limit(spec, root, findings);
+    check_radiator_needs(spec, root, findings);
+    warn_of_elastic_recipes(spec, root, findings);
+}
+
+/// Checks that `air.mail` and `element` have the keys that they depend on.
+fn check_radiator_needs(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     for (name, radiator) in &spec.radiators {
         let at = |key: &str| root.key_at(&format!("radiators.{name}.{key}"));
-        if let (Some(place), None) = (at("air.mail"), root.key_at("notify"))
+        if let Some(place) = at("air.mail")
+            && root.key_at("notify").is_none()
             && radiator.heating.air.mail != AirMailSpec::default()
         {
             findings
@@ -25,14 +32,20 @@ pub(super) fn check(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
                 )
                 .help("write `notify: { to: ADDRESS, smtp: { host: HOST } }` at the top level");
         }
-        if let (Some(place), None) = (at("element"), at("sensor").and(at("comfort"))) {
+
+        if let Some(place) = at("element")
+            && (at("sensor").is_none() || at("comfort").is_none())
+        {
             let message =
                 format!("`radiators.{name}.element` needs `sensor:` and `comfort:` to hold a temperature");
             findings.notice(place, message);
         }
     }
+}
+
+fn warn_of_elastic_recipes(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     for (name, service) in spec.services.iter().filter(|(_, service)| service.heat == HeatClass::Elastic) {
-        let slow = match service.recipe {
+        let consequence = match service.recipe {
             Some(RecipeSpec::Mail(_)) => "mail is slow",
             Some(RecipeSpec::Vault(_)) => "friends' backups are slow",
             Some(RecipeSpec::Web(_)) => "every site is slow",
@@ -41,17 +54,20 @@ pub(super) fn check(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
         };
         findings.notice(
             root.key_at(&format!("services.{name}.heat")).unwrap_or(root.place),
-            format!("`services.{name}` is elastic: {slow} while it is throttled for a warm room; leave `heat:` out"),
+            format!("`services.{name}` is elastic: {consequence} while it is throttled for a warm room; leave `heat:` out"),
         );
     }
 }
 
-fn house_limit(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
+fn check_house_limit(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     let Some(limit) = &spec.heating.energy.limit else { return };
     let at_limit = root.key_at("energy.limit").unwrap_or(root.place);
-    if let (Some(place), None) = (root.key_at("energy.surplus"), root.key_at("energy.surplus.factor")) {
+    if let Some(place) = root.key_at("energy.surplus")
+        && root.key_at("energy.surplus.factor").is_none()
+    {
         findings.error(place, "`energy.limit` must know which way the meter counts").help(METER_SIGN_HINT);
     }
+
     let heaters: Vec<&RadiatorName> = switches(spec).map(|(name, _)| name).collect();
     let mut listed: Vec<&RadiatorName> = limit.shed.iter().collect();
     listed.sort();
@@ -59,7 +75,8 @@ fn house_limit(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     let is_unread = |name: &RadiatorName| {
         root.key_at(&format!("radiators.{name}.element")).is_some() && !heaters.contains(&name)
     };
-    if listed != heaters && (heaters.len() > 1 || !listed.is_empty()) && !limit.shed.iter().any(is_unread) {
+    let is_shed_wrong = listed != heaters && (heaters.len() > 1 || !listed.is_empty());
+    if is_shed_wrong && !limit.shed.iter().any(is_unread) {
         let all = heaters.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
         findings
             .error(
@@ -68,6 +85,7 @@ fn house_limit(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
             )
             .help(format!("write `shed: [{all}]` in your order: the first loses its element first"));
     }
+
     let computers_w: f64 =
         spec.radiators.values().map(|it| it.power_w.min(it.heating.limit_w.unwrap_or(f64::MAX))).sum();
     for (name, radiator) in &spec.radiators {
@@ -92,13 +110,14 @@ fn switches(spec: &HomeSpec) -> impl Iterator<Item = (&RadiatorName, &SwitchSpec
         .filter_map(|(name, radiator)| Some((name, &radiator.heating.element.as_ref()?.switch)))
 }
 
-fn broker_is_missing(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
+fn report_missing_broker(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     let sensors =
         spec.sensors().into_iter().filter(|(_, sensor)| matches!(sensor.source(), SensorSpec::Mqtt { .. }));
     let elements = switches(spec).filter(|(_, switch)| matches!(switch, SwitchSpec::Mqtt { .. }));
     let paths =
         sensors.map(|(path, _)| path).chain(elements.map(|(name, _)| format!("radiators.{name}.element")));
-    // One line mends them all, so only the first is reported.
+
+    // One line fixes all of them, so only the first is reported.
     let first = paths.map(|path| (root.key_at(&format!("{path}.mqtt")).unwrap_or(root.place), path)).min();
     if let Some((place, path)) = first {
         findings
@@ -107,13 +126,14 @@ fn broker_is_missing(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     }
 }
 
-fn plugs(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
+fn check_shared_plugs(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     let place = |name: &RadiatorName| root.key_at(&format!("radiators.{name}.element")).unwrap_or(root.place);
-    let mut all: Vec<_> = switches(spec).map(|(name, switch)| (place(name), name, switch)).collect();
-    all.sort_by_key(|(place, ..)| *place);
-    for (index, (second, name, switch)) in all.iter().enumerate() {
+    let mut by_position: Vec<_> = switches(spec).map(|(name, switch)| (place(name), name, switch)).collect();
+    by_position.sort_by_key(|(place, ..)| *place);
+
+    for (index, (second, name, switch)) in by_position.iter().enumerate() {
         if let Some((first, other, _)) =
-            all[..index].iter().find(|(.., earlier)| is_same_plug(earlier, switch))
+            by_position[..index].iter().find(|(.., earlier)| is_same_plug(earlier, switch))
         {
             findings
                 .error(*second, format!("{other} and {name} switch the same plug"))

@@ -12,7 +12,8 @@ const NESTING_MAX: usize = 8;
 pub(super) const EXPANDED_MAX_BYTES: usize = 16 << 20;
 pub(super) const TOO_LARGE: &str = "the variables expand to more than the limit of 16 MiB";
 
-/// [`expand`] within what earlier values have left of the limit. After that is used up, values stay as they are.
+/// Like [`expand`], but all values together must stay within [`EXPANDED_MAX_BYTES`]. Once that limit is exceeded,
+/// further values stay as they are.
 pub(super) fn expand_counted(
     text: &str,
     env: &BTreeMap<String, String>,
@@ -21,6 +22,7 @@ pub(super) fn expand_counted(
     if findings.expanded_bytes > EXPANDED_MAX_BYTES {
         return Ok(Expanded { text: text.to_owned(), unset: Vec::new() });
     }
+
     let expanded = expand(text, env, 0);
     findings.expanded_bytes += match &expanded {
         Ok(expanded) => expanded.text.len(),
@@ -55,9 +57,9 @@ pub(super) fn interpolate(node: &mut Node, env: &BTreeMap<String, String>, findi
 pub(super) fn report(failure: VariableError, place: Place, findings: &mut Findings) {
     match failure {
         VariableError::Required { name, message } => {
-            let why = if message.is_empty() { String::new() } else { format!(": {message}") };
+            let detail = if message.is_empty() { String::new() } else { format!(": {message}") };
             findings
-                .error(place, format!("${{{name}}} must be set{why}"))
+                .error(place, format!("${{{name}}} must be set{detail}"))
                 .help(format!("export {name}=..., or put it in the .env file beside the YAML"));
         }
         VariableError::TooLarge => {
@@ -98,42 +100,46 @@ pub(super) fn expand(
     if depth > NESTING_MAX {
         return Err(VariableError::Malformed("a default nested deeper than 8".to_string()));
     }
+
     let mut out = Expanded { text: String::with_capacity(text.len()), unset: Vec::new() };
     let mut rest = text;
     while let Some(dollar) = rest.find('$') {
         if out.text.len() > EXPANDED_MAX_BYTES {
             return Err(VariableError::TooLarge);
         }
+
         out.text.push_str(&rest[..dollar]);
         rest = &rest[dollar + 1..];
         if let Some(after) = rest.strip_prefix('$') {
             out.text.push('$');
             rest = after;
         } else if let Some(after) = rest.strip_prefix('{') {
-            let end = closing(after).ok_or_else(|| VariableError::Malformed(format!("`${rest}`")))?;
-            braced(&after[..end], env, depth, &mut out)?;
+            let end = closing_brace(after).ok_or_else(|| VariableError::Malformed(format!("`${rest}`")))?;
+            expand_braced(&after[..end], env, depth, &mut out)?;
             rest = &after[end + 1..];
         } else {
             let len = name_len(rest);
             if len == 0 {
                 return Err(VariableError::Malformed(format!("`${rest}`")));
             }
-            plain(&rest[..len], env, &mut out);
+            expand_name(&rest[..len], env, &mut out);
             rest = &rest[len..];
         }
     }
+
     out.text.push_str(rest);
     Ok(out)
 }
 
-fn plain(name: &str, env: &BTreeMap<String, String>, out: &mut Expanded) {
+fn expand_name(name: &str, env: &BTreeMap<String, String>, out: &mut Expanded) {
     match env.get(name) {
         Some(value) => out.text.push_str(value),
         None => out.unset.push(name.to_string()),
     }
 }
 
-fn braced(
+/// Expands `inner`, the text between `${` and `}`.
+fn expand_braced(
     inner: &str,
     env: &BTreeMap<String, String>,
     depth: usize,
@@ -145,9 +151,10 @@ fn braced(
         return Err(VariableError::Malformed(format!("`${{{inner}}}`")));
     }
     if rest.is_empty() {
-        plain(name, env, out);
+        expand_name(name, env, out);
         return Ok(());
     }
+
     let (empty_is_unset, operator) = match rest.strip_prefix(':') {
         Some(operator) => (true, operator),
         None => (false, rest),
@@ -159,6 +166,7 @@ fn braced(
         out.unset.extend(expanded.unset);
         Ok(())
     };
+
     match (operator.chars().next(), operator.get(1..), value) {
         (Some('-'), _, Some(value)) | (Some('?'), _, Some(value)) => out.text.push_str(value),
         (Some('-'), Some(default), None) => nested(default)?,
@@ -172,25 +180,26 @@ fn braced(
     Ok(())
 }
 
-/// The position of the brace that closes the one before `text`.
-fn closing(text: &str) -> Option<usize> {
+/// Returns the position of the brace that closes the `${` before `text`.
+fn closing_brace(text: &str) -> Option<usize> {
     let mut depth = 0usize;
-    let mut before = ' ';
+    let mut previous = ' ';
     for (i, c) in text.char_indices() {
         match c {
-            '{' if before == '$' => depth += 1,
+            '{' if previous == '$' => depth += 1,
             '}' if depth == 0 => return Some(i),
             '}' => depth -= 1,
             _ => {}
         }
-        before = c;
+        previous = c;
     }
     None
 }
 
 fn name_len(text: &str) -> usize {
-    let good = |(i, c): (usize, char)| c == '_' || c.is_ascii_alphabetic() || (i > 0 && c.is_ascii_digit());
-    text.char_indices().take_while(|x| good(*x)).count()
+    let is_name_char =
+        |(i, c): (usize, char)| c == '_' || c.is_ascii_alphabetic() || (i > 0 && c.is_ascii_digit());
+    text.char_indices().take_while(|x| is_name_char(*x)).count()
 }
 
 /// Doubles each `$` that begins no variable, which Compose leaves as it is.
@@ -205,11 +214,12 @@ pub(super) fn escape_lone_dollars(text: &str) -> String {
     out + rest
 }
 
-/// Whether `written` has a password's hash, of which a piece was taken for a variable.
+/// Whether `written` contains a password hash of which a part was taken for a variable.
 pub(super) fn is_cut_hash(written: &str, expanded: &Expanded) -> bool {
-    let starts = ["$2a$", "$2b$", "$2x$", "$2y$", "$5$", "$6$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt$"];
+    let hash_prefixes =
+        ["$2a$", "$2b$", "$2x$", "$2y$", "$5$", "$6$", "$apr1$", "$argon2", "$pbkdf2", "$scrypt$"];
     let bare = written.replace("$$", "");
-    starts.iter().any(|start| bare.contains(start))
+    hash_prefixes.iter().any(|start| bare.contains(start))
         && expanded.unset.iter().any(|name| bare.contains(&format!("${name}")))
 }
 
@@ -241,9 +251,11 @@ mod tests {
         for (text, expected) in cases {
             assert_eq!(expand(text, &env(), 0).unwrap().text, expected, "{text}");
         }
+
         assert_eq!(expand("$B", &env(), 0).unwrap().unset, ["B"]);
         let required = VariableError::Required { name: "B".into(), message: "say it".into() };
         assert_eq!(expand("${B:?say it}", &env(), 0), Err(required));
+
         for bad in ["${", "${A", "$", "$1", "${}", "${A!x}", "${A:}"] {
             assert!(matches!(expand(bad, &env(), 0), Err(VariableError::Malformed(_))), "{bad}");
         }

@@ -1,4 +1,25 @@
 //! Reads home.yaml and Compose files, and says what applying them would change.
+//!
+//! - [`parse`] and [`parse_for`] turn the files into a declaration, or report all errors at once as [`SpecErrors`].
+//! - [`difference`] compares a declaration with the one that is in force, and [`guard_variables`] adds the variables
+//!   that would lose their values.
+//! - [`with_keys`], [`with_backup_to`] and [`edited_on_page`] edit the text of a home.yaml, and keep its comments.
+//! - [`schema()`] returns the JSON Schema for editors.
+//!
+//! ```no_run
+//! use std::collections::BTreeMap;
+//! use thermidor_yaml::{difference, no_files, parse};
+//!
+//! # fn preview(state: &thermidor_model::State) -> Result<(), thermidor_yaml::SpecErrors> {
+//! let text = "home: maison\nradiators: { salon: { heats: room, power: 35 } }\n";
+//! let (home, notices) = parse(text, "home.yaml", &BTreeMap::new(), &no_files)?;
+//! for notice in notices {
+//!     eprintln!("{}", notice.message);
+//! }
+//! println!("{}", difference(None, &home, state));
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

@@ -10,15 +10,15 @@ use thermidor_model::spec::{HomeSpec, MailSite, MailSiteRole, RecipeSpec, WebSit
 /// Where the mail container serves calendars and contacts.
 const CALENDAR_PORT: u16 = 5232;
 
-/// Files and a secret are named after a site.
+/// The longest name of a site. It is limited because files and a secret are named after a site.
 const NAME_MAX: usize = 180;
 
 fn place_of(root: &Node, service: &ServiceName) -> Place {
     root.key_at(&format!("services.{service}")).unwrap_or(root.place)
 }
 
-/// Checks mail's names against those of `web:`, and gives calendars and webmail their sites. Returns where the first
-/// name comes from.
+/// Checks mail's names against those of `web:`, and gives calendars and webmail their sites. Returns the position of
+/// the service that has the first name.
 pub(super) fn add(
     spec: &mut HomeSpec,
     drafts: &[SiteDraft],
@@ -27,6 +27,7 @@ pub(super) fn add(
 ) -> Option<Place> {
     let sites = spec.mail_sites();
     let first = place_of(root, sites.first()?.service);
+
     for (index, MailSite { service, settings, name, .. }) in sites.iter().enumerate() {
         let place = place_of(root, service);
         if name.len() > NAME_MAX {
@@ -47,6 +48,13 @@ pub(super) fn add(
                 .help("a domain and a host name belong to one mail service");
         }
     }
+
+    add_sites(spec, root, findings);
+    Some(first)
+}
+
+/// Gives calendars and webmail their sites, and refuses to publish their ports directly.
+fn add_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) {
     for (name, service) in &mut spec.services {
         let Some(RecipeSpec::Mail(settings)) = &service.recipe else { continue };
         let host = &settings.hostname;
@@ -54,8 +62,9 @@ pub(super) fn add(
         let webmail = (WEBMAIL_PORT, WEBMAIL_PATH, format!("webmail is at https://{host}{WEBMAIL_PATH}/"));
         let wanted =
             [settings.features.calendars.then_some(calendars), settings.features.webmail.then_some(webmail)];
+
         for (port, path, whereabouts) in wanted.into_iter().flatten() {
-            // Clients could name any address as theirs there.
+            // On a published port, clients could name any address as theirs.
             if service.ports.iter().any(|published| published.target == port) {
                 findings
                     .error(place_of(root, name), format!("`services.{name}.ports` can't lead to {port}"))
@@ -64,7 +73,6 @@ pub(super) fn add(
             service.web.push(WebSite { name: host.clone(), path: path.into(), port, ..WebSite::default() });
         }
     }
-    Some(first)
 }
 
 /// Refuses `certificate: acme` for a name that the home signs.

@@ -7,36 +7,42 @@ use super::yaml_tree::{Key, Node};
 use std::net::IpAddr;
 use thermidor_model::spec::MqttSpec;
 
-/// Where Home Assistant looks for devices unless it is told otherwise.
+/// The prefix under which Home Assistant looks for devices by default.
 const DISCOVERY_PREFIX: &str = "homeassistant";
 
-/// Longest topic, bytes.
-const TOPIC_MAX: usize = 1024;
+/// The longest topic, in bytes.
+const TOPIC_MAX_BYTES: usize = 1024;
 
 pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<MqttSpec> {
     let mut fields = Fields::of_or_short(node, key.place, "mqtt", findings)?;
     let host = fields.read_needed("host", "broker.lan", host, findings);
     let tls = fields.take("tls").and_then(|n| boolean(n, "mqtt.tls", findings)).unwrap_or(false);
     let port = fields.take("port").and_then(|n| whole(n, "mqtt.port", 1..=u16::MAX, findings));
-    if let (None, Some(place)) = (fields.place_of("user"), fields.place_of("password")) {
+
+    if fields.place_of("user").is_none()
+        && let Some(place) = fields.place_of("password")
+    {
         findings.error(place, "`mqtt` has a password without a user").help("write `user: NAME`");
     }
     let user = fields.take("user").and_then(|n| non_empty_text(n, "mqtt.user", findings)).map(str::to_string);
     let password = fields.take("password").and_then(|n| password(n, "mqtt.password", "mqtt", findings));
-    let stated = fields.take("home_assistant");
-    let home_assistant = stated.and_then(|n| prefix(n, findings));
-    let declines_home_assistant = stated.is_some() && home_assistant.is_none();
+
+    let home_assistant_node = fields.take("home_assistant");
+    let home_assistant = home_assistant_node.and_then(|n| discovery_prefix(n, findings));
+    let declines_home_assistant = home_assistant_node.is_some() && home_assistant.is_none();
     fields.finish(&["host", "port", "tls", "user", "password", "home_assistant"], findings);
+
     let port = port.unwrap_or(if tls { 8883 } else { 1883 });
     Some(MqttSpec { host: host?, port, tls, user, password, home_assistant, declines_home_assistant })
 }
 
 fn host(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     let given = non_empty_text(node, path, findings)?.trim();
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-    if given.chars().all(plain) || given.parse::<IpAddr>().is_ok() {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+    if given.chars().all(is_plain) || given.parse::<IpAddr>().is_ok() {
         return Some(given.to_string());
     }
+
     // A URL may have a password in it.
     if given.contains('@') {
         findings.conceal(node.place);
@@ -47,8 +53,8 @@ fn host(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     None
 }
 
-/// `home_assistant:`; `None` if it is off, or wrong.
-fn prefix(node: &Node, findings: &mut Findings) -> Option<String> {
+/// Reads `home_assistant:`. Returns `None` if it is off or invalid.
+fn discovery_prefix(node: &Node, findings: &mut Findings) -> Option<String> {
     const PATH: &str = "mqtt.home_assistant";
     match text(node, PATH, findings)?.to_ascii_lowercase().as_str() {
         "true" => Some(DISCOVERY_PREFIX.to_string()),
@@ -68,13 +74,15 @@ fn prefix(node: &Node, findings: &mut Findings) -> Option<String> {
     }
 }
 
-/// The name of one topic.
+/// Reads the name of a single topic, which has no wildcards.
 pub(super) fn topic(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     let given = non_empty_text(node, path, findings)?;
-    if given.contains(char::is_control) || given.len() > TOPIC_MAX {
-        findings.error(node.place, format!("`{path}` must be a single line of at most {TOPIC_MAX} bytes"));
+    if given.contains(char::is_control) || given.len() > TOPIC_MAX_BYTES {
+        findings
+            .error(node.place, format!("`{path}` must be a single line of at most {TOPIC_MAX_BYTES} bytes"));
         return None;
     }
+
     if given.contains(['+', '#']) {
         findings
             .error(node.place, format!("`{path}`: `{given}` has a wildcard"))

@@ -1,4 +1,4 @@
-//! New keys in a mapping of the text of a home.yaml: all that is there stays as it is.
+//! Adds keys to a mapping in the text of a home.yaml, and leaves the rest of the text as it is.
 
 use super::addition::plain;
 use super::diagnostics::{Findings, Place};
@@ -6,25 +6,25 @@ use super::yaml_tree::{self, Key, Node, Value};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// Column of a comment, from the beginning of its key.
-const COMMENTS_AT: usize = 28;
+/// The column of a comment, counted from the beginning of its key.
+const COMMENT_COLUMN: usize = 28;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewKey {
     pub key: Cow<'static, str>,
-    /// YAML on one line.
+    /// The value, as YAML on one line.
     pub value: String,
     pub comment: &'static str,
 }
 
 impl NewKey {
-    /// Its line, without indentation.
+    /// Returns the line for this key, without indentation.
     pub fn line(&self) -> String {
         let pair = format!("{}: {}", self.key, self.value);
         match self.comment {
             "" => pair,
             comment => {
-                format!("{pair:<width$}# {comment}", width = COMMENTS_AT.max(pair.chars().count() + 1))
+                format!("{pair:<width$}# {comment}", width = COMMENT_COLUMN.max(pair.chars().count() + 1))
             }
         }
     }
@@ -37,28 +37,31 @@ pub fn written_keys(text: &str, path: &[&str]) -> BTreeSet<String> {
     entries.into_iter().flatten().map(|(key, _)| key.text.clone()).collect()
 }
 
-/// Adds keys to the mapping at a path, which has others. `None`: that can't be done without changing something else,
-/// such as another mapping that is an alias of it.
+/// Adds keys to the mapping at `path`, which must not be empty. Returns `None` if that can't be done without changing
+/// something else, such as another mapping that is an alias of this one.
 pub fn with_keys(text: &str, path: &[&str], keys: &[NewKey]) -> Option<String> {
     if keys.is_empty() {
         return Some(text.to_string());
     }
+
     let body = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut root = yaml_tree::parse(body, &mut Findings::default())?;
     let before = plain(&root);
     let entries = mapping(&mut root, path)?;
     let first = entries.first()?.0.place;
     let last = entries.last()?.0.place;
-    let has_only_these = |grown: &String| {
-        let Some(mut root) = yaml_tree::parse(grown, &mut Findings::default()) else { return false };
+
+    // Both styles are tried, and the result is parsed again to see which of them fits.
+    let adds_only_keys = |edited: &String| {
+        let Some(mut root) = yaml_tree::parse(edited, &mut Findings::default()) else { return false };
         let Some(entries) = mapping(&mut root, path) else { return false };
         let count = entries.len();
         entries.retain(|(key, _)| keys.iter().all(|new| new.key != key.text));
         count - entries.len() == keys.len() && plain(&root) == before
     };
-    let grown =
-        as_lines(body, last, keys).into_iter().chain(in_braces(body, first, keys)).find(has_only_these)?;
-    Some(format!("{}{grown}", &text[..text.len() - body.len()]))
+    let edited =
+        as_lines(body, last, keys).into_iter().chain(in_braces(body, first, keys)).find(adds_only_keys)?;
+    Some(format!("{}{edited}", &text[..text.len() - body.len()]))
 }
 
 fn mapping<'n>(node: &'n mut Node, path: &[&str]) -> Option<&'n mut Vec<(Key, Node)>> {
@@ -67,7 +70,7 @@ fn mapping<'n>(node: &'n mut Node, path: &[&str]) -> Option<&'n mut Vec<(Key, No
     mapping(&mut entries.iter_mut().find(|(key, _)| key.text == *first)?.1, rest)
 }
 
-/// A line for each key, after the value of the last one.
+/// Adds a line for each key, after the value of the mapping's last key, which is at `last`.
 fn as_lines(text: &str, last: Place, keys: &[NewKey]) -> Option<String> {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let margin = last.column - 1;
@@ -80,17 +83,18 @@ fn as_lines(text: &str, last: Place, keys: &[NewKey]) -> Option<String> {
             break;
         }
     }
+
     let end = if lines.first()?.ends_with("\r\n") { "\r\n" } else { "\n" };
-    let mut grown = lines.get(..after)?.concat();
-    if !grown.ends_with('\n') {
-        grown.push_str(end);
+    let mut edited = lines.get(..after)?.concat();
+    if !edited.ends_with('\n') {
+        edited.push_str(end);
     }
-    grown.extend(keys.iter().flat_map(|key| [" ".repeat(margin), key.line(), end.to_string()]));
-    grown.extend(lines[after..].iter().copied());
-    Some(grown)
+    edited.extend(keys.iter().flat_map(|key| [" ".repeat(margin), key.line(), end.to_string()]));
+    edited.extend(lines[after..].iter().copied());
+    Some(edited)
 }
 
-/// For `{ ... }`: before its first key, because where a value ends is not known.
+/// Adds the keys to a `{ ... }` before its first key, because where a value ends is not known.
 fn in_braces(text: &str, first: Place, keys: &[NewKey]) -> Option<String> {
     let (head, tail) = text.split_at_checked(first.offset)?;
     let pairs: Vec<String> = keys.iter().map(|new| format!("{}: {}", new.key, new.value)).collect();
@@ -104,7 +108,7 @@ mod tests {
     const PATH: [&str; 2] = ["mail", "settings"];
     const LINES: &str = "    dkim: true                  # signs\n    dns: { provider: x }\n";
 
-    fn grown(text: &str) -> Option<String> {
+    fn edited(text: &str) -> Option<String> {
         let key = |key: &'static str, value: &str, comment| NewKey {
             key: key.into(),
             value: value.into(),
@@ -118,23 +122,23 @@ mod tests {
         let head = "mail:  # ours\n  settings:\n    domain: a.b # old\n    accounts:\n      marie: {}\n# anne: {}\n\n      \
                     paul: {}\n    # quota: 1g\n";
         let tail = "\n  # Its data.\n  volumes: [ mail ]\n";
-        assert_eq!(grown(&format!("{head}{tail}")), Some(format!("{head}{LINES}{tail}")));
-        assert_eq!(grown(head.trim_end()), Some(format!("{head}{LINES}")), "without a final line end");
+        assert_eq!(edited(&format!("{head}{tail}")), Some(format!("{head}{LINES}{tail}")));
+        assert_eq!(edited(head.trim_end()), Some(format!("{head}{LINES}")), "without a final line end");
         let windows = |text: String| format!("\u{feff}{}", text.replace('\n', "\r\n"));
-        assert_eq!(grown(&windows(format!("{head}{tail}"))), Some(windows(format!("{head}{LINES}{tail}"))));
+        assert_eq!(edited(&windows(format!("{head}{tail}"))), Some(windows(format!("{head}{LINES}{tail}"))));
     }
 
     #[test]
     fn a_mapping_in_braces_stays_one() {
         let wanted = "# é\nmail: { settings: { dkim: true, dns: { provider: x }, domain: a.b } } # ours\n";
-        assert_eq!(grown("# é\nmail: { settings: { domain: a.b } } # ours\n").as_deref(), Some(wanted));
+        assert_eq!(edited("# é\nmail: { settings: { domain: a.b } } # ours\n").as_deref(), Some(wanted));
     }
 
     #[test]
     fn nothing_else_may_change() {
-        assert_eq!(grown("mail:\n  settings: &all\n    domain: a.b\nother: *all\n"), None);
-        assert_eq!(grown("mail:\n  settings:\n    dkim: false\n"), None);
-        assert_eq!(grown("mail: {}\n"), None);
+        assert_eq!(edited("mail:\n  settings: &all\n    domain: a.b\nother: *all\n"), None);
+        assert_eq!(edited("mail:\n  settings:\n    dkim: false\n"), None);
+        assert_eq!(edited("mail: {}\n"), None);
     }
 
     #[test]

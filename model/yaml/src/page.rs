@@ -9,23 +9,26 @@ use thermidor_model::page::LABEL_MAX;
 use thermidor_model::spec::web_types::published;
 use thermidor_model::spec::{HomeSpec, PageSpec, nearest};
 
-/// The members' ports before it, and the volumes' from 7500 on, are the home's own.
-fn is_taken(port: u16) -> bool {
+/// Whether the home needs the port itself, for its members or, from 7500 on, for its volumes.
+fn is_reserved(port: u16) -> bool {
     matches!(port, 7470 | 7471 | 7500..=7599)
 }
 
-/// `home` has all other sections.
+/// Reads `page:`. All other sections must be in `home` already.
 pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findings) -> Option<PageSpec> {
     let mut page = PageSpec::default();
     match node.value {
         Value::Text(_) => page.is_closed = !boolean(node, "page", findings)?,
-        _ => settings(Fields::of(node, key.place, "page", findings)?, home, &mut page, findings),
+        _ => read_settings(Fields::of(node, key.place, "page", findings)?, home, &mut page, findings),
     }
+
     let user = home.services.iter().find(|(_, service)| {
         published(service).iter().any(|(_, port)| port.published == page.port && !port.udp)
     });
-    let user = user.map(|(name, _)| name.as_str()).or(is_taken(page.port).then_some("the home itself"));
-    if let Some(user) = user.filter(|_| !page.is_closed) {
+    let user = user.map(|(name, _)| name.as_str()).or(is_reserved(page.port).then_some("the home itself"));
+    if !page.is_closed
+        && let Some(user) = user
+    {
         findings
             .error(key.place, format!("the page can't have port {}, which {user} uses", page.port))
             .help("give it another one, as in `page: { port: 8472 }`");
@@ -33,14 +36,17 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
     Some(page)
 }
 
-fn settings(mut fields: Fields<'_>, home: &HomeSpec, page: &mut PageSpec, findings: &mut Findings) {
+fn read_settings(mut fields: Fields<'_>, home: &HomeSpec, page: &mut PageSpec, findings: &mut Findings) {
     if let Some(port) = fields.take("port").and_then(|n| whole(n, "page.port", 1..=u16::MAX, findings)) {
         page.port = port;
     }
+
     for node in fields.take_items("names", findings) {
         let Some(given) = non_empty_text(node, "page.names", findings) else { continue };
         match host_name(given) {
-            Some(name) => drop(page.names.insert(name)),
+            Some(name) => {
+                page.names.insert(name);
+            }
             None => {
                 findings
                     .error(node.place, format!("`page.names`: `{given}` is not a host name"))
@@ -48,6 +54,7 @@ fn settings(mut fields: Fields<'_>, home: &HomeSpec, page: &mut PageSpec, findin
             }
         }
     }
+
     if let Some(range_c) = fields.take("family_range").and_then(|n| family_range(n, findings)) {
         page.family_range_c = range_c;
     }
@@ -58,11 +65,14 @@ fn settings(mut fields: Fields<'_>, home: &HomeSpec, page: &mut PageSpec, findin
 fn family_range(node: &Node, findings: &mut Findings) -> Option<(f64, f64)> {
     let path = "page.family_range";
     if let [lowest, highest] = items(node, path, findings) {
-        let [lowest, highest] = [lowest, highest].map(|n| temperature(n, path, 5.0..=30.0, findings));
-        if lowest? <= highest? {
-            return lowest.zip(highest);
+        let lowest = temperature(lowest, path, 5.0..=30.0, findings);
+        let highest = temperature(highest, path, 5.0..=30.0, findings);
+        let range = lowest.zip(highest)?;
+        if range.0 <= range.1 {
+            return Some(range);
         }
     }
+
     findings
         .error(node.place, format!("`{path}` must be the lowest and then the highest temperature"))
         .help("write it as in `[15, 24]`");
@@ -72,6 +82,7 @@ fn family_range(node: &Node, findings: &mut Findings) -> Option<(f64, f64)> {
 fn titles(fields: &mut Fields<'_>, home: &HomeSpec, findings: &mut Findings) -> BTreeMap<String, String> {
     let names =
         || home.radiators.keys().map(|it| it.as_str()).chain(home.services.keys().map(|it| it.as_str()));
+
     let mut titles = BTreeMap::new();
     for (key, node) in fields.take_entries("titles", findings) {
         let path = format!("page.titles.{}", key.text);
@@ -83,8 +94,8 @@ fn titles(fields: &mut Fields<'_>, home: &HomeSpec, findings: &mut Findings) -> 
             titles.insert(key.text.clone(), title.to_owned());
         } else {
             let near = nearest(&key.text, names()).map(|name| format!("; did you mean `{name}`?"));
-            let words = format!("`{path}` is ignored: no radiator, service or app has that name");
-            findings.notice(key.place, words + &near.unwrap_or_default());
+            let message = format!("`{path}` is ignored: no radiator, service or app has that name");
+            findings.notice(key.place, message + &near.unwrap_or_default());
         }
     }
     titles
@@ -128,7 +139,7 @@ mod tests {
 
     #[test]
     fn wrong_settings_are_refused() {
-        for (page, words) in [
+        for (page, message) in [
             ("{ port: 8080 }", "which wiki uses"),
             ("{ port: 7470 }", "which the home itself uses"),
             ("{ names: 'http://home.lan' }", "is not a host name"),
@@ -137,7 +148,7 @@ mod tests {
             ("{ prot: 1 }", "prot"),
         ] {
             let refused = read(&format!("page: {page}")).unwrap_err();
-            assert!(refused.contains(words), "{refused}");
+            assert!(refused.contains(message), "{refused}");
         }
     }
 }

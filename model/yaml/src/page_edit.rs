@@ -8,7 +8,7 @@ use super::yaml_tree::{self, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The page may change what is at or below these paths. `*` is any key, and `|` offers a choice.
-const FREE: [&str; 9] = [
+const EDITABLE_PATHS: [&str; 9] = [
     "radiators.*.heats|tank|power|comfort|idle|limit|quiet|socket|fallback|case_limit|room",
     "radiators.*.air.mail",
     "placement|silence|backup",
@@ -21,7 +21,7 @@ const FREE: [&str; 9] = [
 ];
 
 /// The paths of sensors.
-const SENSORS: [&str; 4] = [
+const SENSOR_PATHS: [&str; 4] = [
     "radiators.*.sensor|case|meter",
     "radiators.*.air.co2|humidity|presence|window",
     "outdoor|presence",
@@ -29,10 +29,10 @@ const SENSORS: [&str; 4] = [
 ];
 
 /// The keys of a sensor that neither run a program, nor read any file, nor call a URL.
-const OF_SENSOR: &str = "mqtt|hwmon|thermal|offset|factor|unit|add";
+const SAFE_SENSOR_KEYS: &str = "mqtt|hwmon|thermal|offset|factor|unit|add";
 
 /// All that the page may change of a radiator with an element. The other keys are what stops a real heater.
-const BESIDE_ELEMENT: &str = "radiators.*.comfort|room|limit|quiet|air|idle";
+const EDITABLE_WITH_ELEMENT: &str = "radiators.*.comfort|room|limit|quiet|air|idle";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EditRefusal {
@@ -46,13 +46,15 @@ pub enum EditRefusal {
     Unmaskable,
 }
 
-/// Each value that has none below it, by its path.
+/// The values of a tree that have no keys below them, each with its path.
 type Leaves<'n> = Vec<(Vec<&'n str>, &'n Node)>;
 
-fn collect<'n>(node: &'n Node, path: Vec<&'n str>, leaves: &mut Leaves<'n>) {
+fn collect_leaves<'n>(node: &'n Node, path: Vec<&'n str>, leaves: &mut Leaves<'n>) {
     match &node.value {
         Value::Map(entries) if !entries.is_empty() => {
-            entries.iter().for_each(|(key, node)| collect(node, [&path[..], &[&key.text]].concat(), leaves));
+            for (key, node) in entries {
+                collect_leaves(node, [&path[..], &[&key.text]].concat(), leaves);
+            }
         }
         _ => leaves.push((path, node)),
     }
@@ -60,9 +62,9 @@ fn collect<'n>(node: &'n Node, path: Vec<&'n str>, leaves: &mut Leaves<'n>) {
 
 fn leaves(root: &Node) -> Leaves<'_> {
     let mut leaves = Vec::new();
-    collect(root, Vec::new(), &mut leaves);
+    collect_leaves(root, Vec::new(), &mut leaves);
     for (path, node) in &mut leaves {
-        // The short form of an app.
+        // The short form of an app stands for its key `compose`.
         if matches!(path[..], ["apps", _]) && matches!(node.value, Value::Text(_) | Value::List(_)) {
             path.push("compose");
         }
@@ -70,7 +72,7 @@ fn leaves(root: &Node) -> Leaves<'_> {
     leaves
 }
 
-fn tree(text: &str) -> Result<Node, EditRefusal> {
+fn parse_tree(text: &str) -> Result<Node, EditRefusal> {
     let mut findings = Findings::default();
     let root = yaml_tree::parse(text, &mut findings);
     match (findings.problems.into_iter().next(), root) {
@@ -81,49 +83,55 @@ fn tree(text: &str) -> Result<Node, EditRefusal> {
 
 fn private_values(text: &str) -> Result<BTreeMap<Place, String>, EditRefusal> {
     let private = sealed_text::private_values(text).ok_or(EditRefusal::Unmaskable)?;
-    tree(text).map(|_| private)
+    parse_tree(text)?;
+    Ok(private)
 }
 
-/// Each marker with what it replaces.
+/// The markers of a masked text, each with the value that it replaces.
 type Replacements<'t> = Vec<(String, &'t str)>;
 
-/// The text with a marker for each private value.
+/// Returns the text with a marker in place of each private value, and the values that were replaced.
 fn masked(text: &str) -> Result<(String, Replacements<'_>), EditRefusal> {
     let mut shown = String::new();
     let mut replaced = Vec::new();
-    let mut done = 0;
+    let mut copied_to = 0;
     for (place, name) in private_values(text)? {
         let end = place.offset + place.len;
-        let (before, value) =
-            text.get(done..place.offset).zip(text.get(place.offset..end)).ok_or(EditRefusal::Unmaskable)?;
+        let (before, value) = text
+            .get(copied_to..place.offset)
+            .zip(text.get(place.offset..end))
+            .ok_or(EditRefusal::Unmaskable)?;
         let marker = serde_json::Value::from(name + HIDDEN).to_string();
         shown.extend([before, &marker]);
         replaced.push((marker, value));
-        done = end;
+        copied_to = end;
     }
-    shown.push_str(&text[done..]);
+    shown.push_str(&text[copied_to..]);
+
     match private_values(&shown) {
-        Ok(left) if left.is_empty() => Ok((shown, replaced)),
+        Ok(remaining) if remaining.is_empty() => Ok((shown, replaced)),
         _ => Err(EditRefusal::Unmaskable),
     }
 }
 
-/// As a browser's form has it: without a byte order mark, and with one kind of line end.
-fn plain_lines(text: &str) -> String {
+/// Returns the text as a browser's form has it: without a byte order mark, and with one kind of line end.
+fn normalize_lines(text: &str) -> String {
     text.trim_start_matches('\u{feff}').replace("\r\n", "\n")
 }
 
 /// The text of home.yaml without the values of variables, commands and URLs that may have a password.
 pub fn text_for_page(text: &str) -> Result<String, EditRefusal> {
-    Ok(masked(&plain_lines(text))?.0)
+    Ok(masked(&normalize_lines(text))?.0)
 }
 
 /// The whole new text of home.yaml, from the `present` one and what a person has made of [`text_for_page`].
 pub fn edited_on_page(present: &str, typed: &str) -> Result<String, EditRefusal> {
-    let present_lines = plain_lines(present);
-    let typed = plain_lines(typed);
+    let present_lines = normalize_lines(present);
+    let typed = normalize_lines(typed);
     let (shown, replaced) = masked(&present_lines)?;
     ensure_safe(&shown, &typed)?;
+
+    // The private values go back in place of their markers.
     let mut whole = String::new();
     let mut rest = typed.as_str();
     for (marker, value) in replaced {
@@ -132,6 +140,7 @@ pub fn edited_on_page(present: &str, typed: &str) -> Result<String, EditRefusal>
         rest = after;
     }
     whole.push_str(rest);
+
     // A marker that was copied into a comment would bring its value there, to be read the next time.
     if text_for_page(&whole).as_ref() != Ok(&typed) || ensure_safe(&present_lines, &whole).is_err() {
         return Err(EditRefusal::Hidden);
@@ -139,35 +148,43 @@ pub fn edited_on_page(present: &str, typed: &str) -> Result<String, EditRefusal>
     Ok(if present.contains("\r\n") { whole.replace('\n', "\r\n") } else { whole })
 }
 
+/// Refuses an edit to a key that the page may not change, and one that makes a key refer to a variable or secret.
 fn ensure_safe(old: &str, new: &str) -> Result<(), EditRefusal> {
-    let old = tree(old)?;
-    let new = tree(new)?;
-    let [old, new]: [BTreeSet<(Vec<&str>, String)>; 2] = [&old, &new].map(|root| {
-        leaves(root).into_iter().map(|(path, node)| (path, super::addition::plain(node))).collect()
-    });
+    let old = parse_tree(old)?;
+    let new = parse_tree(new)?;
+    let old = leaf_texts(&old);
+    let new = leaf_texts(&new);
+
     // The plan shows a changed sensor whole, with the values of its variables.
-    let is_of_closed_sensor = |path: &[&str]| {
-        let mut lengths = SENSORS.into_iter().filter(|at| is_below(path, at)).map(|at| at.split('.').count());
+    let is_of_locked_sensor = |path: &[&str]| {
+        let mut lengths =
+            SENSOR_PATHS.into_iter().filter(|at| is_below(path, at)).map(|at| at.split('.').count());
         lengths.any(|length| {
-            old.iter().any(|(other, value)| other.starts_with(&path[..length]) && !is_free(other, value))
+            old.iter().any(|(other, value)| other.starts_with(&path[..length]) && !is_editable(other, value))
         })
     };
     let guards_element = |path: &[&str]| match path {
-        ["radiators", name, ..] if !is_below(path, BESIDE_ELEMENT) => {
+        ["radiators", name, ..] if !is_below(path, EDITABLE_WITH_ELEMENT) => {
             old.iter().any(|(other, _)| other.starts_with(&["radiators", name, "element"]))
         }
         _ => false,
     };
     let is_unsafe = |leaf @ (path, value): &&(Vec<&str>, String)| {
         let refers = |text: &str| text.contains('$') || text.contains("secret:") || text.contains(HIDDEN);
-        !is_free(path, value)
-            || is_of_closed_sensor(path)
+        !is_editable(path, value)
+            || is_of_locked_sensor(path)
             || guards_element(path)
             || (new.contains(*leaf) && (refers(value) || path.iter().any(|key| refers(key))))
     };
+
     let refused = old.symmetric_difference(&new).filter(is_unsafe);
-    let refused = BTreeSet::from_iter(refused.map(|(path, _)| format!("`{}`", path.join("."))));
+    let refused: BTreeSet<_> = refused.map(|(path, _)| format!("`{}`", path.join("."))).collect();
     if refused.is_empty() { Ok(()) } else { Err(EditRefusal::Keys(refused.into_iter().take(8).collect())) }
+}
+
+/// Returns the path and the text of each leaf, in a form that can be compared.
+fn leaf_texts(root: &Node) -> BTreeSet<(Vec<&str>, String)> {
+    leaves(root).into_iter().map(|(path, node)| (path, super::addition::plain(node))).collect()
 }
 
 fn is_below(path: &[&str], pattern: &str) -> bool {
@@ -176,18 +193,18 @@ fn is_below(path: &[&str], pattern: &str) -> bool {
     path.len() >= steps.len() && steps.iter().zip(path).all(fits)
 }
 
-fn is_free(path: &[&str], value: &str) -> bool {
+fn is_editable(path: &[&str], value: &str) -> bool {
     let is_number = value.trim_matches('"').parse::<f64>().is_ok();
     match path {
         // A merge puts its keys a level higher than their paths say.
         _ if path.contains(&"<<") => false,
-        // What an anchor means shows where it is used.
+        // The content of an anchor is checked where it is used.
         [first, ..] if first.starts_with("x-") => true,
         ["energy", "price"] => is_number,
         ["energy", "price", hours] if hours.starts_with(|c: char| c.is_ascii_digit()) => is_number,
         _ => {
-            FREE.iter().any(|pattern| is_below(path, pattern))
-                || SENSORS.iter().any(|at| is_below(path, &format!("{at}.{OF_SENSOR}")))
+            EDITABLE_PATHS.iter().any(|pattern| is_below(path, pattern))
+                || SENSOR_PATHS.iter().any(|at| is_below(path, &format!("{at}.{SAFE_SENSOR_KEYS}")))
         }
     }
 }
@@ -235,6 +252,7 @@ outdoor: { http: { url: 'http://ha.lan/t', headers: { X-Api-Key: sesame6 } } }
             !shown.contains("sesame") && shown.contains("# ours") && shown.contains("secret:token"),
             "{shown}"
         );
+
         for (from, to) in [
             ("target: 20", "target: 21, schedule: { 22:00-06:00: 17 }"),
             ("    power: 35\n", "    power: 35\n    sensor: { mqtt: zigbee2mqtt/salon }\n"),
@@ -243,6 +261,7 @@ outdoor: { http: { url: 'http://ha.lan/t', headers: { X-Api-Key: sesame6 } } }
         ] {
             assert_eq!(edited(from, to), Ok(HOME.replacen(from, to, 1)));
         }
+
         let windows = HOME.replace('\n', "\r\n");
         assert_eq!(edited_on_page(&windows, &shown), Ok(windows));
     }

@@ -7,7 +7,7 @@ use super::yaml_tree::{Key, Node};
 use super::{air, comfort, day_spans, element, room, sensor};
 use thermidor_model::spec::{GUESSED_POWER_W, Heats, RadiatorHeating, RadiatorSpec};
 
-/// The highest power that may be written, W.
+/// The highest power that home.yaml may give.
 const POWER_MAX_W: f64 = 20_000.0;
 
 const KEYS: &[&str] = &[
@@ -32,6 +32,7 @@ const KEYS: &[&str] = &[
 pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<RadiatorSpec> {
     let path = format!("radiators.{}", key.text);
     let mut fields = Fields::of(node, key.place, &path, findings)?;
+
     let heats_node = fields.take("heats");
     let tank = fields.take_entry("tank");
     let heats = match (heats_node, tank) {
@@ -44,6 +45,7 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Ra
             None
         }
     };
+
     // Every other key is about heat, which can't be planned from a guess.
     let is_power_guessed =
         heats == Some(Heats::Room) && KEYS.iter().all(|key| fields.place_of(key).is_none());
@@ -52,12 +54,14 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Ra
     } else {
         fields.need("power", "250", findings).and_then(|n| watts(n, &fields.at("power"), 1.0, findings))
     };
+
     let sensor = sensor::take(&mut fields, "sensor", SensorUse::Own, findings);
-    let mut heating = powers(&mut fields, power, findings);
+    let mut heating = read_power_keys(&mut fields, power, findings);
     heating.is_power_guessed = is_power_guessed;
     let comfort = fields
         .take("comfort")
         .and_then(|n| comfort::read(n, &fields.at("comfort"), heats, &mut heating, findings));
+
     heating.case_limit_c = case_limit(&mut fields, findings);
     heating.case = sensor::take(&mut fields, "case", SensorUse::Temperature, findings);
     heating.meter = sensor::take(&mut fields, "meter", SensorUse::Plug, findings);
@@ -66,6 +70,7 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Ra
     }
     heating.room = fields.take("room").and_then(|n| room::read(n, &fields.at("room"), heats, findings));
     fields.finish(KEYS, findings);
+
     Some(RadiatorSpec { heats: heats?, power_w: power?.0, sensor, comfort, heating })
 }
 
@@ -101,7 +106,7 @@ fn heats(
     }
 }
 
-/// Call it before `case` is taken.
+/// Reads `case_limit:`. It must be called before `case` is taken, because it checks that the key is there.
 fn case_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<f64> {
     let (key, node) = fields.take_entry("case_limit")?;
     let at = fields.at("case_limit");
@@ -117,31 +122,45 @@ fn watts(node: &Node, path: &str, least_w: f64, findings: &mut Findings) -> Opti
     Some((number(node, path, "in watts", least_w..=POWER_MAX_W, findings)?, node.place))
 }
 
-/// The element and the keys in watts, checked against one another.
-fn powers(fields: &mut Fields<'_>, power: Option<(f64, Place)>, findings: &mut Findings) -> RadiatorHeating {
-    let [idle, limit, socket, fallback] = [("idle", 0.0), ("limit", 0.0), ("socket", 1.0), ("fallback", 0.0)]
-        .map(|(key, least_w)| fields.take(key).and_then(|n| watts(n, &fields.at(key), least_w, findings)));
+/// Reads the element and the keys in watts, and checks them against one another.
+fn read_power_keys(
+    fields: &mut Fields<'_>,
+    power: Option<(f64, Place)>,
+    findings: &mut Findings,
+) -> RadiatorHeating {
+    let mut take_watts =
+        |key: &str, least_w: f64| fields.take(key).and_then(|n| watts(n, &fields.at(key), least_w, findings));
+    let idle = take_watts("idle", 0.0);
+    let limit = take_watts("limit", 0.0);
+    let socket = take_watts("socket", 1.0);
+    let fallback = take_watts("fallback", 0.0);
     let quiet = fields.take("quiet").and_then(|node| {
         let spans = Fields::of(node, node.place, &fields.at("quiet"), findings)?;
         Some(day_spans::read(spans, "60", "W", findings, |n, at, findings| {
             Some(watts(n, at, 0.0, findings)?.0)
         }))
     });
-    let given = fields.take_entry("element");
-    let element = given.and_then(|(key, node)| element::read(key, node, &fields.at("element"), findings));
+
+    let element_entry = fields.take_entry("element");
+    let element =
+        element_entry.and_then(|(key, node)| element::read(key, node, &fields.at("element"), findings));
     let idle_w = idle.map_or(0.0, |(idle_w, _)| idle_w);
     let element_w = element.as_ref().map_or(0.0, |element| element.power_w);
 
-    if let (Some((_, place)), Some((power_w, full))) = (idle, power)
+    if let (Some((_, place)), Some((power_w, power_place))) = (idle, power)
         && idle_w >= power_w
     {
         findings
             .error(place, format!("`{}` is {idle_w} W: it must be less than `power`", fields.at("idle")))
-            .also(full, format!("`power` is {power_w} W here"))
+            .also(power_place, format!("`power` is {power_w} W here"))
             .help("`idle` is the machine's power without any work, `power` that at full load");
     }
+
     if let Some((socket_w, place)) = socket {
-        if let Some((key, _)) = given.filter(|_| element.is_some() && element_w + idle_w > socket_w) {
+        if let Some((key, _)) = element_entry
+            && element.is_some()
+            && element_w + idle_w > socket_w
+        {
             let with_idle =
                 if idle_w > 0.0 { format!(" and the idle machine {idle_w} W") } else { String::new() };
             let at = fields.at("element");
@@ -155,8 +174,10 @@ fn powers(fields: &mut Fields<'_>, power: Option<(f64, Place)>, findings: &mut F
                 .help("write what the socket may carry, in watts: 10 A at 230 V are 2300");
         }
     }
+
+    // If the element has an error, the radiator's full power is not known.
     if let (Some((fallback_w, place)), Some((power_w, _))) = (fallback, power)
-        && given.is_some() == element.is_some()
+        && element_entry.is_some() == element.is_some()
         && fallback_w > power_w + element_w
     {
         let at = fields.at("fallback");
@@ -165,6 +186,7 @@ fn powers(fields: &mut Fields<'_>, power: Option<(f64, Place)>, findings: &mut F
             .error(place, format!("`{at}` is {fallback_w} W, but the radiator has only {most_w} W"))
             .help("write a low power: it is given for as long as the temperature is unknown");
     }
+
     RadiatorHeating {
         idle_w,
         limit_w: limit.map(|(limit_w, _)| limit_w),

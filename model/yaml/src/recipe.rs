@@ -21,22 +21,22 @@ use thermidor_model::spec::{
 pub struct Defaults {
     pub ports: Vec<PortSpec>,
     pub volume_path: Option<&'static str>,
-    /// Whether it gets a volume if it names none.
+    /// Whether the service gets a volume if it names none.
     pub brings_volume: bool,
     pub stop_grace_s: Option<u64>,
 }
 
-/// Longest address of a vault, bytes.
-const ADDRESS_MAX: usize = 255;
+/// The longest address of a vault.
+const ADDRESS_MAX_BYTES: usize = 255;
 
-/// Allowed space for a friend, bytes.
+/// The range of the space that may be lent to a friend.
 const LEND_BYTES: std::ops::RangeInclusive<u64> = 1 << 20..=1 << 50;
 
-/// Allowed upload and download limits, bytes a second.
+/// The range of the upload and download limits, in bytes a second.
 const RATE_BYTES_S: std::ops::RangeInclusive<u64> = 1 << 10..=1 << 40;
 
 /// YaCy writes its index to disk when it stops, which takes over half a minute.
-const YACY_STOP_S: u64 = 60;
+const YACY_STOP_GRACE_S: u64 = 60;
 
 fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
     match recipe {
@@ -56,14 +56,14 @@ fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
             ports: vec![PortSpec { published: YACY_PORT, target: YACY_PORT, proxy_protocol: false }],
             volume_path: Some("/opt/yacy_search_server/DATA"),
             brings_volume: false,
-            stop_grace_s: Some(YACY_STOP_S),
+            stop_grace_s: Some(YACY_STOP_GRACE_S),
         },
         "jobs" => Defaults {
             ports: vec![PortSpec { published: JOBS_PORT, target: JOBS_PORT, proxy_protocol: false }],
             volume_path: Some(JOBS_DATA),
             ..Defaults::default()
         },
-        // Its ports and its volume are added when the whole file is read.
+        // The web server's ports and volume are added when the whole file is read.
         "web" => Defaults { volume_path: Some(WEB_DATA), brings_volume: true, ..Defaults::default() },
         _ => Defaults::default(),
     }
@@ -73,7 +73,7 @@ fn defaults(recipe: &str, spec: Option<&RecipeSpec>) -> Defaults {
 /// one mistake is not reported as several.
 pub(super) fn read(
     fields: &mut Fields<'_>,
-    outside: &SpecInputs<'_>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> (Option<RecipeSpec>, Defaults) {
     let recipe = fields.take("recipe");
@@ -87,15 +87,17 @@ pub(super) fn read(
         return (None, Defaults::default());
     };
     let Some(name) = text(recipe, &fields.at("recipe"), findings) else { return (None, Defaults::default()) };
+
     let path = fields.at("settings");
     let inner = match settings {
         Some((key, node)) => Fields::of(node, key.place, &path, findings),
         None => Some(Fields::empty(fields.place, &path)),
     };
+
     let spec = inner.and_then(|inner| match name {
-        "mail" => mail::read(inner, outside, findings).map(RecipeSpec::Mail),
+        "mail" => mail::read(inner, inputs, findings).map(RecipeSpec::Mail),
         "vault" => vault(inner, findings).map(RecipeSpec::Vault),
-        "web" => Some(RecipeSpec::Web(web(inner, outside, findings))),
+        "web" => Some(RecipeSpec::Web(web(inner, inputs, findings))),
         "yacy" => super::yacy::read(inner, findings).map(RecipeSpec::Yacy),
         "jobs" => {
             inner.finish(&[], findings);
@@ -106,11 +108,12 @@ pub(super) fn read(
             None
         }
     });
+
     let defaults = defaults(name, spec.as_ref());
     (spec, defaults)
 }
 
-fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings) -> WebSpec {
+fn web(mut fields: Fields<'_>, inputs: &SpecInputs<'_>, findings: &mut Findings) -> WebSpec {
     let mut setting = |key: &str, what: &str, example: &str, is_valid: fn(&str) -> bool| {
         let node = fields.take(key)?;
         let given = non_empty_text(node, &fields.at(key), findings)?.trim();
@@ -122,12 +125,14 @@ fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings
         }
         Some(given.to_string())
     };
+
     let email = setting("email", "a mail address", "marie@example.org", |given| {
         given.split_once('@').is_some_and(|(local, host)| !local.is_empty() && mail_domain(host).is_some())
     });
     let acme = setting("acme", "the URL of an ACME directory", "https://ca.example.org/directory", |given| {
         given.strip_prefix("https://").is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/'))
     });
+
     let acme_root_pem = fields.take("acme_root").and_then(|node| {
         let path = fields.at("acme_root");
         if acme.is_none() {
@@ -135,13 +140,15 @@ fn web(mut fields: Fields<'_>, outside: &SpecInputs<'_>, findings: &mut Findings
                 .error(node.place, format!("`{path}` needs `acme:`"))
                 .help("it is the root for the connection to that directory; Let's Encrypt needs none");
         }
-        certificate_file(node, &path, "such as the authority's root.crt", outside, findings)
+        certificate_file(node, &path, "such as the authority's root.crt", inputs, findings)
     });
+
     let auto_update = fields.read("auto_update", boolean, findings);
     let dns = fields
         .take_entry("dns")
         .and_then(|(key, node)| mail::dns::read(key, node, &fields.at("dns"), findings));
     fields.finish(&["email", "acme", "acme_root", "dns", "auto_update"], findings);
+
     WebSpec {
         email,
         acme,
@@ -161,19 +168,21 @@ fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {
         Some(node) => addresses(node, &fields.at("addresses"), findings),
         None => Some(Vec::new()),
     };
+
     let mut friends = BTreeMap::new();
     for (key, node) in fields.take_entries("friends", findings) {
         let path = format!("{}.{}", fields.at("friends"), key.text);
         let friend = name_of::<HomeName>(&key.text, key.place, findings);
         friends.extend(friend.zip(terms(key, node, &path, findings)));
     }
+
     let passes = super::gateway::passes(&mut fields, findings);
     fields.finish(&["addresses", "lend", "friends", "passes"], findings);
     Some(VaultSpec { addresses: addresses?, lend_bytes: lend_bytes?, friends, passes })
 }
 
 fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
-    let mut read = Vec::new();
+    let mut addresses = Vec::new();
     for item in items(node, path, findings) {
         let given = non_empty_text(item, path, findings)?.trim();
         let host = match given.rsplit_once(':') {
@@ -181,21 +190,22 @@ fn addresses(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<Str
             Some((host, _)) => host.contains(':').then_some(given),
             None => Some(given),
         };
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]%".contains(c);
-        if given.len() > ADDRESS_MAX || !host.is_some_and(|host| !host.is_empty() && host.chars().all(plain))
-        {
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]%".contains(c);
+        let is_host = host.is_some_and(|host| !host.is_empty() && host.chars().all(is_plain));
+        if given.len() > ADDRESS_MAX_BYTES || !is_host {
             findings
                 .error(item.place, format!("`{path}`: `{given}` is not an address"))
                 .help("write a host, or host and port, as in `maison.example.org:7746`");
             return None;
         }
-        read.push(given.to_string());
+        addresses.push(given.to_string());
     }
-    if read.len() > ADDRESSES_MAX {
+
+    if addresses.len() > ADDRESSES_MAX {
         findings.error(node.place, format!("`{path}` names more than {ADDRESSES_MAX} addresses"));
         return None;
     }
-    Some(read)
+    Some(addresses)
 }
 
 fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<VaultTermsSpec> {
@@ -205,6 +215,7 @@ fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<
     };
     let lend_bytes = bytes("lend", LEND_BYTES, findings);
     let down_bytes_s = bytes("down", RATE_BYTES_S, findings);
+
     let (up_bytes_s, up_by_hours) = match fields.take("up") {
         Some(node) if matches!(node.value, Value::Map(_)) => {
             (None, super::backup::limits_by_hours(node, &fields.at("up"), findings))
@@ -213,15 +224,17 @@ fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<
     };
     let hours = super::backup::windows(&mut fields, "hours", findings);
     fields.finish(&["lend", "up", "down", "hours"], findings);
-    let given = |read: Option<Option<u64>>| match read {
+
+    // A missing key is no error, but an invalid value is.
+    let optional = |read: Option<Option<u64>>| match read {
         None => Some(None),
         Some(read) => read.map(Some),
     };
     Some(VaultTermsSpec {
-        lend_bytes: given(lend_bytes)?,
-        up_bytes_s: given(up_bytes_s)?,
+        lend_bytes: optional(lend_bytes)?,
+        up_bytes_s: optional(up_bytes_s)?,
         up_by_hours,
-        down_bytes_s: given(down_bytes_s)?,
+        down_bytes_s: optional(down_bytes_s)?,
         hours,
     })
 }

@@ -7,7 +7,7 @@ use super::yaml_tree::{Key, Node};
 use std::collections::BTreeMap;
 use thermidor_model::spec::RegistrySpec;
 
-/// The logins by the registries' hosts, as the names of images have them.
+/// Returns the logins by the hosts of their registries, spelled as in the names of images.
 pub(super) fn read(entries: Vec<(&Key, &Node)>, findings: &mut Findings) -> BTreeMap<String, RegistrySpec> {
     let mut logins = BTreeMap::new();
     for (key, node) in entries {
@@ -71,6 +71,7 @@ mod tests {
         assert_eq!(spec.secrets()["ghcr"], ["registries.ghcr.io.password"]);
         let line = "+ registries.ghcr.io: user marie, password secret:ghcr";
         assert!(difference(None, &spec, &joined(1)).to_string().contains(line));
+
         let hub = read("index.docker.io: { user: marie, password: \"secret:hub\" }").unwrap();
         assert!(hub.registries.contains_key("docker.io"));
     }

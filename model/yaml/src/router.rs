@@ -5,7 +5,7 @@ use super::fields::{choice, text};
 use super::yaml_tree::Node;
 use thermidor_model::spec::AddressSpec;
 
-/// Whether the home keeps them.
+/// Reads `router:`, and returns whether the home keeps the port forwards.
 pub(super) fn read(node: &Node, address: Option<AddressSpec>, findings: &mut Findings) -> bool {
     match text(node, "router", findings) {
         Some("forward") if address.is_some_and(|address| address.ip.is_ipv4()) => return true,
@@ -35,6 +35,7 @@ mod tests {
         assert!(["", "router: manual"].iter().all(|keys| !read(keys).unwrap().router_forwards));
         let home = read("address: 10.0.0.50/24\nrouter: forward").unwrap();
         assert!(home.router_forwards);
+
         for keys in ["router: forward", "address: fd00::50/64\nrouter: forward"] {
             assert!(read(keys).unwrap_err().contains("needs a floating IPv4 address"), "{keys}");
         }

@@ -29,7 +29,8 @@ pub(super) struct Draft {
     pub place: Place,
 }
 
-/// Longest `stop_grace_period`, ms: a move may not take longer than an hour.
+/// The longest `stop_grace_period`, because a move may not take longer than an hour.
+#[deprecated = "STOP_MAX_MS=>STOP_GRACE_MAX_MS"]
 pub(super) const STOP_MAX_MS: u64 = 3_600_000;
 
 const SECOND_MS: u64 = 1000;
@@ -37,34 +38,28 @@ const SECOND_MS: u64 = 1000;
 pub(super) fn read(
     key: &Key,
     node: &Node,
-    outside: &SpecInputs<'_>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Option<Draft> {
     let path = format!("services.{}", key.text);
     let mut fields = Fields::of(node, key.place, &path, findings)?;
-    let before = findings.problems.len();
-    let (recipe, defaults) = recipe::read(&mut fields, outside, findings);
+    let problems_before = findings.problems.len();
+    let (recipe, defaults) = recipe::read(&mut fields, inputs, findings);
 
     let image = fields.take_entry("image");
     let build = fields.take("build").and_then(|n| build::read(n, &path, findings));
-    let image =
-        image.and_then(|(k, n)| Some((k, non_empty_text(n, &fields.at("image"), findings)?.to_string())));
-    let image = match (image, &build) {
-        (Some((key, _)), Some(_)) => {
-            findings.notice(key.place, "`image` is ignored: the image is built, and named after its content");
-            None
-        }
-        (image, _) => image.map(|(_, image)| image),
-    };
+    let image = read_image(image, build.is_some(), &fields, findings);
     let has_source = image.is_some() || build.is_some() || recipe.is_some();
-    if !has_source && findings.problems.len() == before {
+    if !has_source && findings.problems.len() == problems_before {
         findings
             .error(key.place, format!("`{path}` has nothing to run"))
             .help("give it an `image:`, a `build:` folder or a `recipe:` (jobs, mail, vault, web, yacy)");
     }
+
     let command = fields.read("command", argv, findings);
     let entrypoint = fields.read("entrypoint", argv, findings);
-    let environment = environment::read(&mut fields, outside, findings);
+    let environment = environment::read(&mut fields, inputs, findings);
+
     let mut ports = match fields.take("ports") {
         Some(node) => ports::read(node, &path, &defaults.ports, findings),
         None => defaults.ports.iter().map(|p| (*p, key.place)).collect(),
@@ -73,41 +68,46 @@ pub(super) fn read(
         ports.extend(vault.passes.values().flat_map(Passage::published).map(|port| (port, key.place)));
     }
     mail::check_ports(recipe.as_ref(), &ports, findings);
+
     let mounts = match fields.take("volumes") {
         Some(node) => volumes::read_mounts(node, &path, defaults.volume_path, findings),
         None => Vec::new(),
     };
-    if findings.problems.len() == before {
+    if findings.problems.len() == problems_before {
         volumes::check_recipe_data(key, &path, &defaults, &mounts, findings);
     }
-    let healthcheck = fields.take("healthcheck").and_then(|n| health(n, &path, findings));
+
+    let healthcheck = fields.take("healthcheck").and_then(|n| read_healthcheck(n, &path, findings));
     let user = fields.read("user", non_empty_text, findings).map(str::to_string);
     let working_dir = fields.read("working_dir", absolute, findings);
     let init = fields.read("init", super::fields::boolean, findings);
     let memory_max_bytes = fields.read_within("mem_limit", size, 6 << 20..=1 << 42, findings);
     let cpus_max =
         fields.take("cpus").and_then(|n| number(n, &fields.at("cpus"), "", 0.01..=1024.0, findings));
+
     let stop_ms = fields.read_within("stop_grace_period", duration, 0..=STOP_MAX_MS, findings);
     let stop_s = stop_ms.map(|ms| ms.div_ceil(SECOND_MS)).or(defaults.stop_grace_s);
-    let restart = match fields.take_entry("restart") {
-        Some((key, node)) => compose::restart(node, key, &fields.at("restart"), findings),
-        None => None,
-    };
+    let restart = fields
+        .take_entry("restart")
+        .and_then(|(key, node)| compose::restart(node, key, &fields.at("restart"), findings));
+
     let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
     let (place, radiators) = match fields.take("place") {
         Some(node) => read_place(node, &path, findings),
         None => Default::default(),
     };
-    // `backup::complete` reads it.
+    // `backup::complete` reads this key.
     fields.take("backup");
+
     let lan = fields.read("lan", super::fields::boolean, findings);
     let internet = internet(&mut fields, recipe.as_ref(), findings);
     let hold_replies = fields.read("hold_replies", super::fields::boolean, findings);
     let disposable = disposable(&mut fields, findings);
-    // `web::complete` reads it.
+    // `web::complete` reads this key.
     fields.take("web");
     refuse_reserved_name(key, findings);
     compose::report_unread_service_keys(fields, findings);
+
     let spec = ServiceSpec {
         recipe,
         image,
@@ -139,13 +139,30 @@ pub(super) fn read(
     Some(Draft { spec, ports, mounts, radiators, place: key.place })
 }
 
+/// Reads the entry `image:`, which is ignored if the service has `build:`.
+fn read_image(
+    entry: Option<(&Key, &Node)>,
+    is_built: bool,
+    fields: &Fields<'_>,
+    findings: &mut Findings,
+) -> Option<String> {
+    let (key, node) = entry?;
+    let image = non_empty_text(node, &fields.at("image"), findings)?;
+    if is_built {
+        findings.notice(key.place, "`image` is ignored: the image is built, and named after its content");
+        return None;
+    }
+    Some(image.to_string())
+}
+
 fn internet(fields: &mut Fields<'_>, recipe: Option<&RecipeSpec>, findings: &mut Findings) -> bool {
     let Some(node) = fields.take("internet") else { return false };
     let path = fields.at("internet");
     let given = super::fields::boolean(node, &path, findings);
 
-    let serves_it = matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)));
-    if serves_it && given == Some(false) {
+    let serves_internet =
+        matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)));
+    if serves_internet && given == Some(false) {
         findings
             .error(node.place, format!("`{path}` can't close the ports of this recipe"))
             .help("leave it out: mail and the vault always answer the internet, and `web` does if it has a public site");
@@ -176,7 +193,7 @@ pub(super) fn refuse_reserved_name(key: &Key, findings: &mut Findings) {
     }
 }
 
-/// A command as a list, or as one line that is split as a shell would.
+/// Reads a command that is written as a list, or as one line that is split as a shell would.
 pub(super) fn argv(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
     match &node.value {
         Value::Text(line) => {
@@ -195,6 +212,7 @@ pub(super) fn argv(node: &Node, path: &str, findings: &mut Findings) -> Option<V
     }
 }
 
+#[deprecated = "absolute=>absolute_path"]
 pub(super) fn absolute(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     let given = non_empty_text(node, path, findings)?;
     if !given.starts_with('/') {
@@ -219,6 +237,7 @@ pub(super) fn read_place(
     let path = format!("{path}.place");
     let mut places = Vec::new();
     let Some(mut fields) = Fields::of(node, node.place, &path, findings) else { return Default::default() };
+
     let mut names = |key: &'static str, fields: &mut Fields<'_>, findings: &mut Findings| {
         let mut set = BTreeSet::new();
         for (given, place) in fields.take_texts(key, findings) {
@@ -230,34 +249,38 @@ pub(super) fn read_place(
     };
     let only = names("only", &mut fields, findings);
     let never = names("never", &mut fields, findings);
-    for both in only.intersection(&never) {
-        let at: Vec<Place> = places.iter().filter(|(n, _)| n == both).map(|(_, p)| *p).collect();
+
+    for radiator in only.intersection(&never) {
+        let at: Vec<Place> = places.iter().filter(|(n, _)| n == radiator).map(|(_, p)| *p).collect();
         findings
-            .error(at[at.len() - 1], format!("`{path}` lists `{both}` under `only` and `never`"))
+            .error(at[at.len() - 1], format!("`{path}` lists `{radiator}` under `only` and `never`"))
             .also(at[0], "`only` here")
             .help("keep one of them");
     }
+
     fields.finish(&["only", "never"], findings);
     (PlaceSpec { only, never }, places)
 }
 
-fn health(node: &Node, path: &str, findings: &mut Findings) -> Option<HealthSpec> {
+fn read_healthcheck(node: &Node, path: &str, findings: &mut Findings) -> Option<HealthSpec> {
     let path = format!("{path}.healthcheck");
     let mut fields = Fields::of(node, node.place, &path, findings)?;
-    let time = |key: &str, fields: &mut Fields<'_>, findings: &mut Findings| {
+
+    let take_ms = |key: &str, fields: &mut Fields<'_>, findings: &mut Findings| {
         let range = 0..=24 * STOP_MAX_MS;
         fields.read_within(key, duration, range, findings).unwrap_or(0)
     };
-    let interval_ms = time("interval", &mut fields, findings);
-    let timeout_ms = time("timeout", &mut fields, findings);
-    let start_period_ms = time("start_period", &mut fields, findings);
+    let interval_ms = take_ms("interval", &mut fields, findings);
+    let timeout_ms = take_ms("timeout", &mut fields, findings);
+    let start_period_ms = take_ms("start_period", &mut fields, findings);
     fields.ignore(&["start_interval"], "`interval` counts from the start", findings);
+
     let retries = fields.read_within("retries", super::fields::whole, 1..=1000u32, findings).unwrap_or(0);
     let disable = fields.read("disable", super::fields::boolean, findings).unwrap_or(false);
     let test = match fields.take("test") {
         _ if disable => vec!["NONE".to_string()],
         None => Vec::new(),
-        Some(node) => test_line(node, &fields.at("test"), findings)?,
+        Some(node) => read_health_test(node, &fields.at("test"), findings)?,
     };
     fields.finish(
         &["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"],
@@ -266,18 +289,20 @@ fn health(node: &Node, path: &str, findings: &mut Findings) -> Option<HealthSpec
     Some(HealthSpec { test, interval_ms, timeout_ms, start_period_ms, retries })
 }
 
-fn test_line(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
+fn read_health_test(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<String>> {
     if let Value::Text(line) = &node.value {
         return Some(vec!["CMD-SHELL".to_string(), line.clone()]);
     }
+
     let test = argv(node, path, findings)?;
-    let sound = match test.first().map(String::as_str) {
+    let is_valid = match test.first().map(String::as_str) {
         Some("NONE") => test.len() == 1,
         Some("CMD") => test.len() > 1,
         Some("CMD-SHELL") => test.len() == 2,
         _ => false,
     };
-    if !sound {
+
+    if !is_valid {
         findings.error(node.place, format!("`{path}` must begin with CMD, CMD-SHELL or NONE")).help(
             "write [\"CMD\", \"program\", \"argument\"], [\"CMD-SHELL\", \"line\"] or one line of shell",
         );

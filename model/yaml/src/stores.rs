@@ -5,11 +5,16 @@ use super::fields::{Fields, items, non_empty_text};
 use super::yaml_tree;
 
 pub(super) fn take(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<Vec<String>> {
-    let all = items(fields.take("stores")?, "stores", findings);
-    Some(all.iter().filter_map(|item| non_empty_text(item, "stores", findings).map(str::to_owned)).collect())
+    let stores = items(fields.take("stores")?, "stores", findings);
+    Some(
+        stores
+            .iter()
+            .filter_map(|item| non_empty_text(item, "stores", findings).map(str::to_owned))
+            .collect(),
+    )
 }
 
-/// The stores of a valid home.yaml, as they are written. `None`: it lacks the key.
+/// Returns the stores of a valid home.yaml as they are written, or `None` if it lacks the key.
 pub fn stores_in(text: &str) -> Option<Vec<String>> {
     let findings = &mut Findings::default();
     let root = yaml_tree::parse(text.trim_start_matches('\u{feff}'), findings)?;

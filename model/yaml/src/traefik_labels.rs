@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppSpec, Caveat, HomeSpec, PartSpec, ServiceSpec, WebSite};
 
-/// Most names, and most paths, that are taken from one rule.
+/// The most names, and the most paths, that are taken from one rule.
 const MATCHES_MAX: usize = 16;
 
 /// The kinds of middleware that keep nobody out.
@@ -51,7 +51,7 @@ pub(super) fn report_dropped_guards(
             continue;
         }
 
-        let mut found = Vec::new();
+        let mut caveats = Vec::new();
         for site in &service.web {
             let guards = dropped_guards(service, site);
             if guards.is_empty() {
@@ -61,17 +61,19 @@ pub(super) fn report_dropped_guards(
                 let mut same = former.web.iter().filter(|was| was.address() == site.address());
                 same.any(|was| !dropped_guards(former, was).is_empty())
             });
-            found.push(FoundCaveat {
+            caveats.push(FoundCaveat {
                 caveat: Caveat::NoMiddlewares,
                 place: root.key_at(&format!("apps.{name}.web")).unwrap_or(root.place),
-                text: lack_text(site, &guards),
+                text: missing_guards_message(site, &guards),
                 remedy: "run Traefik as an app in front of it, in place of `web:`".to_owned(),
                 is_known,
             });
         }
 
         let Some(app) = service.app.as_deref_mut() else { continue };
-        found.into_iter().for_each(|it| it.report(name, app, inputs, findings));
+        for caveat in caveats {
+            caveat.report(name, app, inputs, findings);
+        }
     }
 }
 
@@ -96,7 +98,7 @@ fn report_for_service(
 
     let help = "run it as an app behind Traefik; or, if it has a login of its own, remove these labels";
     for site in &service.web {
-        let text = format!("{name}: {}", lack_text(site, &guards));
+        let text = format!("{name}: {}", missing_guards_message(site, &guards));
         let is_known =
             former.is_some_and(|former| former.web.iter().any(|was| was.address() == site.address()));
         if is_known || inputs.destination.state.is_none() {
@@ -107,7 +109,7 @@ fn report_for_service(
     }
 }
 
-fn lack_text(site: &WebSite, guards: &BTreeSet<String>) -> String {
+fn missing_guards_message(site: &WebSite, guards: &BTreeSet<String>) -> String {
     let guards = Vec::from_iter(guards.iter().map(String::as_str)).join(", ");
     format!(
         "the site {} lacks {guards} of its Traefik labels, which may be the app's only login",
@@ -115,7 +117,7 @@ fn lack_text(site: &WebSite, guards: &BTreeSet<String>) -> String {
     )
 }
 
-/// The labels may be those of any part that has the same network as the site's.
+/// Returns the guards that a site lacks. They may come from the labels of any part that shares the site's network.
 fn dropped_guards(service: &ServiceSpec, site: &WebSite) -> BTreeSet<String> {
     let Some((app, target)) = service.app.as_deref().zip(site.part.as_ref()) else { return BTreeSet::new() };
     let owner = app.network_owner(target);
@@ -123,24 +125,27 @@ fn dropped_guards(service: &ServiceSpec, site: &WebSite) -> BTreeSet<String> {
     parts.flat_map(|(_, part)| TraefikLabels::of(part).guards()).collect()
 }
 
-/// What to write in home.yaml, and what that leaves out. `None`: the app has no labels for HTTP.
+/// Says what to write in home.yaml, and what that leaves out. Returns `None` if the app has no labels for HTTP.
 pub(super) fn advice(name: &str, app: &AppSpec) -> Option<String> {
     let mut translation = Translation::default();
     // The last part with a site wins. A job or a further instance may only have inherited the server's labels.
-    let is_heir = |part: &str, spec: &PartSpec| {
+    let inherits_labels = |part: &str, spec: &PartSpec| {
         let first = part.rsplit_once('-').and_then(|(first, _)| app.parts.get(first));
         app.is_job(part) || first.is_some_and(|first| first.options.labels == spec.options.labels)
     };
-    let mut parts = Vec::from_iter(&app.parts);
-    parts.sort_by_key(|(part, spec)| !is_heir(part, spec));
+    let mut parts: Vec<_> = app.parts.iter().collect();
+    parts.sort_by_key(|(part, spec)| !inherits_labels(part, spec));
     for (part, spec) in parts {
         translation.add_part(name, part, spec);
     }
-    let line = match &Vec::from_iter(translation.sites.into_values())[..] {
+
+    let sites: Vec<_> = translation.sites.into_values().collect();
+    let line = match sites.as_slice() {
         [] => return None,
         [only] => only.clone(),
         several => format!("[ {} ]", several.join(", ")),
     };
+
     let mut advice = format!("write `web: {line}`");
     if !translation.left_out.is_empty() {
         let left_out = Vec::from_iter(translation.left_out).join(", ");
@@ -149,6 +154,7 @@ pub(super) fn advice(name: &str, app: &AppSpec) -> Option<String> {
     Some(advice)
 }
 
+/// The sites that an app's labels describe, and what `web:` can't express of them.
 #[derive(Default)]
 struct Translation {
     /// The mapping of each site, by its name and path.
@@ -175,7 +181,7 @@ impl<'a> TraefikLabels<'a> {
         )
     }
 
-    /// `kind` is `routers`, `services` or `middlewares`.
+    /// Returns the names of the objects of one `kind`: `routers`, `services` or `middlewares`.
     fn names(&self, kind: &str) -> BTreeSet<&str> {
         let start = format!("http.{kind}.");
         self.0.keys().filter_map(|key| key.strip_prefix(&start)?.split('.').next()).collect()
@@ -191,14 +197,16 @@ impl<'a> TraefikLabels<'a> {
         if self.0.get("enable").copied() == Some("false") {
             return guards;
         }
+
         let is_harmless = |middleware: &str| {
             let start =
                 format!("http.middlewares.{}.", middleware.trim_end_matches("@docker").to_lowercase());
             let mut kinds = self.0.keys().filter_map(|key| key.strip_prefix(&start)?.split('.').next());
             kinds.any(|kind| HARMLESS_MIDDLEWARES.contains(&kind))
         };
+
         for router in self.names("routers") {
-            let middlewares = self.get("routers", router, "middlewares").into_iter().flat_map(listed);
+            let middlewares = self.get("routers", router, "middlewares").into_iter().flat_map(list_items);
             guards.extend(middlewares.filter(|it| !is_harmless(it)).map(|it| format!("the middleware {it}")));
 
             let rule = self.get("routers", router, "rule").unwrap_or_default();
@@ -224,37 +232,39 @@ impl Translation {
     fn add_part(&mut self, app: &str, name: &str, part: &PartSpec) {
         let labels = TraefikLabels::of(part);
         let mut routers = labels.names("routers");
-        match labels.0.get("enable").copied() {
-            Some("false") => return,
-            // Traefik creates a router then.
-            enable
-                if routers.is_empty()
-                    && (!labels.names("services").is_empty()
-                        || (enable.is_some() && labels.0.len() == 1)) =>
-            {
-                routers.insert(name);
-            }
-            _ => {}
+        let enable = labels.0.get("enable").copied();
+        if enable == Some("false") {
+            return;
         }
+
+        // Traefik creates a router for a part that has a service, or that has only the label `enable`.
+        let has_only_enable = enable.is_some() && labels.0.len() == 1;
+        if routers.is_empty() && (!labels.names("services").is_empty() || has_only_enable) {
+            routers.insert(name);
+        }
+
         for router in routers {
+            // Of the middlewares, `web:` can express only stripped prefixes and the redirect to HTTPS.
             let mut stripped = Vec::new();
             let mut redirects = false;
-            for middleware in labels.get("routers", router, "middlewares").into_iter().flat_map(listed) {
+            for middleware in labels.get("routers", router, "middlewares").into_iter().flat_map(list_items) {
                 if let Some(prefixes) = labels.get("middlewares", middleware, "stripprefix.prefixes") {
-                    stripped.extend(listed(prefixes).filter_map(site_path));
+                    stripped.extend(list_items(prefixes).filter_map(site_path));
                 } else if labels.get("middlewares", middleware, "redirectscheme.scheme").is_some() {
                     redirects = true;
                 } else {
                     self.left_out.insert(format!("the middleware {middleware}"));
                 }
             }
+
             let mut rule = RouterRule::read(labels.get("routers", router, "rule").unwrap_or_default());
-            if rule.has_more {
+            if rule.has_other_conditions {
                 self.left_out.insert(format!("some of the rule of the router {router}"));
             }
             if rule.hosts.is_empty() {
                 rule.hosts.push(format!("{app}.lan"));
             }
+
             let target = labels.target(router, part);
             for (host, path) in
                 rule.hosts.iter().flat_map(|host| rule.paths.iter().map(move |path| (host, *path)))
@@ -273,7 +283,7 @@ impl Translation {
     }
 }
 
-fn listed(text: &str) -> impl Iterator<Item = &str> {
+fn list_items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(|item| item.trim().trim_matches(['`', '"'])).filter(|item| !item.is_empty())
 }
 
@@ -281,10 +291,10 @@ fn listed(text: &str) -> impl Iterator<Item = &str> {
 #[derive(Default)]
 struct RouterRule<'a> {
     hosts: Vec<String>,
-    /// Never empty.
+    /// The paths, of which there is at least one. An empty path stands for the whole host.
     paths: Vec<&'a str>,
-    /// Whether it says something else too.
-    has_more: bool,
+    /// Whether the rule has conditions that `hosts` and `paths` don't express.
+    has_other_conditions: bool,
 }
 
 impl<'a> RouterRule<'a> {
@@ -292,18 +302,19 @@ impl<'a> RouterRule<'a> {
         let mut rule = Self::default();
         for (before, arguments) in text.split(')').filter_map(|call| call.rsplit_once('(')) {
             let matcher = before.trim_matches(['(', ' ', '\n', '&', '|']);
-            for argument in listed(arguments) {
+            for argument in list_items(arguments) {
                 match (matcher, host_name(argument), site_path(argument)) {
                     ("Host", Some(host), _) if rule.hosts.len() < MATCHES_MAX => rule.hosts.push(host),
                     ("Path" | "PathPrefix", _, Some(path)) if rule.paths.len() < MATCHES_MAX => {
                         rule.paths.push(path)
                     }
-                    _ => rule.has_more = true,
+                    _ => rule.has_other_conditions = true,
                 }
             }
         }
+
         // Which path goes with which host is not worked out.
-        rule.has_more |= rule.hosts.len() > 1 && !rule.paths.is_empty();
+        rule.has_other_conditions |= rule.hosts.len() > 1 && !rule.paths.is_empty();
         if rule.paths.is_empty() {
             rule.paths.push("");
         }

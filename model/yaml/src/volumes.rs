@@ -12,10 +12,10 @@ use thermidor_model::VolumeName;
 use thermidor_model::replica::SIZE_MAX_BYTES;
 use thermidor_model::spec::{MountSpec, OnDegraded, VolumeDriver, VolumeSpec};
 
-/// Default size of a volume, bytes.
+/// The default size of a volume.
 const SIZE_DEFAULT_BYTES: u64 = 10 << 30;
 
-/// Smallest volume, bytes: a smaller one has no space for ext4's journal.
+/// The size of the smallest volume. A smaller one has no space for ext4's journal.
 const SIZE_MIN_BYTES: u64 = 16 << 20;
 
 /// Reads a service's `volumes:`. With a recipe a volume needs no path, because the recipe knows it.
@@ -41,8 +41,8 @@ pub(super) fn read_mounts(
     mounts
 }
 
-/// A recipe starts only with a writable volume for its data. One in the wrong place is a warning, not an error: released
-/// versions accept such a file, and its other services run.
+/// Checks that a recipe has a writable volume for its data, without which it does not start. A volume in the wrong
+/// place is a warning, not an error: released versions accept such a file, and its other services run.
 pub(super) fn check_recipe_data(
     service: &Key,
     path: &str,
@@ -50,21 +50,24 @@ pub(super) fn check_recipe_data(
     mounts: &[(MountSpec, Place)],
     findings: &mut Findings,
 ) {
-    let Some(at) = recipe.volume_path else { return };
-    let needs = format!("`{path}` keeps its data in {at}");
-    let there = mounts.iter().find(|(mount, _)| mount.path == at);
-    match (there, mounts.first()) {
+    let Some(data_path) = recipe.volume_path else { return };
+    let needs = format!("`{path}` keeps its data in {data_path}");
+    let data_mount = mounts.iter().find(|(mount, _)| mount.path == data_path);
+    match (data_mount, mounts.first()) {
         (Some((mount, place)), _) if mount.read_only => findings.notice(
             *place,
             format!("{needs}, which is read-only, so it will not start; remove `:ro` or `read_only`"),
         ),
         (None, Some((mount, place))) => findings.notice(
             *place,
-            format!("{needs}, where no volume is, so it will not start; write `\"{}:{at}\"`", mount.volume),
+            format!(
+                "{needs}, where no volume is, so it will not start; write `\"{}:{data_path}\"`",
+                mount.volume
+            ),
         ),
         (None, None) if !recipe.brings_volume => {
             findings.error(service.place, format!("{needs}, which needs a volume")).help(format!(
-                "write `volumes: [ \"{}:{at}\" ]` and declare it under the top-level `volumes:`",
+                "write `volumes: [ \"{}:{data_path}\" ]` and declare it under the top-level `volumes:`",
                 service.text
             ));
         }
@@ -72,7 +75,7 @@ pub(super) fn check_recipe_data(
     }
 }
 
-/// A service mounts only named volumes.
+/// Reads one mount of a service, which can only be a named volume.
 fn read_mount(
     item: &Node,
     path: &str,
@@ -85,7 +88,7 @@ fn read_mount(
     let read_only = fields.read("read_only", boolean, findings).unwrap_or(false);
     let subpath = volume_options(&mut fields, recipe_path.is_some(), findings);
     fields.ignore(&["consistency"], "no other service uses the volume", findings);
-    // Their `type` is refused below, with a hint.
+    // A mount with one of these keys is refused below by its `type`, with a hint.
     for refused_by_type in ["bind", "tmpfs"] {
         fields.take(refused_by_type);
     }
@@ -98,13 +101,14 @@ fn read_mount(
     if kind == "bind" {
         return refuse(
             format!("`{source}` is a folder of one machine (a bind mount)"),
-            instead_of_bind(&source),
+            bind_mount_hint(&source),
         );
     }
     if kind != "volume" {
         let help = "write `type: volume`; only volumes survive a move anyway";
         return refuse(format!("type `{kind}` is refused"), help);
     }
+
     let is_name_alone = matches!(item.value, Value::Text(_)) && !target.starts_with(['/', '.', '~']);
     let (source, target) = match (source.as_str(), recipe_path) {
         ("", Some(recipe_path)) if is_name_alone => (target.as_str(), recipe_path),
@@ -119,17 +123,19 @@ fn read_mount(
         }
         (source, _) => (source, target.as_str()),
     };
+
     let clean = target.trim_end_matches('/');
     if !clean.starts_with('/') || clean.split('/').any(|part| part == ".." || part == ".") {
         let help = "write an absolute path below `/`, as in `/data`";
         return refuse(format!("`{target}` is not a valid path for a volume"), help);
     }
+
     let volume = name::<VolumeName>(source, place, findings)?;
-    let read_only = mount_mode(&options, place, path, findings)? || read_only;
+    let read_only = is_read_only(&options, place, path, findings)? || read_only;
     Some(MountSpec { volume, path: clean.to_string(), read_only, subpath })
 }
 
-fn mount_mode(options: &[&str], place: Place, path: &str, findings: &mut Findings) -> Option<bool> {
+fn is_read_only(options: &[&str], place: Place, path: &str, findings: &mut Findings) -> Option<bool> {
     let mut read_only = false;
     for &option in options {
         match option {
@@ -149,7 +155,7 @@ fn mount_mode(options: &[&str], place: Place, path: &str, findings: &mut Finding
     Some(read_only)
 }
 
-fn instead_of_bind(source: &str) -> &'static str {
+fn bind_mount_hint(source: &str) -> &'static str {
     if source.ends_with(".sock") {
         "a service must not control the radiator it runs on: remove this mount"
     } else if source.starts_with("/etc/localtime") || source.starts_with("/etc/timezone") {
@@ -166,9 +172,10 @@ fn volume_options(mount: &mut Fields<'_>, has_recipe: bool, findings: &mut Findi
     if has_recipe {
         fields.ignore(&["subpath"], "the recipe uses the whole volume", findings);
     }
-    let below = subpath(&mut fields, false, findings);
+    let subpath = subpath(&mut fields, false, findings);
+
     for (key, _) in fields.take_all() {
-        let why = match key.text.as_str() {
+        let reason = match key.text.as_str() {
             "nocopy" => "an empty volume is filled from the image",
             "labels" => "labels are not passed on",
             extension if extension.starts_with("x-") => "only `subpath` has an effect",
@@ -177,9 +184,9 @@ fn volume_options(mount: &mut Fields<'_>, has_recipe: bool, findings: &mut Findi
                 continue;
             }
         };
-        findings.notice(key.place, format!("`{}` is ignored: {why}", key.text));
+        findings.notice(key.place, format!("`{}` is ignored: {reason}", key.text));
     }
-    below
+    subpath
 }
 
 const VOLUME_KEYS: &[&str] =
@@ -199,7 +206,7 @@ pub(super) fn read_volume(
     for known in VOLUME_KEYS {
         fields.take(known);
     }
-    compose_keys(&mut fields, findings);
+    take_compose_keys(&mut fields, findings);
     fields.finish(VOLUME_KEYS, findings);
     volume
 }
@@ -217,23 +224,31 @@ pub(super) fn take_volume(
         Some(node) => size(node, &fields.at("size"), SIZE_MIN_BYTES..=SIZE_MAX_BYTES, findings),
         None => Some(default_bytes),
     };
+
     let driver = match fields.take("replication") {
         Some(node) => one_of(node, &fields.at("replication"), &[("none", VolumeDriver::Local)], findings)?,
         None => VolumeDriver::Replicated,
     };
-    let driver = shared(fields, key, driver, findings)?;
-    if let (true, Some(node)) = (driver.is_folder(), size_node) {
+    let driver = read_driver(fields, key, driver, findings)?;
+    if driver.is_folder()
+        && let Some(node) = size_node
+    {
         let path = fields.at("size");
         findings.notice(node.place, format!("`{path}` is ignored: a folder has no size limit"));
     }
     let size_bytes = if driver.is_folder() { Some(0) } else { size_bytes };
-    let on_degraded = fields.take("on_degraded").map_or(Some(OnDegraded::Continue), |n| {
-        let answers = [("continue", OnDegraded::Continue), ("stop", OnDegraded::Stop)];
-        one_of(n, &fields.at("on_degraded"), &answers, findings)
-    });
+
+    let on_degraded = match fields.take("on_degraded") {
+        Some(node) => {
+            let choices = [("continue", OnDegraded::Continue), ("stop", OnDegraded::Stop)];
+            one_of(node, &fields.at("on_degraded"), &choices, findings)
+        }
+        None => Some(OnDegraded::Continue),
+    };
+
     let is_replicas_given = fields.place_of("replicas").is_some();
     let is_durability_given = fields.place_of("durability").is_some();
-    let (replicas, durability) = counts(fields, &driver, radiators, findings)?;
+    let (replicas, durability) = read_counts(fields, &driver, radiators, findings)?;
     Some(VolumeSpec {
         size_bytes: size_bytes?,
         replicas,
@@ -245,7 +260,8 @@ pub(super) fn take_volume(
     })
 }
 
-fn counts(
+/// Reads `replicas:` and `durability:`, and returns them in that order.
+fn read_counts(
     fields: &mut Fields<'_>,
     driver: &VolumeDriver,
     radiators: RadiatorCount,
@@ -255,18 +271,20 @@ fn counts(
     let default_replicas = VolumeSpec::default_replicas(driver, radiators);
     let replicas_node = fields.take("replicas");
     let durability_node = fields.take("durability");
+
     if driver.is_folder() {
-        let says = if *driver == VolumeDriver::Local { "replication: none" } else { "driver: shared" };
+        let setting = if *driver == VolumeDriver::Local { "replication: none" } else { "driver: shared" };
         for node in [replicas_node, durability_node].into_iter().flatten() {
             findings
                 .error(
                     node.place,
-                    format!("`{}` has `{says}`, so it can't set `replicas` or `durability`", fields.path),
+                    format!("`{}` has `{setting}`, so it can't set `replicas` or `durability`", fields.path),
                 )
                 .help("keep one of them");
         }
         return (replicas_node.is_none() && durability_node.is_none()).then_some((default_replicas, 1));
     }
+
     let replicas = match replicas_node {
         Some(node) => whole(node, &fields.at("replicas"), 1..=64, findings)?,
         // A file that is read without its home may rely on three radiators.
@@ -289,6 +307,7 @@ fn counts(
         }
         return None;
     }
+
     let durability = match durability_node {
         Some(node) => whole(node, &fields.at("durability"), 1..=64, findings)?,
         None => VolumeSpec::default_durability(driver, replicas),
@@ -311,7 +330,8 @@ fn counts(
     Some((replicas, durability))
 }
 
-fn shared(
+/// Reads `driver:` and `path:`. Returns `otherwise` if they don't ask for a shared folder.
+fn read_driver(
     fields: &mut Fields<'_>,
     volume: &Key,
     otherwise: VolumeDriver,
@@ -323,6 +343,7 @@ fn shared(
         Some((_, node)) => Some(text(node, &fields.at("driver"), findings)?),
         None => None,
     };
+
     match (named, driver, path) {
         (Some("shared"), Some((key, _)), _) if otherwise != VolumeDriver::Replicated => {
             findings
@@ -333,23 +354,7 @@ fn shared(
                 .help("keep one of them");
             None
         }
-        (Some("shared"), _, Some(node)) => {
-            let at = fields.at("path");
-            let path = text(node, &at, findings)?;
-            // A marker beside the folder tells it from the empty folder of a file system that is not mounted. So `/`
-            // can't be its parent.
-            let plain = |p: &Path| p.components().skip(1).all(|c| matches!(c, Component::Normal(_)));
-            if Path::new(path).is_absolute()
-                && plain(Path::new(path))
-                && Path::new(path).components().count() > 2
-            {
-                return Some(VolumeDriver::Shared { path: path.trim_end_matches('/').to_string() });
-            }
-            findings.error(node.place, format!("`{at}`: `{path}` is not a folder below a mountpoint")).help(
-                "write the full path of a folder on the shared file system, as in `path: /mnt/ceph/mail`",
-            );
-            None
-        }
+        (Some("shared"), _, Some(node)) => shared_folder(node, &fields.at("path"), findings),
         (Some("shared"), Some((key, _)), None) => {
             findings
                 .error(key.place, format!("`{}` has `driver: shared`, but no `path:`", fields.path))
@@ -382,10 +387,30 @@ fn shared(
     }
 }
 
-fn compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
+/// Reads the `path:` of a volume with `driver: shared`.
+fn shared_folder(node: &Node, at: &str, findings: &mut Findings) -> Option<VolumeDriver> {
+    let path = text(node, at, findings)?;
+
+    // A marker beside the folder tells it from the empty folder of a file system that is not mounted. So `/` can't be
+    // its parent.
+    let folder = Path::new(path);
+    let is_plain = folder.components().skip(1).all(|c| matches!(c, Component::Normal(_)));
+    if folder.is_absolute() && is_plain && folder.components().count() > 2 {
+        return Some(VolumeDriver::Shared { path: path.trim_end_matches('/').to_string() });
+    }
+
+    findings
+        .error(node.place, format!("`{at}`: `{path}` is not a folder below a mountpoint"))
+        .help("write the full path of a folder on the shared file system, as in `path: /mnt/ceph/mail`");
+    None
+}
+
+/// Refuses or ignores the keys that Compose has for a volume.
+fn take_compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
     let instead =
         format!("for a NAS that all radiators mount write `driver: shared` and `path:`, or {AS_APP}");
     fields.refuse(&["driver_opts"], &instead, findings);
+
     if let Some(node) = fields.take("external")
         && boolean(node, &fields.at("external"), findings) == Some(true)
     {
@@ -393,6 +418,7 @@ fn compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
             .error(node.place, format!("`{}: true` is refused", fields.at("external")))
             .help("the home creates its volumes: set `size:`");
     }
+
     fields.ignore(&["name"], "the key is the name", findings);
     fields.ignore(&["labels"], "labels are not passed on", findings);
 }

@@ -13,9 +13,10 @@ use thermidor_model::spec::{
 use thermidor_model::{ServiceName, VolumeName};
 
 /// The name of the web server, unless home.yaml declares one.
-const SERVER: &str = "web";
-/// The name of its volume, unless it declares one. So the certificates stay when it is renamed.
-const VOLUME: &str = "web-certificates";
+const SERVER_NAME: &str = "web";
+/// The name of the web server's volume, unless it declares one. The name is fixed, so that the certificates stay when
+/// the server is renamed.
+const VOLUME_NAME: &str = "web-certificates";
 const VOLUME_BYTES: u64 = 64 << 20;
 
 /// Domains that are usual in a LAN without being reserved for that.
@@ -25,17 +26,20 @@ const PRIVATE_BY_HABIT: [&str; 5] = [".corp", ".fritz.box", ".home", ".localdoma
 pub(super) fn complete(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) {
     let drafts = read_sites(spec, root, findings);
     propose_sites(spec, root, findings);
-    let of_mail = crate::mail_site_checks::add(spec, &drafts, root, findings);
-    let first_site = drafts.first().map(|draft| draft.place).or(of_mail);
-    let Some((server, place)) = server(spec, root, first_site, findings) else { return };
+    let first_mail_site = crate::mail_site_checks::add(spec, &drafts, root, findings);
+    let first_site = drafts.first().map(|draft| draft.place).or(first_mail_site);
+    let Some((server, place)) = find_or_add_server(spec, root, first_site, findings) else { return };
+
     complete_server(spec, &server, root, place, findings);
     free_ports(spec, &server, root, findings);
+
     if let Some(RecipeSpec::Web(settings)) = spec.services.get_mut(&server).and_then(|s| s.recipe.as_mut()) {
         choose_authorities(settings, &drafts, findings);
         choose_audiences(settings, &drafts);
     }
     check_closed_names(spec, &server, &drafts, findings);
     crate::mail_site_checks::check_authority(spec, root, findings);
+
     spec.keep_inner_ports(None);
     if spec.sites().any(|(_, site)| site.inner_port == 0) {
         findings
@@ -51,6 +55,7 @@ fn section(service: &ServiceSpec) -> &'static str {
     if service.app.is_some() { "apps" } else { "services" }
 }
 
+/// Returns whether the home signs the site's name, and whether the site answers the internet.
 fn audience(draft: &SiteDraft) -> (bool, bool) {
     let is_public = !draft.is_signed_at_home && !is_lan_name(&draft.name) && draft.name.contains('.');
     (draft.is_signed_at_home, draft.internet.unwrap_or(is_public))
@@ -61,6 +66,7 @@ fn propose_sites(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     if spec.services.values().flat_map(|service| &service.app).any(|app| traefik_labels::runs_traefik(app)) {
         return;
     }
+
     for (name, service) in spec.services.iter().filter(|(_, service)| service.web.is_empty()) {
         if let Some(advice) =
             service.app.as_deref().and_then(|app| traefik_labels::advice(name.as_str(), app))
@@ -72,25 +78,27 @@ fn propose_sites(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
 }
 
 fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<SiteDraft> {
-    let mut all: Vec<SiteDraft> = Vec::new();
+    let mut accepted: Vec<SiteDraft> = Vec::new();
     for (name, service) in &mut spec.services {
         let entry = get(root, section(service)).and_then(|entries| get(entries, name.as_str()));
         let Some(node) = entry.and_then(|entry| get(entry, "web")) else { continue };
         let path = format!("{}.{name}.web", section(service));
         let drafts = web_sites::read(node, &path, findings);
-        // Its Compose file has an error already.
+        // An app without parts has an error in its Compose file already.
         if service.app.as_ref().is_some_and(|app| app.parts.is_empty()) {
             continue;
         }
+
         for draft in drafts {
-            if matches!(
+            let has_no_pages = matches!(
                 service.recipe,
                 Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)
-            ) {
+            );
+            if has_no_pages {
                 findings
                     .error(draft.place, format!("`{path}`: this recipe has no pages to show"))
                     .help("write `web:` at the service or app that has them");
-            } else if let Some(first) = all
+            } else if let Some(first) = accepted
                 .iter()
                 .find(|first| first.name == draft.name && first.path.eq_ignore_ascii_case(&draft.path))
             {
@@ -99,7 +107,7 @@ fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<
                     .also(first.place, "also here")
                     .help("give one of them another name, or a `path:` of its own");
             } else if let Some(first) =
-                all.iter().find(|first| first.name == draft.name && audience(first) != audience(&draft))
+                accepted.iter().find(|first| first.name == draft.name && audience(first) != audience(&draft))
             {
                 findings
                     .error(
@@ -110,7 +118,7 @@ fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<
                     .help("these keys apply to the whole name: write the same at each of its paths");
             } else if let Some(site) = draft.resolve(service, &path, findings) {
                 service.web.push(site);
-                all.push(draft);
+                accepted.push(draft);
             } else if let Some(advice) =
                 service.app.as_deref().and_then(|app| traefik_labels::advice(name.as_str(), app))
                 && let Some(help) = findings.problems.last_mut().and_then(|problem| problem.help.as_mut())
@@ -119,11 +127,11 @@ fn read_sites(spec: &mut HomeSpec, root: &Node, findings: &mut Findings) -> Vec<
             }
         }
     }
-    all
+    accepted
 }
 
-/// The declared web server, or one that is added for the first site; with the position for errors about it.
-fn server(
+/// Returns the declared web server, or adds one if there is a site. Also returns the position for errors about it.
+fn find_or_add_server(
     spec: &mut HomeSpec,
     root: &Node,
     first_site: Option<Place>,
@@ -137,6 +145,7 @@ fn server(
         .filter(|(_, service)| is_server(service))
         .map(|(name, _)| name.clone())
         .collect();
+
     match declared.as_slice() {
         [only] => Some((only.clone(), place_of(only))),
         [first, second, ..] => {
@@ -148,17 +157,17 @@ fn server(
         }
         [] => {
             let place = first_site?;
-            let name = ServiceName::new(SERVER).ok()?;
+            let name = ServiceName::new(SERVER_NAME).ok()?;
             if spec.services.contains_key(&name) {
                 findings
                     .error(
                         place,
-                        format!("the web server would be called `{SERVER}`, but that name is taken"),
+                        format!("the web server would be called `{SERVER_NAME}`, but that name is taken"),
                     )
                     .help("give it another one: write `https: { recipe: web }` under `services:`");
                 return None;
             }
-            // What `{ recipe: web }` gives.
+            // The new service is what `{ recipe: web }` would give.
             let recipe = Some(RecipeSpec::Web(WebSpec::default()));
             spec.services.insert(name.clone(), ServiceSpec { recipe, ..ServiceSpec::bare() });
             Some((name, place))
@@ -174,13 +183,16 @@ fn complete_server(
     place: Place,
     findings: &mut Findings,
 ) {
-    let (Some(server), Ok(volume)) = (spec.services.get_mut(name), VolumeName::new(VOLUME)) else { return };
+    let (Some(server), Ok(volume)) = (spec.services.get_mut(name), VolumeName::new(VOLUME_NAME)) else {
+        return;
+    };
     let at = |key: &str| root.key_at(&format!("services.{name}.{key}"));
     for (key, place) in ["image", "build", "user"].into_iter().filter_map(|key| Some((key, at(key)?))) {
         findings
             .error(place, format!("`services.{name}.{key}` is refused: the recipe has its own"))
             .help("leave it out");
     }
+
     if server.ports.is_empty() {
         let same = |port| PortSpec { published: port, target: port, proxy_protocol: false };
         server.ports = vec![same(WEB_HTTP), same(WEB_HTTPS)];
@@ -196,21 +208,23 @@ fn complete_server(
             )
             .help("write them as in `[ \"8080:80\", \"8443:443\" ]`");
     }
+
     if !server.volumes.is_empty() {
         return;
     }
     if spec.volumes.contains_key(&volume) {
         findings
-            .error(place, format!("the web server would bring a volume `{VOLUME}`, but one is declared"))
+            .error(place, format!("the web server would bring a volume `{VOLUME_NAME}`, but one is declared"))
             .help(format!(
-                "name its volume: `{name}: {{ recipe: web, volumes: [ {VOLUME} ] }}` under `services:`"
+                "name its volume: `{name}: {{ recipe: web, volumes: [ {VOLUME_NAME} ] }}` under `services:`"
             ));
         return;
     }
+
     let path = WEB_DATA.to_string();
     server.volumes.push(MountSpec { volume: volume.clone(), path, read_only: false, subpath: None });
     let replicas = VolumeSpec::default_replicas(&VolumeDriver::Replicated, spec.radiators.len());
-    let small = VolumeSpec {
+    let volume_spec = VolumeSpec {
         size_bytes: VOLUME_BYTES,
         replicas,
         durability: VolumeSpec::default_durability(&VolumeDriver::Replicated, replicas),
@@ -219,15 +233,16 @@ fn complete_server(
         on_degraded: OnDegraded::Continue,
         driver: VolumeDriver::Replicated,
     };
-    spec.volumes.insert(volume, small);
+    spec.volumes.insert(volume, volume_spec);
 }
 
-/// Takes the web server's ports from those who publish a site there, and refuses all others who publish them.
+/// Unpublishes the web server's ports from services that have a site on them, and refuses them to all others.
 fn free_ports(spec: &mut HomeSpec, server: &ServiceName, root: &Node, findings: &mut Findings) {
     let needed = spec.services.get(server).map(|server| server.ports.clone()).unwrap_or_default();
     let is_needed = |port: AppPort| {
         needed.iter().any(|own| own.published == port.published && (!port.udp || own.target == WEB_HTTPS))
     };
+
     for (name, service) in spec.services.iter_mut().filter(|(name, _)| *name != server) {
         let path = format!("{}.{name}", section(service));
         let place = root.key_at(&path).unwrap_or(root.place);
@@ -240,10 +255,13 @@ fn free_ports(spec: &mut HomeSpec, server: &ServiceName, root: &Node, findings: 
                         format!("{name} does not publish port {number}: it is reached as {}", site.name);
                     findings.notice(place, text);
                 }
-                None => drop(refused.insert((number, port.target))),
+                None => {
+                    refused.insert((number, port.target));
+                }
             }
             unpublish(service, port);
         }
+
         for (number, target) in refused {
             let other = number.checked_add(8000).unwrap_or(8000);
             let help = match service.app {
@@ -269,6 +287,7 @@ fn unpublish(service: &mut ServiceSpec, port: AppPort) {
     }
 }
 
+/// Records the names that the home signs, and warns of names that Let's Encrypt will not sign.
 fn choose_authorities(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &mut Findings) {
     for SiteDraft { name, place, is_signed_at_home, .. } in drafts.iter().filter(|d| !is_lan_name(&d.name)) {
         if *is_signed_at_home || !name.contains('.') {
@@ -280,6 +299,7 @@ fn choose_authorities(settings: &mut WebSpec, drafts: &[SiteDraft], findings: &m
     }
 }
 
+/// Records the names whose `internet:` differs from the default for their authority.
 fn choose_audiences(settings: &mut WebSpec, drafts: &[SiteDraft]) {
     for SiteDraft { name, internet, .. } in drafts {
         let exceptions = match (*internet, settings.is_signed_at_home(name)) {

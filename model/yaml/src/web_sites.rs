@@ -10,24 +10,24 @@ use thermidor_model::spec::{
 };
 
 /// The usual ports of SSH, mail, DNS, directories, shares, brokers, databases, caches, search engines and torrents.
-const NOT_HTTP: [u16; 35] = [
+const NON_HTTP_PORTS: [u16; 35] = [
     21, 22, 25, 53, 110, 139, 143, 389, 445, 465, 587, 636, 993, 995, 1433, 1883, 2222, 3306, 4222, 5432,
     5672, 6379, 6432, 6881, 7687, 7700, 8883, 9042, 9092, 9200, 9300, 11211, 22000, 27017, 51413,
 ];
 
-const USUALLY_TLS: [u16; 3] = [443, 8443, 9443];
+const USUAL_TLS_PORTS: [u16; 3] = [443, 8443, 9443];
 
-/// The web server names files after a site.
+/// The longest name or path of a site. It is limited because the web server names files after a site.
 const NAME_MAX: usize = 200;
 
 /// A site as it is written.
 pub(super) struct SiteDraft {
     pub name: String,
-    /// Without a final slash.
+    /// The path, without a final slash.
     pub path: String,
     strip_path: bool,
     pub place: Place,
-    /// `authority: home`
+    /// Whether the site has `authority: home`.
     pub is_signed_at_home: bool,
     pub internet: Option<bool>,
     part: Option<PartName>,
@@ -46,7 +46,7 @@ pub(super) fn read(node: &Node, path: &str, findings: &mut Findings) -> Vec<Site
 }
 
 fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
-    let before = findings.problems.len();
+    let problems_before = findings.problems.len();
     let (mut fields, name) = match &node.value {
         Value::Map(_) => {
             let mut fields = Fields::of(node, node.place, path, findings)?;
@@ -55,17 +55,20 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
         }
         _ => (Fields::empty(node.place, path), Some(node)),
     };
+
     let prefix = fields.read("path", url_path, findings).unwrap_or_default();
     let strip_path = fields.read("strip_path", boolean, findings) == Some(true);
-    if strip_path && prefix.is_empty() && findings.problems.len() == before {
+    if strip_path && prefix.is_empty() && findings.problems.len() == problems_before {
         findings
             .error(node.place, format!("`{path}.strip_path` needs a `path`"))
             .help("add one, as in `path: /api`");
     }
+
     let part = fields.read("part", non_empty_text, findings);
     let port = fields.read_within("port", whole, 1..=u16::MAX, findings);
     let tls = fields.read("tls", boolean, findings);
     let internet = fields.read("internet", boolean, findings);
+
     let authority = fields.take("authority");
     if let Some(node) = authority
         && let Some(given) = non_empty_text(node, &fields.at("authority"), findings)
@@ -74,15 +77,17 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
         choice(node, &fields.at("authority"), given, &["home"], findings);
     }
     fields.finish(&["name", "path", "strip_path", "part", "port", "tls", "authority", "internet"], findings);
+
     let place = name?.place;
     let given = non_empty_text(name?, path, findings)?.trim();
     let Some(name) = host_name(given) else {
-        findings.error(place, format!("`{path}`: `{given}` is not a host name")).help(advice(given));
+        findings.error(place, format!("`{path}`: `{given}` is not a host name")).help(host_name_hint(given));
         return None;
     };
+
     let part = part.map(str::to_string);
     let is_signed_at_home = authority.is_some();
-    (findings.problems.len() == before).then_some(SiteDraft {
+    (findings.problems.len() == problems_before).then_some(SiteDraft {
         name,
         path: prefix,
         strip_path,
@@ -106,7 +111,7 @@ fn url_path(node: &Node, key: &str, findings: &mut Findings) -> Option<String> {
     path.map(str::to_owned)
 }
 
-/// A path as it is used; `None` if the web server would take a character of it for a pattern.
+/// Returns a path without its final slash, or `None` if the web server would take a character of it for a pattern.
 pub(super) fn site_path(given: &str) -> Option<&str> {
     let path = given.strip_suffix('/').unwrap_or(given);
     let is_plain = |step: &str| {
@@ -117,7 +122,7 @@ pub(super) fn site_path(given: &str) -> Option<&str> {
         .then_some(path)
 }
 
-/// A host name as it is used; `None` if the text is none, or if nobody signs it.
+/// Normalises a host name. Returns `None` if the text is no host name, or if no authority signs it.
 pub fn host_name(given: &str) -> Option<String> {
     let name = given.strip_suffix('.').unwrap_or(given).to_ascii_lowercase();
     let last = name.rsplit('.').next().unwrap_or_default();
@@ -130,8 +135,8 @@ pub fn host_name(given: &str) -> Option<String> {
     is_valid.then_some(name)
 }
 
-/// What to write instead of a text that is no host name.
-fn advice(given: &str) -> String {
+/// Says what to write instead of a text that is no host name.
+fn host_name_hint(given: &str) -> String {
     let address = given.split_once("://").map_or(given, |(_, rest)| rest);
     let host = address.split(['/', ':', '?', '#']).next().unwrap_or_default();
     if given.parse::<IpAddr>().is_ok() || host.parse::<IpAddr>().is_ok() {
@@ -150,11 +155,11 @@ fn advice(given: &str) -> String {
 }
 
 impl SiteDraft {
-    /// The site with its part and port, but without its inner port.
+    /// Returns the site with its part and port, but without its inner port.
     pub fn resolve(&self, service: &ServiceSpec, path: &str, findings: &mut Findings) -> Option<WebSite> {
         match self.target(service) {
             Ok((part, port)) => {
-                let tls = self.tls.unwrap_or(USUALLY_TLS.contains(&port));
+                let tls = self.tls.unwrap_or(USUAL_TLS_PORTS.contains(&port));
                 Some(WebSite {
                     name: self.name.clone(),
                     path: self.path.clone(),
@@ -165,14 +170,14 @@ impl SiteDraft {
                     inner_port: 0,
                 })
             }
-            Err((what, help)) => {
-                findings.error(self.place, format!("`{path}`: {what}")).help(help);
+            Err((message, help)) => {
+                findings.error(self.place, format!("`{path}`: {message}")).help(help);
                 None
             }
         }
     }
 
-    /// The part and the port that answer; else what is wrong, and how to mend it.
+    /// Finds the part and the port that serve the site. An error is a message and its hint.
     fn target<'s>(&self, service: &'s ServiceSpec) -> Result<(Option<&'s PartName>, u16), (String, String)> {
         let name = &self.name;
         let parts = self.parts(service)?;
@@ -180,17 +185,22 @@ impl SiteDraft {
         for &part in &parts {
             known.extend(tcp_ports(service, part).into_iter().map(|port| (part, port)));
         }
-        let fits = |port: u16| self.port.map_or(!NOT_HTTP.contains(&port), |given| given == port);
-        let mut found: Vec<_> = known.into_iter().filter(|(_, port)| fits(*port)).collect();
-        if let ([], [part], Some(port)) = (found.as_slice(), parts.as_slice(), self.port) {
-            found.push((*part, port));
+
+        let fits = |port: u16| match self.port {
+            Some(given) => given == port,
+            None => !NON_HTTP_PORTS.contains(&port),
+        };
+        let mut candidates: Vec<_> = known.into_iter().filter(|(_, port)| fits(*port)).collect();
+        if let ([], [part], Some(port)) = (candidates.as_slice(), parts.as_slice(), self.port) {
+            candidates.push((*part, port));
         }
+
         let line = |part: Option<&PartName>, port: &str| {
             let part = part.map_or_else(String::new, |part| format!("part: {part}, "));
             let path = if self.path.is_empty() { String::new() } else { format!("path: {}, ", self.path) };
             format!("`web: {{ name: {name}, {path}{part}port: {port} }}`")
         };
-        let (part, port) = match found.as_slice() {
+        let (part, port) = match candidates.as_slice() {
             [only] => *only,
             [(part, 80), (same, 443)] if part == same => {
                 (*part, if self.tls == Some(true) { 443 } else { 80 })
@@ -210,6 +220,7 @@ impl SiteDraft {
                 ));
             }
         };
+
         if service.ports.iter().any(|p| p.target == port && p.proxy_protocol) {
             let help = "the web server sends none: name a port without `proxy_protocol`".to_string();
             return Err((format!("port {port} expects a PROXY header"), help));
@@ -217,7 +228,7 @@ impl SiteDraft {
         Ok((part, port))
     }
 
-    /// The parts that may answer; for a service, `None` alone.
+    /// Returns the parts that may serve the site. For a service that is no app, that is a single `None`.
     fn parts<'s>(&self, service: &'s ServiceSpec) -> Result<Vec<Option<&'s PartName>>, (String, String)> {
         let Some(app) = &service.app else {
             return match self.part {
@@ -225,12 +236,14 @@ impl SiteDraft {
                 None => Ok(vec![None]),
             };
         };
+
         let has_network = |name: &&PartName| {
             app.parts.get(app.network_owner(name)).is_some_and(|p| p.network != PartNetwork::Off)
         };
         let reachable: Vec<&PartName> = app.parts.keys().filter(has_network).collect();
         let is_meant = |name: &&PartName| self.part.as_ref().is_none_or(|given| given == *name);
         let meant: Vec<_> = reachable.iter().copied().filter(is_meant).map(Some).collect();
+
         if meant.is_empty() {
             let which = self.part.as_ref().map_or_else(String::new, |part| format!(" `{part}`"));
             let names: Vec<&str> = reachable.iter().map(|name| name.as_str()).collect();

@@ -7,34 +7,41 @@ use super::yaml_tree::{Node, Value};
 use thermidor_model::spec::{CrawledSite, HomeSpec, RecipeSpec, YACY_NETWORKS, YacySpec, exact_size_text};
 
 pub(super) const YACY_PORT: u16 = 8090;
-const DEPTH: u32 = 3;
+
+const DEFAULT_DEPTH: u32 = 3;
 const HOUR_MS: u64 = 3_600_000;
-const EVERY_MS: u64 = 7 * 24 * HOUR_MS;
+const DEFAULT_CRAWL_INTERVAL_MS: u64 = 7 * 24 * HOUR_MS;
 const SITES_MAX: usize = 200;
-const PAGES_A_MINUTE: u32 = 60;
+const DEFAULT_PAGES_A_MINUTE: u32 = 60;
 
 /// YaCy pauses its crawler while less than 4 GiB are free.
-const VOLUME_MIN: u64 = 5 << 30;
-/// What Java needs besides its heap, MiB.
-const BESIDE_HEAP_MIB: u64 = 300;
+const VOLUME_MIN_BYTES: u64 = 5 << 30;
+/// The memory that Java needs besides its heap.
+const JAVA_OVERHEAD_MIB: u64 = 300;
 
 pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<YacySpec> {
     let mut yacy = YacySpec::default();
-    let before = findings.problems.len();
+    let problems_before = findings.problems.len();
+
     if let Some(node) = fields.take("network")
         && let Some(given) = text(node, &fields.at("network"), findings)
     {
         if !YACY_NETWORKS.contains(&given) {
             choice(node, &fields.at("network"), given, &YACY_NETWORKS, findings);
         }
-        (yacy.names_defaults[0], yacy.network) = (given == yacy.network, given.to_owned());
+        yacy.names_defaults[0] = given == yacy.network;
+        yacy.network = given.to_owned();
     }
     if let Some(bytes) = fields.read_within("heap", size, 256 << 20..=256 << 30, findings) {
-        (yacy.names_defaults[1], yacy.heap_mib) = (bytes >> 20 == yacy.heap_mib, bytes >> 20);
+        let heap_mib = bytes >> 20;
+        yacy.names_defaults[1] = heap_mib == yacy.heap_mib;
+        yacy.heap_mib = heap_mib;
     }
+
     yacy.password =
         fields.take("password").and_then(|n| password(n, &fields.at("password"), "search", findings));
     yacy.sites = sites(fields.take_items("sites", findings), &fields.at("sites"), findings);
+
     if let Some(node) = fields.take("contribute") {
         yacy.contributes = contribution(node, &fields.at("contribute"), findings);
         if yacy.contributes.is_some() && yacy.network != YACY_NETWORKS[0] {
@@ -43,25 +50,26 @@ pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<Ya
                 .help("write `network: freeworld`, or leave `contribute` out");
         }
     }
+
     fields.finish(&["network", "heap", "password", "sites", "contribute"], findings);
-    (findings.problems.len() == before).then_some(yacy)
+    (findings.problems.len() == problems_before).then_some(yacy)
 }
 
 fn sites(items: &[Node], path: &str, findings: &mut Findings) -> Vec<CrawledSite> {
-    let mut all: Vec<CrawledSite> = Vec::new();
+    let mut sites: Vec<CrawledSite> = Vec::new();
     for item in items {
         let Some(site) = site(item, path, findings) else { continue };
-        if all.iter().any(|other| other.url == site.url) {
+        if sites.iter().any(|other| other.url == site.url) {
             findings.error(item.place, format!("`{path}` names {} twice", site.url)).help("once is enough");
-        } else if all.len() == SITES_MAX {
+        } else if sites.len() == SITES_MAX {
             findings
                 .error(item.place, format!("`{path}` has more than {SITES_MAX} sites"))
                 .help("start further crawls in YaCy's own pages");
             break;
         }
-        all.push(site);
+        sites.push(site);
     }
-    all
+    sites
 }
 
 fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite> {
@@ -75,6 +83,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite>
         every_ms = fields.read_within("every", duration, HOUR_MS..=366 * 24 * HOUR_MS, findings);
         fields.finish(&["url", "depth", "every"], findings);
     }
+
     let given = text(url?, path, findings)?;
     let Some(url) = CrawledSite::url_of(given) else {
         findings.error(url?.place, format!("`{path}`: `{given}` is not the address of a web site")).help(
@@ -82,13 +91,18 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite>
         );
         return None;
     };
-    Some(CrawledSite { url, depth: depth.unwrap_or(DEPTH), every_ms: every_ms.unwrap_or(EVERY_MS) })
+    Some(CrawledSite {
+        url,
+        depth: depth.unwrap_or(DEFAULT_DEPTH),
+        every_ms: every_ms.unwrap_or(DEFAULT_CRAWL_INTERVAL_MS),
+    })
 }
 
 fn contribution(node: &Node, path: &str, findings: &mut Findings) -> Option<u32> {
     if !matches!(node.value, Value::Map(_)) {
-        return boolean(node, path, findings)?.then_some(PAGES_A_MINUTE);
+        return boolean(node, path, findings)?.then_some(DEFAULT_PAGES_A_MINUTE);
     }
+
     let mut fields = Fields::of(node, node.place, path, findings)?;
     let pages = fields.need("pages_a_minute", "60", findings);
     let pages = pages.and_then(|n| whole(n, &fields.at("pages_a_minute"), 1..=6000, findings));
@@ -96,6 +110,8 @@ fn contribution(node: &Node, path: &str, findings: &mut Findings) -> Option<u32>
     pages
 }
 
+/// Records in each YaCy's settings whether its port is published under another number.
+#[deprecated = "note_ports=>record_ports"]
 pub(super) fn note_ports(spec: &mut HomeSpec) {
     for service in spec.services.values_mut() {
         if let Some(RecipeSpec::Yacy(yacy)) = &mut service.recipe {
@@ -105,33 +121,40 @@ pub(super) fn note_ports(spec: &mut HomeSpec) {
     }
 }
 
-/// These are warnings, because earlier versions have accepted all of it.
+/// Reports the settings that YaCy can't run with. These are warnings, because earlier versions have accepted them.
 pub(super) fn check(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     for (name, service) in &spec.services {
         let Some(RecipeSpec::Yacy(yacy)) = &service.recipe else { continue };
         let mut warn = |key: &str, text: String| {
             findings.notice(root.key_at(key).unwrap_or(root.place), format!("`{key}`: {text}"));
         };
+
         for volume in service.volumes.iter().take(1).map(|mount| &mount.volume) {
-            if spec.volumes.get(volume).is_some_and(|it| it.size_bytes < VOLUME_MIN && !it.driver.is_folder())
+            if spec
+                .volumes
+                .get(volume)
+                .is_some_and(|it| it.size_bytes < VOLUME_MIN_BYTES && !it.driver.is_folder())
             {
                 let text = "YaCy does not crawl while less than 4 GiB are free; give it at least 5g";
                 warn(&format!("volumes.{volume}.size"), text.into());
             }
         }
-        let needed = (yacy.heap_mib + BESIDE_HEAP_MIB) << 20;
-        if service.memory_max_bytes.is_some_and(|limit| limit < needed) {
+
+        let needed_bytes = (yacy.heap_mib + JAVA_OVERHEAD_MIB) << 20;
+        if service.memory_max_bytes.is_some_and(|limit| limit < needed_bytes) {
             let text = format!(
                 "YaCy will be killed while it crawls; with its heap it needs {}",
-                exact_size_text(needed)
+                exact_size_text(needed_bytes)
             );
             warn(&format!("services.{name}.mem_limit"), text);
         }
+
         if service.user.is_some() {
             let text =
                 "YaCy starts only as the user of its image, who gets the volume by itself; leave it out";
             warn(&format!("services.{name}.user"), text.into());
         }
+
         if service.ports.iter().any(|port| port.proxy_protocol) {
             let text =
                 "YaCy does not understand `proxy_protocol`, and sees its clients without it; leave it out";

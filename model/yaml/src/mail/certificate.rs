@@ -1,4 +1,4 @@
-//! A certificate of a person's own.
+//! `certificate:`, when a person brings their own certificate.
 
 use crate::certificate_file::certificate_file;
 use crate::diagnostics::Findings;
@@ -9,14 +9,15 @@ use crate::yaml_tree::{Key, Node, Value};
 use thermidor_model::spec::{CertificateSpec, SecretName};
 
 /// Prefix of the names of secrets that `apply` creates for certificate keys.
+#[deprecated = "CERTIFICATE_KEYS=>CERTIFICATE_KEY_PREFIX"]
 pub const CERTIFICATE_KEYS: &str = "certificate/key-of-";
 
-/// `certificate:`: a chain in a file beside home.yaml, and its key as a sealed secret or in a file too. `apply` checks
-/// whether the two belong together, and the dates.
+/// Reads `certificate:`, a chain in a file beside home.yaml, and its key as a sealed secret or in a file too.
+/// `apply` checks whether the two belong together, and the dates.
 pub(super) fn read(
     key: &Key,
     node: &Node,
-    outside: &SpecInputs<'_>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Option<CertificateSpec> {
     const PATH: &str = "certificate";
@@ -26,19 +27,22 @@ pub(super) fn read(
         );
         return None;
     }
+
     let mut fields = Fields::of(node, key.place, PATH, findings)?;
     let chain = fields.need("chain", "fullchain.pem", findings);
     let example = "such as certbot's fullchain.pem";
-    let chain_pem = chain.and_then(|n| certificate_file(n, "certificate.chain", example, outside, findings));
+    let chain_pem = chain.and_then(|n| certificate_file(n, "certificate.chain", example, inputs, findings));
     let given = fields.need("key", "secret:mail/certificate-key", findings);
     let given = given.and_then(|n| Some((n, non_empty_text(n, "certificate.key", findings)?)));
     fields.finish(&["chain", "key"], findings);
+
     let chain_pem = chain_pem?;
     let (key_node, given) = given?;
     if given.starts_with("secret:") {
         let name = secret_name(given, key_node.place, findings)?;
         return Some(CertificateSpec { chain_pem, key: name, key_file: None });
     }
+
     if given.contains("-----BEGIN") {
         findings.conceal(key_node.place);
         findings
@@ -46,6 +50,7 @@ pub(super) fn read(
             .help("name the file that contains it, or seal it and write `secret:NAME`");
         return None;
     }
+
     // Another chain gets another secret, so that chain and key change together.
     let hash = blake3::hash(chain_pem.as_bytes()).to_hex();
     let name = SecretName(format!("{CERTIFICATE_KEYS}{}", &hash[..16]));

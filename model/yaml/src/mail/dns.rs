@@ -1,4 +1,4 @@
-//! `dns:`: who writes the records, and what the checks ask.
+//! `dns:`: who writes the records, and which resolver the checks query.
 
 use super::relays::relay_address;
 use crate::diagnostics::Findings;
@@ -22,24 +22,27 @@ pub(crate) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         }
         return Some(DnsSpec::default());
     }
+
     let mut fields = Fields::of(node, key.place, path, findings)?;
     let addresses = addresses(&mut fields, findings);
     let resolver = fields.read("resolver", resolver, findings);
+
     let mut known = vec!["provider", "addresses", "resolver"];
     let named = match fields.take("provider") {
         None => Some(None),
-        Some(node) => named_provider(node, &fields.at("provider"), findings),
+        Some(node) => read_provider(node, &fields.at("provider"), findings),
     };
     let provider = named.flatten().map(|provider| {
         known.extend(provider.keys.iter().map(|key| key.name));
         provider_keys(provider, &mut fields, findings)
     });
-    // What is left may be a token under a wrong key.
+
+    // A remaining value may be a token under a wrong key.
     for (key, node) in fields.take_all() {
         if matches!(&node.value, Value::Text(value) if !value.starts_with("secret:")) {
             findings.conceal(node.place);
         }
-        // The keys of an unknown provider are no further mistakes.
+        // If the provider is unknown, its keys are not reported as further mistakes.
         if named.is_some() {
             unknown(key, path, &known, findings);
         }
@@ -47,11 +50,11 @@ pub(crate) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     Some(DnsSpec { provider, addresses, resolver })
 }
 
-/// `Some(None)`: a person writes the records.
-fn named_provider(node: &Node, path: &str, findings: &mut Findings) -> Option<Option<&'static Provider>> {
+/// Reads `provider:`. Returns `Some(None)` if a person writes the records, and `None` after an error.
+fn read_provider(node: &Node, path: &str, findings: &mut Findings) -> Option<Option<&'static Provider>> {
     let given = text(node, path, findings)?;
-    let found = dns_providers::provider(given);
-    if found.is_none() && given != MANUAL {
+    let provider = dns_providers::provider(given);
+    if provider.is_none() && given != MANUAL {
         let names: Vec<&str> = PROVIDERS.iter().map(|provider| provider.name).collect();
         let help = match nearest(given, names.iter().copied().chain([MANUAL])) {
             Some(near) => format!("did you mean `{near}`?"),
@@ -60,7 +63,7 @@ fn named_provider(node: &Node, path: &str, findings: &mut Findings) -> Option<Op
         findings.error(node.place, format!("`{path}`: unknown provider `{given}`")).help(help);
         return None;
     }
-    Some(found)
+    Some(provider)
 }
 
 fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Findings) -> DnsProviderSpec {
@@ -72,9 +75,12 @@ fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Fi
         let node =
             if key.required { fields.need(key.name, example, findings) } else { fields.take(key.name) };
         let Some(node) = node else { continue };
+
         if key.secret {
-            let usual = example.trim_start_matches("secret:");
-            secrets.extend(password(node, &path, usual, findings).map(|name| (key.name.to_string(), name)));
+            let suggested_name = example.trim_start_matches("secret:");
+            if let Some(name) = password(node, &path, suggested_name, findings) {
+                secrets.insert(key.name.to_string(), name);
+            }
         } else if let Some(value) = non_empty_text(node, &path, findings).map(str::trim) {
             if value.starts_with("secret:") || value.contains(char::is_control) {
                 findings
@@ -89,13 +95,13 @@ fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Fi
 
 fn addresses(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<IpAddr> {
     let path = fields.at("addresses");
-    let mut read = Vec::new();
+    let mut addresses = Vec::new();
     for (given, place) in fields.take_texts("addresses", findings) {
         match given.trim().parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified() && !ip.is_multicast()) {
-            Some(ip) if read.contains(&ip) => {
+            Some(ip) if addresses.contains(&ip) => {
                 findings.error(place, format!("`{path}` names {ip} twice")).help("keep one of them");
             }
-            Some(ip) => read.push(ip),
+            Some(ip) => addresses.push(ip),
             None => {
                 findings
                     .error(place, format!("`{path}`: `{given}` is not the IP address of a machine"))
@@ -103,7 +109,7 @@ fn addresses(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<IpAddr> {
             }
         }
     }
-    read
+    addresses
 }
 
 fn resolver(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
@@ -111,6 +117,7 @@ fn resolver(node: &Node, path: &str, findings: &mut Findings) -> Option<String> 
     let is_host = given.parse::<IpAddr>().is_ok()
         || given.parse::<SocketAddr>().is_ok()
         || relay_address(given).is_some();
+
     if !is_host {
         findings
             .error(node.place, format!("`{path}`: `{given}` is not a host, or a host and a port"))

@@ -16,13 +16,13 @@ use thermidor_model::spec::{
     HomeSpec, MailFeatures, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec, mail_domain,
 };
 
-/// SMTP, submissions, submission, IMAPS.
+/// The ports of SMTP, submissions, submission and IMAPS.
 const PORTS: [u16; 4] = [25, 465, 587, 993];
 
-/// ManageSieve.
+/// The port of ManageSieve.
 pub const SIEVE_PORT: u16 = 4190;
 
-/// Default size limit of a message, bytes.
+/// The default size limit of a message.
 const MESSAGE_DEFAULT_BYTES: u64 = 50 << 20;
 
 const KEYS: [&str; 28] = [
@@ -58,21 +58,27 @@ const KEYS: [&str; 28] = [
 
 pub(super) fn read(
     mut fields: Fields<'_>,
-    outside: &SpecInputs<'_>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Option<MailSpec> {
     let domain = fields.read_needed("domain", "example.org", host_name, findings);
     let hostname = fields.take("hostname").map(|n| host_name(n, &fields.at("hostname"), findings));
-    let message_max_bytes = fields.take("message_max").map_or(Some(MESSAGE_DEFAULT_BYTES), |n| {
-        size(n, &fields.at("message_max"), 64 << 10..=1 << 30, findings)
-    });
-    let probe_every_s = fields.take("probe_every").map_or(Some(PROBE_EVERY_DEFAULT_S), |n| {
-        duration(n, &fields.at("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
-    });
+    let message_max_bytes = match fields.take("message_max") {
+        Some(node) => size(node, &fields.at("message_max"), 64 << 10..=1 << 30, findings),
+        None => Some(MESSAGE_DEFAULT_BYTES),
+    };
+    let probe_every_s = match fields.take("probe_every") {
+        Some(node) => {
+            duration(node, &fields.at("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
+        }
+        None => Some(PROBE_EVERY_DEFAULT_S),
+    };
+
     let mut features = switches(&mut fields, findings);
     let search_index = fields.read("search_index", boolean, findings);
     features.no_search_index = search_index == Some(false);
     features.auto_update_off = fields.read("auto_update", boolean, findings) == Some(false);
+
     features.domains = other_domains(&mut fields, domain.as_deref(), findings);
     // Without the first domain, no address is reported as foreign.
     let domains: Vec<String> = match &domain {
@@ -80,19 +86,24 @@ pub(super) fn read(
         None => Vec::new(),
     };
     let accounts = people::read(&mut fields, &domains, &mut features, findings);
+
     features.junk = junk::read(&mut fields, features.spam_filter, findings);
-    features.relays = relays::read(&mut fields, &domains, outside, findings);
+    features.relays = relays::read(&mut fields, &domains, inputs, findings);
     features.dns = fields.take_entry("dns").and_then(|(k, n)| dns::read(k, n, &fields.at("dns"), findings));
     features.held_by = friends(&mut fields, "held_by", findings);
     features.holds_for = friends(&mut fields, "holds_for", findings);
-    let certificate = fields.take_entry("certificate").map_or(Some(None), |(key, node)| match &node.value {
-        Value::Text(signer) if signer == "acme" || signer == "home" => {
+
+    // The outer `None` stands for an error, the inner one for a service without a certificate of its own.
+    let certificate = match fields.take_entry("certificate") {
+        None => Some(None),
+        Some((_, Node { value: Value::Text(signer), .. })) if signer == "acme" || signer == "home" => {
             features.acme = signer == "acme";
             Some(None)
         }
-        _ => certificate::read(key, node, outside, findings).map(Some),
-    });
+        Some((key, node)) => certificate::read(key, node, inputs, findings).map(Some),
+    };
     fields.finish(&KEYS, findings);
+
     let domain = domain?;
     let hostname = hostname.unwrap_or_else(|| Some(format!("mail.{domain}")))?;
     Some(MailSpec {
@@ -134,30 +145,31 @@ fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Option<String>
 
 fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Findings) -> BTreeSet<String> {
     let path = fields.at("domains");
-    let mut read = BTreeSet::new();
+    let mut domains = BTreeSet::new();
     for item in fields.take_items("domains", findings) {
         let Some(domain) = host_name(item, &path, findings) else { continue };
         if first == Some(domain.as_str()) {
             findings
                 .error(item.place, format!("`{path}` names {domain}, which is the `domain` already"))
                 .help("list only the other domains");
-        } else if !read.insert(domain.clone()) {
+        } else if !domains.insert(domain.clone()) {
             findings.error(item.place, format!("`{path}` names {domain} twice")).help("keep one of them");
         }
     }
-    read
+    domains
 }
 
-/// Whether they are friends is checked against the home's state.
+/// Reads a list of homes. Whether they are friends is checked later, against the home's state.
 fn friends(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> BTreeSet<HomeName> {
     let path = fields.at(key);
-    let mut read = BTreeSet::new();
+    let mut homes = BTreeSet::new();
     for (given, place) in fields.take_texts(key, findings) {
-        if name::<HomeName>(given, place, findings).is_some_and(|friend| !read.insert(friend)) {
+        let Some(friend) = name::<HomeName>(given, place, findings) else { continue };
+        if !homes.insert(friend) {
             findings.error(place, format!("`{path}` names {given} twice")).help("keep one of them");
         }
     }
-    read
+    homes
 }
 
 fn has_sieve(recipe: Option<&RecipeSpec>) -> bool {
@@ -166,14 +178,17 @@ fn has_sieve(recipe: Option<&RecipeSpec>) -> bool {
 
 /// The ports of a service that has no `ports:`.
 pub(super) fn default_ports(recipe: Option<&RecipeSpec>) -> Vec<PortSpec> {
-    let ports = PORTS.into_iter().chain(has_sieve(recipe).then_some(SIEVE_PORT));
-    ports.map(|port| PortSpec { published: port, target: port, proxy_protocol: true }).collect()
+    let mut ports = PORTS.to_vec();
+    if has_sieve(recipe) {
+        ports.push(SIEVE_PORT);
+    }
+    ports.into_iter().map(|port| PortSpec { published: port, target: port, proxy_protocol: true }).collect()
 }
 
-/// A service's own `ports:` replace the default ones, also that of `sieve`.
+/// Warns if `sieve` is on but its port is not published. A service's own `ports:` replace all the default ones.
 pub(super) fn check_ports(recipe: Option<&RecipeSpec>, ports: &[(PortSpec, Place)], findings: &mut Findings) {
     let is_missing = has_sieve(recipe) && ports.iter().all(|(port, _)| port.target != SIEVE_PORT);
-    if let Some((_, place)) = ports.first().filter(|_| is_missing) {
+    if is_missing && let Some((_, place)) = ports.first() {
         findings.notice(
             *place,
             format!("no mail program can reach `sieve`: add \"{SIEVE_PORT}:{SIEVE_PORT}\" to `ports`"),
@@ -181,11 +196,12 @@ pub(super) fn check_ports(recipe: Option<&RecipeSpec>, ports: &[(PortSpec, Place
     }
 }
 
-/// What `held_by` and `holds_for` need of the rest of the file.
+/// Checks `held_by` and `holds_for` against the rest of the file.
 pub(crate) fn check_holding(spec: &HomeSpec, root: &Node, findings: &mut Findings) {
     // A vault with a wrong setting has no recipe here, and an error of its own.
     let lacks_vault = findings.problems.is_empty()
         && !spec.services.values().any(|service| matches!(service.recipe, Some(RecipeSpec::Vault(_))));
+
     for (name, service) in &spec.services {
         let Some(RecipeSpec::Mail(mail)) = &service.recipe else { continue };
         for (key, homes) in [("held_by", &mail.features.held_by), ("holds_for", &mail.features.holds_for)] {

@@ -16,21 +16,22 @@ const SEND_LIMITS: RangeInclusive<u32> = 1..=1_000_000;
 /// A name that gets mail.
 struct AddressClaim {
     local: String,
-    /// `None`: in every domain.
+    /// `None` if the name counts in every domain.
     domain: Option<String>,
-    /// In words: `the account marie`.
+    /// Who has the name, as messages put it: `the account marie`.
     owner: String,
     is_account: bool,
     place: Place,
 }
 
+/// The names that have been claimed so far, so that none is given twice.
 struct AddressBook<'a> {
-    /// Empty if they could not be read.
+    /// The service's domains. The list is empty if they could not be read.
     domains: &'a [String],
     claims: Vec<AddressClaim>,
 }
 
-/// Returns the accounts, and puts the rest into `features`.
+/// Returns the accounts, and puts aliases, catch-alls and limits into `features`.
 pub(super) fn read(
     fields: &mut Fields<'_>,
     domains: &[String],
@@ -41,6 +42,8 @@ pub(super) fn read(
     let path = fields.at("accounts");
     let mut accounts = BTreeMap::new();
     let declared = entries(fields.take("accounts"), &path, findings);
+
+    // All accounts claim their names first, so that no alias can take one.
     book.claims.extend(declared.iter().map(|(key, _)| AddressClaim {
         local: key.text.clone(),
         domain: None,
@@ -48,12 +51,14 @@ pub(super) fn read(
         is_account: true,
         place: key.place,
     }));
+
     for (key, node) in declared {
         let path = format!("{path}.{}", key.text);
         if let Some(account) = book.account(key, node, &path, features, findings) {
             accounts.insert(key.text.clone(), account);
         }
     }
+
     features.aliases = book.shared_aliases(fields, findings);
     if let Some(node) = fields.take("catch_all") {
         features.catch_all = book.catch_all(node, &fields.at("catch_all"), findings);
@@ -64,15 +69,16 @@ pub(super) fn read(
 }
 
 fn entries<'n>(node: Option<&'n Node>, path: &str, findings: &mut Findings) -> Vec<(&'n Key, &'n Node)> {
-    let all = node.and_then(|node| Fields::of(node, node.place, path, findings));
-    all.map(|mut all| all.take_all()).unwrap_or_default()
+    let fields = node.and_then(|node| Fields::of(node, node.place, path, findings));
+    fields.map(|mut fields| fields.take_all()).unwrap_or_default()
 }
 
 fn quota(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u64> {
     fields.read_within("quota", size, QUOTA_BYTES, findings)
 }
 
-/// `none` is read as 0. The number 0 is refused, because it could also mean that nothing may be sent.
+/// Reads `send_limit:`, where `none` is read as 0. The number 0 is refused, because it could also mean that nothing
+/// may be sent.
 fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
     let node = fields.take("send_limit")?;
     let path = fields.at("send_limit");
@@ -80,6 +86,7 @@ fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
     if given == "none" {
         return Some(0);
     }
+
     let limit = given.parse().ok().filter(|limit| SEND_LIMITS.contains(limit));
     if limit.is_none() {
         let (from, to) = SEND_LIMITS.into_inner();
@@ -91,22 +98,23 @@ fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
 }
 
 /// Checks the part of an address before the `@`.
-fn local_part(given: &str, place: Place, findings: &mut Findings) -> bool {
-    let sound = is_account_name(given);
-    if !sound {
+fn check_local_part(given: &str, place: Place, findings: &mut Findings) -> bool {
+    let is_valid = is_account_name(given);
+    if !is_valid {
         let help = match given.split_once('@') {
             Some((local, _)) => format!("write only the part before the @: `{local}`"),
             None => "use a-z, 0-9, `.`, `-` and `_`".to_string(),
         };
         findings.error(place, format!("`{given}` is not a valid account name")).help(help);
     }
+
     if given == PROBE_ACCOUNT {
         findings
             .error(place, format!("`{given}` is reserved for the home's own probe"))
             .help("choose another name");
         return false;
     }
-    sound
+    is_valid
 }
 
 impl AddressBook<'_> {
@@ -119,23 +127,31 @@ impl AddressBook<'_> {
         features: &mut MailFeatures,
         findings: &mut Findings,
     ) -> Option<MailAccountSpec> {
-        local_part(&key.text, key.place, findings);
+        check_local_part(&key.text, key.place, findings);
         let mut fields = Fields::of(node, key.place, path, findings)?;
-        let suggest = format!("mail/{}", key.text);
+
+        let suggested_name = format!("mail/{}", key.text);
         let password = fields
-            .need("password", &format!("secret:{suggest}"), findings)
-            .and_then(|n| password(n, &fields.at("password"), &suggest, findings));
+            .need("password", &format!("secret:{suggested_name}"), findings)
+            .and_then(|n| password(n, &fields.at("password"), &suggested_name, findings));
+
         let mut aliases = BTreeSet::new();
         for (alias, place) in fields.take_texts("aliases", findings) {
             let owner = format!("an alias of {}", key.text);
             aliases.extend(self.claim(alias, place, owner, path, findings));
         }
-        features.quotas.extend(quota(&mut fields, findings).map(|bytes| (key.text.clone(), bytes)));
-        features.send_limits.extend(send_limit(&mut fields, findings).map(|limit| (key.text.clone(), limit)));
+
+        if let Some(bytes) = quota(&mut fields, findings) {
+            features.quotas.insert(key.text.clone(), bytes);
+        }
+        if let Some(limit) = send_limit(&mut fields, findings) {
+            features.send_limits.insert(key.text.clone(), limit);
+        }
         if fields.read("reopen", boolean, findings) == Some(true) {
             features.reopened.insert(key.text.clone());
         }
         fields.finish(&["password", "aliases", "quota", "send_limit", "reopen"], findings);
+
         Some(MailAccountSpec { password: password?, aliases })
     }
 
@@ -151,7 +167,8 @@ impl AddressBook<'_> {
             self.claim(&key.text, key.place, format!("the alias {}", key.text), &path, findings)
         };
         let names: Vec<Option<String>> = declared.iter().map(claim).collect();
-        let mut read = BTreeMap::new();
+
+        let mut aliases = BTreeMap::new();
         for (name, (key, node)) in names.into_iter().zip(declared) {
             let path = format!("{path}.{}", key.text);
             let listed = items(node, &path, findings);
@@ -160,33 +177,37 @@ impl AddressBook<'_> {
                     .error(key.place, format!("`{path}` names no account"))
                     .help(format!("write `{}: [ marie, paul ]`", key.text));
             }
+
             let accounts: BTreeSet<String> =
                 listed.iter().filter_map(|item| self.recipient(item, &path, findings)).collect();
-            read.extend(name.map(|name| (name, accounts)));
+            if let Some(name) = name {
+                aliases.insert(name, accounts);
+            }
         }
-        read
+        aliases
     }
 
     fn catch_all(&self, node: &Node, path: &str, findings: &mut Findings) -> BTreeMap<String, String> {
-        let mut read = BTreeMap::new();
+        let mut by_domain = BTreeMap::new();
         if !matches!(node.value, Value::Map(_)) {
             if let Some(account) = self.recipient(node, path, findings) {
-                read.extend(self.domains.iter().map(|domain| (domain.clone(), account.clone())));
+                by_domain.extend(self.domains.iter().map(|domain| (domain.clone(), account.clone())));
             }
-            return read;
+            return by_domain;
         }
+
         for (key, node) in entries(Some(node), path, findings) {
             let domain = self.own_domain(&key.text, key.place, path, findings);
             let account = self.recipient(node, &format!("{path}.{}", key.text), findings);
             let Some((domain, account)) = domain.zip(account) else { continue };
-            if read.insert(domain.clone(), account).is_some() {
+            if by_domain.insert(domain.clone(), account).is_some() {
                 findings.error(key.place, format!("`{path}` names {domain} twice")).help("keep one of them");
             }
         }
-        read
+        by_domain
     }
 
-    /// Takes a name or a whole address for an owner. Returns it as it is stored.
+    /// Claims a name or a whole address for `owner`. Returns it in the form in which it is stored.
     fn claim(
         &mut self,
         given: &str,
@@ -205,9 +226,11 @@ impl AddressBook<'_> {
             Some((local, domain)) => (local, Some(self.own_domain(domain, place, path, findings)?)),
             None => (given, None),
         };
-        if !local_part(local, place, findings) {
+
+        if !check_local_part(local, place, findings) {
             return None;
         }
+
         let clashes = |other: &&AddressClaim| {
             other.local == local && (other.domain.is_none() || domain.is_none() || other.domain == domain)
         };
@@ -223,7 +246,11 @@ impl AddressBook<'_> {
                 .help(help);
             return None;
         }
-        let stored = domain.as_ref().map_or_else(|| local.to_string(), |domain| format!("{local}@{domain}"));
+
+        let stored = match &domain {
+            Some(domain) => format!("{local}@{domain}"),
+            None => local.to_string(),
+        };
         self.claims.push(AddressClaim { local: local.to_string(), domain, owner, is_account: false, place });
         Some(stored)
     }
@@ -243,7 +270,7 @@ impl AddressBook<'_> {
         own
     }
 
-    /// The name of an account. It may have been made by command, so only `apply` knows whether it exists.
+    /// Reads the name of an account. Only `apply` knows whether it exists, since a command may have made it.
     fn recipient(&self, node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
         let given = text(node, path, findings)?;
         if given.contains('@') {
@@ -252,14 +279,18 @@ impl AddressBook<'_> {
                 .help("write the account's name, without @; mail is forwarded by a Sieve rule of an account");
             return None;
         }
+
         let same = |claim: &&AddressClaim| claim.local == given && claim.domain.is_none();
-        if let Some(alias) = self.claims.iter().find(same).filter(|claim| !claim.is_account) {
+        if let Some(alias) = self.claims.iter().find(same)
+            && !alias.is_account
+        {
             findings
                 .error(node.place, format!("`{path}` must name an account, but `{given}` is {}", alias.owner))
                 .also(alias.place, format!("{} here", alias.owner))
                 .help("name the accounts themselves");
             return None;
         }
-        local_part(given, node.place, findings).then(|| given.to_string())
+
+        check_local_part(given, node.place, findings).then(|| given.to_string())
     }
 }

@@ -18,7 +18,7 @@ const SPF_MECHANISMS: [&str; 6] = ["include", "ip4", "ip6", "a", "mx", "exists"]
 pub(super) fn read(
     fields: &mut Fields<'_>,
     own_domains: &[String],
-    outside: &SpecInputs<'_>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Vec<RelaySpec> {
     let path = fields.at("relay");
@@ -27,22 +27,23 @@ pub(super) fn read(
         Some(Node { value: Value::List(listed), .. }) => listed,
         Some(one) => std::slice::from_ref(one),
     };
-    let mut read: Vec<(RelaySpec, Place)> = Vec::new();
+
+    let mut relays: Vec<(RelaySpec, Place)> = Vec::new();
     for node in nodes {
-        let Some(new) = relay(node, &path, own_domains, outside, findings) else { continue };
-        let clash = read.iter().find_map(|(other, place)| Some((shared_use(other, &new)?, *place)));
+        let Some(new) = relay(node, &path, own_domains, inputs, findings) else { continue };
+        let clash = relays.iter().find_map(|(other, place)| Some((shared_use(other, &new)?, *place)));
         if let Some((what, first)) = clash {
             findings
                 .error(node.place, format!("`{path}`: two relays are for {what}"))
                 .also(first, "the other one here")
                 .help("keep one of them, or give each its own domains, as in `for: [ outlook.com ]`");
         }
-        read.push((new, node.place));
+        relays.push((new, node.place));
     }
-    read.into_iter().map(|(relay, _)| relay).collect()
+    relays.into_iter().map(|(relay, _)| relay).collect()
 }
 
-/// The mail that both would send, in words. A relay for domains goes before the others.
+/// Describes the mail that both relays would send, if there is any. A relay for domains goes before the others.
 fn shared_use(one: &RelaySpec, other: &RelaySpec) -> Option<String> {
     match (&one.used_for, &other.used_for) {
         (RelayUse::Domains(one), RelayUse::Domains(other)) => one.intersection(other).next().cloned(),
@@ -56,20 +57,22 @@ fn relay(
     node: &Node,
     path: &str,
     own_domains: &[String],
-    outside: &SpecInputs<'_>,
+    inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Option<RelaySpec> {
     let mut fields = Fields::of(node, node.place, path, findings)?;
     let address = fields.read_needed("host", "smtp.example.net:587", address, findings);
     let login = login(&mut fields, findings);
-    let used_for = fields
-        .take("for")
-        .map_or(Some(RelayUse::All), |n| used_for(n, &fields.at("for"), own_domains, findings));
+    let used_for = match fields.take("for") {
+        Some(node) => used_for(node, &fields.at("for"), own_domains, findings),
+        None => Some(RelayUse::All),
+    };
     let spf = fields.read("spf", spf, findings);
     let example = "such as the authority's root.crt";
     let root_pem =
-        fields.take("root").and_then(|n| certificate_file(n, &fields.at("root"), example, outside, findings));
+        fields.take("root").and_then(|n| certificate_file(n, &fields.at("root"), example, inputs, findings));
     fields.finish(&["host", "user", "password", "for", "spf", "root"], findings);
+
     let (host, port) = address?;
     Some(RelaySpec { host, port, login, used_for: used_for?, spf, root_pem })
 }
@@ -82,7 +85,7 @@ pub fn relay_address(given: &str) -> Option<(String, u16)> {
     };
     // A name in the LAN may have one label.
     let host = host.trim_end_matches('.').to_ascii_lowercase();
-    mail_domain(&format!("{host}.lan")).map(|_| (host, port))
+    mail_domain(&format!("{host}.lan")).is_some().then_some((host, port))
 }
 
 fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<(String, u16)> {
@@ -104,23 +107,25 @@ fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<(String, 
 
 fn login(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<RelayLogin> {
     let user = fields.take("user");
-    let given = fields.take("password");
-    let password = given.and_then(|n| password(n, &fields.at("password"), "mail/relay", findings));
+    let password_node = fields.take("password");
+    let password = password_node.and_then(|n| password(n, &fields.at("password"), "mail/relay", findings));
+
     let path = &fields.path;
     let user_path = fields.at("user");
-    match (user, given) {
+    match (user, password_node) {
         (Some(user), None) => {
             findings
                 .error(user.place, format!("`{path}` has a user without a password"))
                 .help("run `thermidor secret set mail/relay` and write `password: secret:mail/relay`");
         }
-        (None, Some(given)) => {
+        (None, Some(password_node)) => {
             findings
-                .error(given.place, format!("`{path}` has a password without a user"))
+                .error(password_node.place, format!("`{path}` has a password without a user"))
                 .help("write `user:` with your login there");
         }
         _ => {}
     }
+
     let node = user?;
     let user = non_empty_text(node, &user_path, findings)?;
     // Postfix ends the user at the first colon.
@@ -151,6 +156,7 @@ fn used_for(node: &Node, path: &str, own_domains: &[String], findings: &mut Find
         }
         _ => {}
     }
+
     let mut domains = BTreeSet::new();
     for item in items(node, path, findings) {
         let Some(domain) = host_name(item, path, findings) else { continue };
@@ -170,6 +176,7 @@ fn spf(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     let is_mechanism = given.split_once(':').is_some_and(|(mechanism, value)| {
         SPF_MECHANISMS.contains(&mechanism) && (1..=253).contains(&value.len()) && value.chars().all(is_plain)
     });
+
     if !is_mechanism {
         findings
             .error(node.place, format!("`{path}`: `{given}` is not one term of an SPF record"))

@@ -173,7 +173,7 @@ pub(super) enum ManualDns {
     Manual,
 }
 
-/// One shape for each provider, because each has keys of its own.
+/// Returns a schema with one shape for each provider, because each has keys of its own.
 fn dns_by_provider(_: &mut SchemaGenerator) -> Schema {
     let shape = |provider: &str| {
         json!({
@@ -194,6 +194,7 @@ fn dns_by_provider(_: &mut SchemaGenerator) -> Schema {
             },
         })
     };
+
     let mut shapes = vec![shape("manual")];
     for provider in PROVIDERS {
         let mut own = shape(provider.name);
@@ -204,6 +205,7 @@ fn dns_by_provider(_: &mut SchemaGenerator) -> Schema {
                 json!({ "type": ["string", "number"], "examples": [key.example] })
             };
         }
+
         let required = provider.keys.iter().filter(|key| key.required).map(|key| key.name);
         own["required"] = json!(required.chain(["provider"]).collect::<Vec<_>>());
         shapes.push(own);

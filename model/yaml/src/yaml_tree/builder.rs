@@ -6,14 +6,16 @@ use crate::diagnostics::{Findings, Place};
 use serde_saphyr::granit_parser::{self, Event, Marker, Parser, StrInput, Tag};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Largest file with the copies for its anchors and aliases; see [`measure`].
+/// The largest weight of a file, including the copies for its anchors and aliases; see [`measure`].
 const COMPOSE_WEIGHT_MAX: usize = 200_000;
 const HOME_WEIGHT_MAX: usize = 2 << 20;
-/// Most keys and values of a home.yaml after its aliases are expanded.
+
+/// The most keys and values of a home.yaml after its aliases are expanded.
 const HOME_NODES_MAX: usize = 100_000;
 const HOME_ALIASES_MAX: usize = 1000;
+
 const DEPTH_MAX: usize = 48;
-/// A key is repeated in each error about its values. YAML has about the same limit for a key without `?`.
+/// The longest key, since each error about a value repeats its key. YAML has about this limit for a key without `?`.
 const KEY_MAX_BYTES: usize = 1024;
 
 pub(super) enum Dialect<'m> {
@@ -54,14 +56,22 @@ fn place_at(marker: &Marker, len: usize, file: usize, text: &str) -> Place {
     Place::in_file(file, text, (marker.line().max(1), marker.col() + 1), marker.byte_offset(), len)
 }
 
-/// Its methods return `None` once they have reported an error that ends the reading.
+/// A value with an anchor, which aliases copy.
+#[derive(Clone)]
+struct AnchoredNode {
+    node: Node,
+    tag: MergeTag,
+    /// How many nodes it has, itself included.
+    nodes: usize,
+}
+
+/// Builds the trees of one file. Its methods return `None` once they have reported an error that ends the reading.
 pub(super) struct TreeBuilder<'t, 'f> {
     text: &'t str,
     file: usize,
     dialect: Dialect<'f>,
     parser: Parser<'t, StrInput<'t>>,
-    /// Each anchor has its value, its tag and the number of its nodes.
-    anchors: BTreeMap<usize, (Node, MergeTag, usize)>,
+    anchors: BTreeMap<usize, AnchoredNode>,
     weight: usize,
     nodes: usize,
     aliases: usize,
@@ -75,6 +85,7 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
             findings.error(Place { file, ..Place::START }, size);
             return None;
         }
+
         let options = granit_parser::options! {
             block_scalar_eof_without_line_feed: matches!(dialect, Dialect::Compose(_)),
             emit_comments: false,
@@ -103,7 +114,12 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    syntax_error(&error.info(), place_at(error.marker(), 0, file, text), text, self.findings);
+                    report_syntax_error(
+                        &error.info(),
+                        place_at(error.marker(), 0, file, text),
+                        text,
+                        self.findings,
+                    );
                     return None;
                 }
             }
@@ -111,16 +127,21 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
         Some((Event::stream_end(), Place::START))
     }
 
-    /// The next document, if there is one.
+    /// Reads the next document. Returns `Some(None)` at the end of the text.
     pub fn document(&mut self) -> Option<Option<Node>> {
         let (event, place) = self.event()?;
-        if event.is_node() { Some(Some(self.node(event, place, 0)?.0)) } else { Some(None) }
+        if !event.is_node() {
+            return Some(None);
+        }
+        let (root, _) = self.node(event, place, 0)?;
+        Some(Some(root))
     }
 
     fn node(&mut self, event: Event<'t>, place: Place, depth: usize) -> Option<(Node, MergeTag)> {
         let nodes_before = self.nodes;
         self.nodes = nodes_before.saturating_add(1);
         self.spend(1, depth, place)?;
+
         let (value, anchor, tag) = match event {
             Event::Scalar { value: text, style, anchor_id, tag, .. } => {
                 (self.scalar(&text, style.is_plain(), tag.as_deref(), place)?, anchor_id, tag)
@@ -129,9 +150,10 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
             Event::MappingStart { anchor_id, tag, .. } => (self.mapping(depth)?, anchor_id, tag),
             other => {
                 let anchored = other.alias_id().and_then(|id| self.anchors.get(&id));
-                let Some((node, tag, nodes)) = anchored.cloned() else {
+                let Some(AnchoredNode { node, tag, nodes }) = anchored.cloned() else {
                     return self.fail(place, "this alias stands within its own anchor");
                 };
+
                 self.aliases += 1;
                 self.nodes = nodes_before.saturating_add(nodes);
                 let (weight, height) = measure(&node);
@@ -139,11 +161,13 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
                 return Some((node, tag));
             }
         };
+
         let node = Node { place, value };
         let tag = if self.is_compose() { MergeTag::of(tag.as_deref()) } else { MergeTag::Absent };
         if anchor != 0 {
             self.spend(measure(&node).0, depth, place)?;
-            self.anchors.insert(anchor, (node.clone(), tag, self.nodes - nodes_before));
+            let nodes = self.nodes - nodes_before;
+            self.anchors.insert(anchor, AnchoredNode { node: node.clone(), tag, nodes });
         }
         Some((node, tag))
     }
@@ -156,6 +180,7 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
         None
     }
 
+    /// Adds `weight` to that of the file, and fails if the file has become too large or too deep.
     fn spend(&mut self, weight: usize, depth: usize, place: Place) -> Option<()> {
         self.weight += weight;
         let is_too_large = if self.is_compose() {
@@ -181,6 +206,7 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
             }
             (Dialect::Compose(_), _) => !is_plain || tag.and_then(|tag| tag.core_suffix()) == Some("str"),
         };
+
         if !is_text && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
             return Some(Value::Null);
         }
@@ -233,6 +259,7 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
             if matches!(event, Event::MappingEnd { .. }) {
                 break;
             }
+
             let may_merge = match &event {
                 Event::Scalar { tag: Some(tag), .. } => tag.suffix() == "merge",
                 Event::Scalar { style, .. } => style.is_plain(),
@@ -242,6 +269,7 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
             let (event, place) = self.event()?;
             let (node, tag) = self.node(event, place, depth + 1)?;
             let key = self.key(name)?;
+
             if key.text == "<<" && (self.is_compose() || may_merge) {
                 self.merge_into(&mut merged, node, key.place)?;
             } else if let Some(first) = seen.insert(key.text.clone(), key.place)
@@ -258,9 +286,13 @@ impl<'t, 'f> TreeBuilder<'t, 'f> {
                 entries.push((key, node));
             }
         }
+
         // The mapping's own keys win, then those of the first mapping that is merged.
-        entries
-            .extend(merged.into_iter().filter(|(key, _)| seen.insert(key.text.clone(), key.place).is_none()));
+        for (key, node) in merged {
+            if seen.insert(key.text.clone(), key.place).is_none() {
+                entries.push((key, node));
+            }
+        }
         Some(Value::Map(entries))
     }
 
@@ -298,10 +330,11 @@ pub(crate) fn text_weight(text: &str) -> usize {
 }
 
 /// Reports a syntax error, with its likely cause if that is hard to see.
-fn syntax_error(message: &str, place: Place, text: &str, findings: &mut Findings) {
+fn report_syntax_error(message: &str, place: Place, text: &str, findings: &mut Findings) {
     let problem = findings.error(place, format!("this is not valid YAML: {message}"));
     let line = text.lines().nth(place.line - 1).unwrap_or_default();
     let indentation = &line[..line.len() - line.trim_start().len()];
+
     if line.trim_start_matches('\u{feff}').trim_start().starts_with("```") {
         problem.help("leave out the ``` lines: they belong to the page that this was copied from");
     } else if indentation.contains('\t') {

@@ -10,7 +10,7 @@ pub(super) use scalars::whole_number;
 use super::diagnostics::{Findings, Place};
 use builder::{Dialect, TreeBuilder};
 
-/// Largest `home.yaml`, bytes: it is sent through the Raft log.
+/// The size of the largest `home.yaml`. It is limited because the file is sent through the Raft log.
 pub const TEXT_MAX_BYTES: usize = 1 << 20;
 
 /// A value and its position.
@@ -21,7 +21,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Position of the key at a dotted path, if it has a value.
+    /// Returns the position of the key at a dotted path, if that key has a value.
     pub fn key_at(&self, path: &str) -> Option<Place> {
         let (first, rest) = path.split_once('.').unwrap_or((path, ""));
         let (key, node) = entries(self).iter().find(|(key, _)| key.text == first)?;
@@ -32,7 +32,7 @@ impl Node {
         }
     }
 
-    /// Visits every single value in it, but no key.
+    /// Visits every single value in this node, but no key.
     pub fn for_each_text(&mut self, visit: &mut impl FnMut(&mut String, Place)) {
         match &mut self.value {
             Value::Null => {}
@@ -71,7 +71,7 @@ impl Value {
     }
 }
 
-/// What is no mapping has none.
+/// Returns the entries of a mapping, or an empty slice for any other value.
 pub(super) fn entries(node: &Node) -> &[(Key, Node)] {
     match &node.value {
         Value::Map(entries) => entries,
@@ -104,7 +104,7 @@ pub(super) fn get_mut<'n>(node: &'n mut Node, name: &str) -> Option<&'n mut Node
     entries_mut(node).iter_mut().find(|(key, _)| key.text == name).map(|(_, node)| node)
 }
 
-/// Takes a key out; `None` if it is missing or empty.
+/// Removes a key, and returns its value. Returns `None` if the key is missing or empty.
 pub(super) fn remove(node: &mut Node, name: &str) -> Option<Node> {
     let Value::Map(entries) = &mut node.value else { return None };
     let index = entries.iter().position(|(key, _)| key.text == name)?;
@@ -118,14 +118,15 @@ pub(super) fn as_text(node: &Node) -> Option<&str> {
     }
 }
 
-/// Position of the value at a path, or of its nearest parent that exists.
+/// Returns the position of the value at a path, or of its nearest parent that exists.
 pub(super) fn place_of(text: &str, path: &[&str]) -> Place {
     let Some(root) = parse(text, &mut Findings::default()) else { return Place::START };
     let mut node = &root;
     let mut place = Place::START;
     for part in path {
         let Some(value) = get(node, part) else { break };
-        (node, place) = (value, value.place);
+        node = value;
+        place = value.place;
     }
     place
 }
@@ -138,21 +139,24 @@ pub(super) fn parse(text: &str, findings: &mut Findings) -> Option<Node> {
     if !second.is_node() {
         return Some(root);
     }
+
+    // The second document may begin only because of a `---` that was pasted, so the text is read again without it.
     let joined: String = text.split_inclusive('\n').map(without_document_marker).collect();
     if joined != text {
         return parse(&joined, findings);
     }
+
     findings.error(place, "a second YAML document begins here").help("home.yaml is one document");
     None
 }
 
-/// Text that was pasted often begins with `---`. Spaces in its place keep all positions.
+/// Blanks out a `---`, with which pasted text often begins. Spaces in its place keep all positions.
 fn without_document_marker(line: &str) -> String {
     let is_marker = line.split('#').next().is_some_and(|start| start.trim_end() == "---");
     if is_marker { line.replacen("---", "   ", 1) } else { line.to_string() }
 }
 
-/// The documents of a Compose file that are not empty.
+/// Parses a Compose file, and returns those of its documents that are not empty.
 pub(super) fn documents(
     path: &str,
     text: &str,
@@ -162,11 +166,13 @@ pub(super) fn documents(
     let text = text.trim_start_matches('\u{feff}');
     let file = findings.add_file(path, text);
     let mut builder = TreeBuilder::new(text, file, Dialect::Compose(marks), findings)?;
+
     let mut documents = Vec::new();
     while let Some(root) = builder.document()? {
         documents.push(root);
     }
     documents.retain(|root| !matches!(root.value, Value::Null));
+
     if let Some(root) = documents.iter().find(|root| !matches!(root.value, Value::Map(_))) {
         let message = format!("a Compose file is a mapping, not {}", root.value.kind());
         findings.error(root.place, message).help("it begins with `services:`");

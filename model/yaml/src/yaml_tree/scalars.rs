@@ -3,12 +3,13 @@
 use super::Value;
 use serde_json::Value as Json;
 
-/// A value whose tag names a type of YAML. `None`: it is not of that type.
+/// Converts a value whose tag names a type of YAML. Returns `None` if the value is not of that type.
 pub(super) fn typed(tag: &str, text: &str, is_plain: bool) -> Option<Value> {
     // serde-saphyr refuses `!!null word`, which a home.yaml may have.
     if tag == "null" {
         return Some(Value::Null);
     }
+
     let text = match serde_saphyr::from_str::<Json>(&format!("!!{tag} {}", Json::from(text))).ok()? {
         Json::String(decoded) => decoded,
         _ if is_plain => text.to_string(),
@@ -26,26 +27,38 @@ pub(super) fn compose_spelling(text: &str) -> Option<String> {
     if !text.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | '.')) {
         return None;
     }
+
     let digits = text.replace('_', "");
     if let Some(whole) = whole_number(&digits) {
         return Some(whole.to_string());
     }
-    // Other numbers get an exponent or lose digits there, which nobody means.
+
+    // In Compose, other numbers get an exponent or lose digits, which nobody means.
     let is_plain = |number: &f64| *number == 0.0 || (1e-4..1e15).contains(&number.abs());
     digits.parse::<f64>().ok().filter(is_plain).map(|number| number.to_string())
 }
 
-/// A whole number of Compose's YAML, where a leading 0 means octal.
+/// Parses a whole number of Compose's YAML, where a leading 0 means octal.
 pub(crate) fn whole_number(given: &str) -> Option<i64> {
     let (sign, digits) = match given.strip_prefix('-') {
         Some(digits) => (-1, digits),
         None => (1, given.strip_prefix('+').unwrap_or(given)),
     };
+
     let prefixes = [("0x", 16), ("0X", 16), ("0o", 8), ("0b", 2), ("0", 8)];
     let prefixed =
         prefixes.into_iter().find_map(|(prefix, radix)| Some((digits.strip_prefix(prefix)?, radix)));
-    let (digits, radix) = prefixed.filter(|_| digits != "0").unwrap_or((digits, 10));
-    i64::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with(['+', '-'])).map(|n| sign * n)
+    let (digits, radix) = match prefixed {
+        Some(prefixed) if digits != "0" => prefixed,
+        _ => (digits, 10),
+    };
+
+    // `from_str_radix` would accept a second sign.
+    if digits.starts_with(['+', '-']) {
+        return None;
+    }
+    let magnitude = i64::from_str_radix(digits, radix).ok()?;
+    Some(sign * magnitude)
 }
 
 #[cfg(test)]
