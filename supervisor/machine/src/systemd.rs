@@ -8,8 +8,10 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 use thermidor_host::threads::blocking;
-use thermidor_raft::Node;
-use tokio::sync::OnceCell;
+use thermidor_raft::{Leadership, Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::{OnceCell, watch};
+use tokio::time::Instant;
 
 /// How often a process says that it lives if systemd does not wait for that.
 const SELDOM: Duration = Duration::from_secs(3600);
@@ -84,34 +86,69 @@ pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> 
     words.chain(options).chain(["--".into()]).map(OsString::from).collect()
 }
 
-/// Says that the daemon is ready; then that it lives and what it does, for as long as its tasks and those of
+/// Tells systemd that the daemon is ready, and then that it lives and what it does, for as long as its tasks and those of
 /// consensus get their turn.
-pub async fn run(node: Node) {
-    let mut state = node.state();
-    let mut leadership = node.leadership();
-    let every = watchdog_interval();
-    let mut told = String::new();
-    let mut alive_at = tokio::time::Instant::now();
-    notify("READY=1");
-    loop {
-        let now = state.borrow_and_update();
-        let here = now.services.iter().filter(|(_, service)| service.active == Some(node.id()));
+pub struct SystemdNotifier {
+    node: Node,
+    states: StateWatch,
+    leadership: watch::Receiver<Leadership>,
+    watchdog_interval: Duration,
+    /// When the next sign of life is due.
+    watchdog_due: Instant,
+    sent_status: String,
+}
+
+impl SystemdNotifier {
+    pub fn new(node: Node) -> Self {
+        Self {
+            states: node.state(),
+            leadership: node.leadership(),
+            watchdog_interval: watchdog_interval(),
+            watchdog_due: Instant::now(),
+            sent_status: String::new(),
+            node,
+        }
+    }
+}
+
+impl Worker for SystemdNotifier {
+    fn name(&self) -> &'static str {
+        "systemd-notifier"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn start(&mut self) {
+        notify("READY=1");
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        let here = state.services.iter().filter(|(_, service)| service.active == Some(self.node.id()));
         let names: Vec<_> = here.map(|(name, _)| name.as_str()).collect();
-        let does = what_it_does(&names, leadership.borrow_and_update().is_me);
-        if does != told {
-            notify(&format!("STATUS={does}"));
-            told = does;
+        let status = what_it_does(&names, self.leadership.borrow_and_update().is_me);
+        if status != self.sent_status {
+            notify(&format!("STATUS={status}"));
+            self.sent_status = status;
         }
-        if tokio::time::Instant::now() >= alive_at {
-            node.consensus_turn().await;
+
+        if Instant::now() >= self.watchdog_due {
+            self.node.consensus_turn().await;
             notify("WATCHDOG=1");
-            alive_at = tokio::time::Instant::now() + every;
+            self.watchdog_due = Instant::now() + self.watchdog_interval;
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            () = tokio::time::sleep_until(alive_at) => {}
-            changed = state.changed() => if changed.is_err() { return },
-            changed = leadership.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep_until(self.watchdog_due) => {}
+            changed = self.states.changed() => changed?,
+            changed = self.leadership.changed() => changed?,
         }
+        Ok(())
     }
 }
 

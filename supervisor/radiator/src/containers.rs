@@ -17,7 +17,10 @@ use super::observed::{SharedObserved, uptime_ms};
 use super::shared_listing::{SharedListing, list_after_events};
 use crate::apps::app_files::watch_adopted_jobs;
 use crate::health::own_volumes;
+use anyhow::Context as _;
+use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
@@ -27,8 +30,9 @@ use thermidor_host::ticks::{next_tick, within};
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::{ServiceName, State, VolumeName};
 use thermidor_network::Firewall;
-use thermidor_raft::Node;
-use thermidor_services::docker::{ContainerStatus, Engine, EngineError};
+use thermidor_raft::{Node, StateWatch};
+use thermidor_services::docker::{ContainerEvent, ContainerStatus, Engine, EngineError};
+use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
@@ -114,34 +118,71 @@ impl Containers {
     }
 }
 
-/// Watches for as long as the daemon lives: on events of the engine, on changes of the state, and periodically.
-pub async fn run(containers: Containers) {
-    containers.adopt().await;
-    tokio::spawn(follow_events(containers.clone()));
-    tokio::spawn(fallback::run(containers.clone()));
-    tokio::spawn(network_holders::run(containers.clone()));
-    tokio::spawn(completions::run(containers.clone()));
-    tokio::spawn(layers::note_runs(containers.clone()));
-    tokio::spawn(layers::watch(containers.clone()));
-    let mut state = containers.node.state();
-    let mut watches_jobs = false;
-    loop {
-        let applied = state.borrow_and_update();
-        containers.refresh().await;
+/// Starts the workers that watch the containers.
+pub fn spawn_workers(workers: &Workers, containers: Containers) {
+    workers.spawn(ContainerMonitor::new(workers.clone(), containers));
+}
+
+/// Lists the containers when the state changes, and periodically.
+struct ContainerMonitor {
+    workers: Workers,
+    containers: Containers,
+    states: StateWatch,
+    watches_jobs: bool,
+}
+
+impl ContainerMonitor {
+    fn new(workers: Workers, containers: Containers) -> Self {
+        Self { states: containers.node.state(), watches_jobs: false, workers, containers }
+    }
+}
+
+impl Worker for ContainerMonitor {
+    fn name(&self) -> &'static str {
+        "containers"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// The other workers must not begin before the containers of an earlier daemon are adopted.
+    async fn start(&mut self) {
+        let containers = &self.containers;
+        containers.adopt().await;
+
+        self.workers.spawn(EngineEventFollower::new(containers.clone()));
+        self.workers.spawn(fallback::ImageFallback::new(containers.clone()));
+        self.workers.spawn(network_holders::NetworkHolderKeeper::new(containers.clone()));
+        self.workers.spawn(completions::CompletionRecorder::new(containers.clone()));
+        self.workers.spawn(layers::RunRecorder::new(containers.clone()));
+        self.workers.spawn(layers::LayerMonitor::new(containers.clone()));
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let applied = self.states.borrow_and_update();
+        self.containers.refresh().await;
+
         // A daemon that has just started may not know its home yet.
-        if !watches_jobs && applied.spec().is_some() {
-            watch_adopted_jobs(&containers, &applied);
-            watches_jobs = true;
+        if !self.watches_jobs && applied.spec().is_some() {
+            watch_adopted_jobs(&self.containers, &applied);
+            self.watches_jobs = true;
         }
-        remove_strays(&containers).await;
+
+        remove_strays(&self.containers).await;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         let rested_at = within(APPLIED_EVERY);
         tokio::select! {
-            () = until_refresh_is_due(&containers) => {}
-            changed = state.changed() => match changed {
-                Ok(()) => sleep_until(rested_at).await,
-                Err(_) => return,
-            },
+            () = until_refresh_is_due(&self.containers) => {}
+            changed = self.states.changed() => {
+                changed?;
+                sleep_until(rested_at).await;
+            }
         }
+        Ok(())
     }
 }
 
@@ -163,23 +204,53 @@ async fn until_refresh_is_due(containers: &Containers) {
     }
 }
 
-async fn follow_events(containers: Containers) {
-    loop {
+/// Lists the containers after the engine's events. A round opens the stream of events, which is then followed until it ends.
+struct EngineEventFollower {
+    containers: Containers,
+    events: Option<BoxStream<'static, Result<ContainerEvent, EngineError>>>,
+}
+
+impl EngineEventFollower {
+    fn new(containers: Containers) -> Self {
+        Self { events: None, containers }
+    }
+}
+
+impl Worker for EngineEventFollower {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "engine-events"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
         // Starts a little in the past, so that no event is lost between this request and the next.
         let since_s = (unix_ms() / 1000).saturating_sub(EVENTS_BACK_S);
-        containers.refresh().await;
-        match containers.engine.events(since_s).await {
-            Ok(events) => {
-                containers.shared.lock().apps.note_event_stream(true);
-                let why = list_after_events(events, || containers.refresh()).await;
-                containers.shared.lock().apps.note_event_stream(false);
-                debug!("lost the engine's event stream: {why}");
-                // The engine may have stopped, and its containers with it.
-                containers.refresh().await;
-            }
-            Err(e) => debug!("can't follow the engine's events: {e}"),
+        self.containers.refresh().await;
+
+        let events =
+            self.containers.engine.events(since_s).await.context("can't follow the engine's events")?;
+        self.events = Some(events.boxed());
+        self.containers.shared.lock().apps.note_event_stream(true);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let containers = &self.containers;
+        if let Some(events) = self.events.take() {
+            let why = list_after_events(events, || containers.refresh()).await;
+            containers.shared.lock().apps.note_event_stream(false);
+            debug!("lost the engine's event stream: {why}");
+            // The engine may have stopped, and its containers with it.
+            containers.refresh().await;
         }
+
         tokio::time::sleep(EVENTS_AGAIN).await;
+        Ok(())
     }
 }
 

@@ -16,9 +16,10 @@ use thermidor_machine::guard::{
     Call, GuardClient, GuardReply, PauseRules, StatusReply, end_pauses, end_unguarded,
 };
 use thermidor_model::spec::VolumeDriver;
-use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_model::{Backoff, NodeId, ServiceName, State};
 use thermidor_planner::placement::START_GUARD;
 use thermidor_raft::{Leadership, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::{Mutex, watch};
 use tracing::warn;
 
@@ -189,80 +190,141 @@ impl GuardConnection {
         tracing::info!(epoch, ?drain, "giving the floating address back");
         self.done(&Call::ReleaseAddress { epoch }).await
     }
+}
 
-    /// Sends signs of life and reads what was fenced for as long as the daemon lives: periodically, and when the leases
-    /// of this radiator, its right to them or the leader have changed. The guard has to ask a new leader at once: while
-    /// it holds nothing it asks rarely, and would ask the old one just when every moment counts. Gives the floating
-    /// address back when the home has taken it from this radiator.
-    pub async fn run(self, node: NodeId, mut state: StateWatch, mut leadership: watch::Receiver<Leadership>) {
-        let mut asked = Rights::default();
-        let mut release = AddressRelease::default();
-        let mut known = None;
-        let began = Instant::now();
-        let mut hello_at = began;
-        let mut told_rules = None;
-        let mut answered_at = began;
-        loop {
-            let rights = Rights::of(&state.borrow_and_update(), node);
-            let leader = leadership.borrow_and_update().leader;
-            let is_new_leader = leader.is_some() && leader != known;
-            let hello = if is_new_leader || rights.has_more_than(&asked) { Call::Ask } else { Call::Hello };
-            let is_shutting_down = self.shared.lock().shutdown_began.is_some();
-            let rules = pause_rules(&state.borrow(), is_shutting_down);
-            let looked = async {
-                // They are repeated, because a guard may have lost them.
-                if told_rules.as_ref() != Some(&rules) || Instant::now() >= hello_at {
-                    self.done(&Call::PauseRules(rules.clone())).await?;
-                    told_rules = Some(rules);
-                }
-                if hello == Call::Ask || Instant::now() >= hello_at {
-                    self.done(&hello).await?;
-                    let absent_max_ms = state.borrow().timing.daemon_absent_max_ms;
-                    hello_at = Instant::now() + Duration::from_millis(absent_max_ms / HELLOS);
-                }
-                asked = rights;
-                known = leader.or(known);
-                let status = self.status().await?;
-                let home = state.borrow();
-                for call in lost_pauses(&home, node, &status.paused) {
-                    self.done(&call).await?;
-                }
-                self.release_address_if_due(&mut release, &home, node, &status).await?;
-                anyhow::Ok(status)
-            };
-            match looked.await {
-                Ok(status) => {
-                    answered_at = Instant::now();
-                    note(&self.shared, status);
-                }
-                // After a boot both start at the same time.
-                Err(_) if known.is_none() && began.elapsed() < FIRST_ANSWER_MAX => {
-                    tokio::time::sleep(AGAIN).await;
-                    continue;
-                }
-                Err(e) => {
-                    self.end_pauses_without_guard(answered_at.elapsed());
-                    let why = format!("{e:#}. Without it nothing runs here: `{START_GUARD}` starts it");
-                    if self.shared.lock().note_missing_guard(why) {
-                        self.shared.wake.notify_one();
-                        self.shared.report_now.notify_one();
-                    }
-                    // The registrations are still missing: try again without waiting for anything else.
-                    tokio::time::sleep(AGAIN).await;
-                    continue;
-                }
+/// Sends signs of life and reads what was fenced: periodically, and when the leases of this radiator, its right to them
+/// or the leader have changed. The guard has to ask a new leader at once: while it holds nothing it asks rarely, and
+/// would ask the old one just when every moment counts. Gives the floating address back when the home has taken it from
+/// this radiator.
+pub struct GuardMonitor {
+    guard: GuardConnection,
+    node: NodeId,
+    states: StateWatch,
+    leadership: watch::Receiver<Leadership>,
+    /// The rights that the guard was last told of.
+    known_rights: Rights,
+    /// The leader that the guard was last told of.
+    known_leader: Option<NodeId>,
+    sent_rules: Option<PauseRules>,
+    release: AddressRelease,
+    began: Instant,
+    /// When the next sign of life is due.
+    hello_at: Instant,
+    answered_at: Instant,
+}
+
+impl GuardMonitor {
+    pub fn new(
+        guard: GuardConnection,
+        node: NodeId,
+        states: StateWatch,
+        leadership: watch::Receiver<Leadership>,
+    ) -> Self {
+        Self {
+            known_rights: Rights::default(),
+            known_leader: None,
+            sent_rules: None,
+            release: AddressRelease::default(),
+            began: Instant::now(),
+            hello_at: Instant::now(),
+            answered_at: Instant::now(),
+            guard,
+            node,
+            states,
+            leadership,
+        }
+    }
+
+    /// Tells the guard what has changed, and returns its status.
+    async fn exchange(&mut self) -> anyhow::Result<StatusReply> {
+        let rights = Rights::of(&self.states.borrow_and_update(), self.node);
+        let leader = self.leadership.borrow_and_update().leader;
+        let is_new_leader = leader.is_some() && leader != self.known_leader;
+        let hello =
+            if is_new_leader || rights.has_more_than(&self.known_rights) { Call::Ask } else { Call::Hello };
+        let is_shutting_down = self.guard.shared.lock().shutdown_began.is_some();
+        let rules = pause_rules(&self.states.borrow(), is_shutting_down);
+
+        // The rules are repeated, because a guard may have lost them.
+        if self.sent_rules.as_ref() != Some(&rules) || Instant::now() >= self.hello_at {
+            self.guard.done(&Call::PauseRules(rules.clone())).await?;
+            self.sent_rules = Some(rules);
+        }
+        if hello == Call::Ask || Instant::now() >= self.hello_at {
+            self.guard.done(&hello).await?;
+            let absent_max_ms = self.states.borrow().timing.daemon_absent_max_ms;
+            self.hello_at = Instant::now() + Duration::from_millis(absent_max_ms / HELLOS);
+        }
+        self.known_rights = rights;
+        self.known_leader = leader.or(self.known_leader);
+
+        let status = self.guard.status().await?;
+        let home = self.states.borrow();
+        for call in lost_pauses(&home, self.node, &status.paused) {
+            self.guard.done(&call).await?;
+        }
+        self.guard.release_address_if_due(&mut self.release, &home, self.node, &status).await?;
+        Ok(status)
+    }
+
+    fn handle_missing_guard(&self, error: &anyhow::Error) {
+        self.guard.end_pauses_without_guard(self.answered_at.elapsed());
+        let why = format!("{error:#}. Without it nothing runs here: `{START_GUARD}` starts it");
+        if self.guard.shared.lock().note_missing_guard(why) {
+            self.guard.shared.wake.notify_one();
+            self.guard.shared.report_now.notify_one();
+        }
+    }
+}
+
+impl Worker for GuardMonitor {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "guard-client"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    /// After a failure the registrations are still missing, so the next attempt waits for nothing else.
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff { first: AGAIN, max: AGAIN })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        match self.exchange().await {
+            Ok(status) => {
+                self.answered_at = Instant::now();
+                note(&self.guard.shared, status);
+                Ok(())
             }
-            let others = |s: &Arc<State>| Rights::of(s, node) != asked;
-            let another = |l: &Leadership| l.leader.is_some() && l.leader != known;
-            let due = if release.leaving().is_some() { within(DRAIN_EVERY) } else { next_tick(STATUS_EVERY) };
-            // A lease is requested or given back at once: a client waits for it.
-            tokio::select! {
-                _ = tokio::time::sleep_until(due) => {}
-                _ = self.shared.leases_changed.notified() => {}
-                changed = state.wait_for(others) => if changed.is_err() { return },
-                changed = leadership.wait_for(another) => if changed.is_err() { return },
+            Err(error) => {
+                // After a boot, the guard and the daemon start at the same time.
+                let may_be_starting = self.known_leader.is_none() && self.began.elapsed() < FIRST_ANSWER_MAX;
+                if !may_be_starting {
+                    self.handle_missing_guard(&error);
+                }
+                Err(error)
             }
         }
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let has_other_rights = |s: &Arc<State>| Rights::of(s, self.node) != self.known_rights;
+        let has_other_leader = |l: &Leadership| l.leader.is_some() && l.leader != self.known_leader;
+        let due =
+            if self.release.leaving().is_some() { within(DRAIN_EVERY) } else { next_tick(STATUS_EVERY) };
+
+        // A lease is requested or given back at once: a client waits for it.
+        tokio::select! {
+            () = tokio::time::sleep_until(due) => {}
+            () = self.guard.shared.leases_changed.notified() => {}
+            changed = self.states.wait_for(has_other_rights) => drop(changed?),
+            changed = self.leadership.wait_for(has_other_leader) => drop(changed?),
+        }
+        Ok(())
     }
 }
 

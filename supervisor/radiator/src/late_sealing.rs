@@ -3,11 +3,14 @@
 
 use crate::command_support::record;
 use crate::sealed_declaration::SealedDeclaration;
+use anyhow::Context as _;
 use std::time::Duration;
-use thermidor_model::State;
 use thermidor_model::state::Declared;
+use thermidor_model::{Backoff, State};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use thermidor_yaml::without_variables;
-use tracing::{debug, warn};
+use tracing::debug;
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -19,33 +22,70 @@ async fn seal(declaration: &SealedDeclaration, state: &State) -> anyhow::Result<
     record(declaration.node(), declaration.sealing_of_stored(state)?).await
 }
 
-/// Runs on every member, for as long as the daemon lives.
-pub async fn run(declaration: SealedDeclaration, has_upgraded: bool) {
-    let node = declaration.node();
-    let mut states = node.state();
-    // Another member may have sealed the values before this task began.
-    let mut log_may_have_values = has_upgraded || declaration.is_witness();
-    let mut handled: Option<Declared> = None;
-    while let Ok(state) = states.wait_for(|state| state.declared != handled).await {
+/// Seals each stored declaration that has values in clear, and compacts the log afterwards. It runs on every member.
+pub struct LateSealer {
+    declaration: SealedDeclaration,
+    states: StateWatch,
+    /// This may be true from the start, because another member may have sealed the values before this worker began.
+    log_may_have_values: bool,
+    handled: Option<Declared>,
+}
+
+impl LateSealer {
+    pub fn new(declaration: SealedDeclaration, has_upgraded: bool) -> Self {
+        Self {
+            states: declaration.node().state(),
+            log_may_have_values: has_upgraded || declaration.is_witness(),
+            handled: None,
+            declaration,
+        }
+    }
+}
+
+impl Worker for LateSealer {
+    fn name(&self) -> &'static str {
+        "late-sealing"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff { first: RETRY_DELAY, max: RETRY_DELAY })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        if state.declared == self.handled {
+            return Ok(());
+        }
+
         if state.declared.as_ref().is_some_and(has_clear_values) {
-            log_may_have_values = true;
-            if !declaration.is_witness()
-                && let Err(why) = seal(&declaration, &state).await
+            self.log_may_have_values = true;
+            if !self.declaration.is_witness()
+                && let Err(why) = seal(&self.declaration, &state).await
             {
                 // Usually another radiator has been faster.
                 debug!("the stored declaration was not sealed here: {why:#}");
                 tokio::time::sleep(RETRY_DELAY).await;
-                continue;
+                return Ok(());
             }
-        } else if log_may_have_values {
-            if let Err(why) = node.compact_log().await {
-                warn!("can't drop old entries of the home's log yet: {why}");
-                tokio::time::sleep(RETRY_DELAY).await;
-                continue;
-            }
-            log_may_have_values = false;
+        } else if self.log_may_have_values {
+            self.declaration
+                .node()
+                .compact_log()
+                .await
+                .context("can't drop old entries of the home's log yet")?;
+            self.log_may_have_values = false;
         }
-        handled.clone_from(&state.declared);
+        self.handled.clone_from(&state.declared);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.states.wait_for(|state| state.declared != self.handled).await?;
+        Ok(())
     }
 }
 
@@ -91,14 +131,15 @@ mod tests {
             assert!(is_on_disk(&home));
 
             let declaration = SealedDeclaration::new(home.node.clone());
-            let sealing = tokio::spawn(run(declaration.clone(), false));
+            let workers = thermidor_worker::Workers::default();
+            workers.spawn(LateSealer::new(declaration.clone(), false));
             let lost = async {
                 while is_on_disk(&home) {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             };
             tokio::time::timeout(Duration::from_secs(60), lost).await.unwrap();
-            sealing.abort();
+            workers.shutdown().await;
 
             let opened = declaration.opened_state(&home.state()).declared.unwrap();
             assert_eq!(opened, Declared { revision: 1, text: TEXT.to_owned(), spec: clear.clone() });

@@ -7,15 +7,17 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_host::slowness;
-use thermidor_host::ticks::{next_tick, tick};
+use thermidor_host::ticks::next_tick;
 use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::spec::{FillerSpec, HomeSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
 use thermidor_network::{
     AppRules, Firewall, FirewallError, FirewallRules, RefusedTarget, RulesetChanges, kernel_routes,
 };
+use thermidor_raft::StateWatch;
 use thermidor_services::recipe;
 use thermidor_services::recipe::publications::{PortKind, is_web_server, publications, sees_clients};
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
@@ -76,39 +78,81 @@ fn report(containers: &Containers, firewall: &Firewall, rules: &FirewallRules) {
     }
 }
 
-/// Keeps the rules in force for as long as the daemon lives.
-pub async fn keep_rules(containers: Containers) {
-    let mut changes = RulesetChanges::of_own_table().inspect_err(warn_of_no_changes).ok();
-    let mut state = containers.node.state();
-    let mut look_at = Instant::now();
-    let mut rested_at = Instant::now();
-    let mut has_failed = false;
-    loop {
-        let must_verify = tokio::select! {
-            () = sleep_until(look_at) => {
-                look_at = next_tick(slowness::stretched_less(LOOK_EVERY));
-                has_failed || !running(&containers).is_empty()
-            }
-            () = next_change(&mut changes), if !has_failed => true,
-            changed = state.changed() => match changed {
-                Ok(()) => false,
-                Err(_) => return,
-            },
-        };
-        sleep_until(rested_at).await;
-        state.mark_unchanged();
-        let mut firewall = containers.firewall.lock().await;
-        if let Some(rules) = wanted_rules(&containers, &firewall) {
-            if must_verify {
+/// Keeps the firewall rules of the services in force.
+pub struct RuleKeeper {
+    containers: Containers,
+    changes: Option<RulesetChanges>,
+    states: StateWatch,
+    /// When the next periodic round is due.
+    check_at: Instant,
+    /// The earliest time for the next round.
+    rested_at: Instant,
+    /// Whether the next round compares the kernel's rules too.
+    must_verify: bool,
+    has_failed: bool,
+}
+
+impl RuleKeeper {
+    pub fn new(containers: Containers) -> Self {
+        Self {
+            changes: None,
+            states: containers.node.state(),
+            check_at: Instant::now(),
+            rested_at: Instant::now(),
+            must_verify: false,
+            has_failed: false,
+            containers,
+        }
+    }
+}
+
+impl Worker for RuleKeeper {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "network-rules"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn start(&mut self) {
+        self.changes = RulesetChanges::of_own_table().inspect_err(warn_of_no_changes).ok();
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.states.mark_unchanged();
+        let mut firewall = self.containers.firewall.lock().await;
+        if let Some(rules) = wanted_rules(&self.containers, &firewall) {
+            if self.must_verify {
                 firewall.verify(&rules).await;
             } else {
                 firewall.update(&rules).await;
             }
-            report(&containers, &firewall, &rules);
+            report(&self.containers, &firewall, &rules);
         }
-        has_failed = firewall.failure().is_some();
+
+        self.has_failed = firewall.failure().is_some();
         drop(firewall);
-        rested_at = Instant::now() + ROUND_EVERY;
+        self.rested_at = Instant::now() + ROUND_EVERY;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.must_verify = tokio::select! {
+            () = sleep_until(self.check_at) => {
+                self.check_at = next_tick(slowness::stretched_less(LOOK_EVERY));
+                self.has_failed || !running(&self.containers).is_empty()
+            }
+            () = next_change(&mut self.changes), if !self.has_failed => true,
+            changed = self.states.changed() => {
+                changed?;
+                false
+            }
+        };
+        sleep_until(self.rested_at).await;
+        Ok(())
     }
 }
 
@@ -235,25 +279,54 @@ fn refusals(service: &ServiceName, bridges: &[String], all: &[RefusedTarget]) ->
     })
 }
 
-/// Removes the networks of services that have left, for as long as the daemon lives.
-pub async fn remove_unused(containers: Containers) {
-    let mut kept = None;
-    loop {
-        let state = containers.node.state().borrow();
-        let mut used: BTreeSet<ServiceName> = state.services.keys().cloned().collect();
-        used.extend(containers.shared.lock().containers.keys().cloned());
+#[derive(PartialEq)]
+struct UsedNetworks {
+    of_services: BTreeSet<ServiceName>,
+    shared: BTreeSet<String>,
+}
+
+/// Removes the networks of services that have left.
+pub struct NetworkCleaner {
+    containers: Containers,
+    /// What was in use when all other networks were last removed.
+    kept: Option<UsedNetworks>,
+}
+
+impl NetworkCleaner {
+    pub fn new(containers: Containers) -> Self {
+        Self { kept: None, containers }
+    }
+}
+
+impl Worker for NetworkCleaner {
+    fn name(&self) -> &'static str {
+        "network-cleanup"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(slowness::stretched_less(LOOK_EVERY))
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.containers.node.state().borrow();
+        let mut of_services: BTreeSet<ServiceName> = state.services.keys().cloned().collect();
+        of_services.extend(self.containers.shared.lock().containers.keys().cloned());
         let apps = state.services.keys().filter_map(|name| state.declared_app(name));
         let shared: BTreeSet<String> = apps.flat_map(|app| app.shared_networks()).map(String::from).collect();
-        let used = (used, shared);
-        if state.spec().is_some() && kept.as_ref() != Some(&used) {
-            let removed = containers.engine.remove_shared_networks_except(&used.1).await;
-            match removed.and(containers.engine.remove_networks_except(&used.0).await) {
-                Ok(()) => kept = Some(used),
-                Err(e) if e.is_temporary() => debug!("{e}"),
-                Err(e) => warn!("{e}"),
-            }
+        let used = UsedNetworks { of_services, shared };
+        if state.spec().is_none() || self.kept.as_ref() == Some(&used) {
+            return Ok(());
         }
-        tick(slowness::stretched_less(LOOK_EVERY)).await;
+
+        let engine = &self.containers.engine;
+        let shared_removal = engine.remove_shared_networks_except(&used.shared).await;
+        let own_removal = engine.remove_networks_except(&used.of_services).await;
+        match shared_removal.and(own_removal) {
+            Ok(()) => self.kept = Some(used),
+            Err(e) if e.is_temporary() => debug!("{e}"),
+            Err(e) => return Err(e.into()),
+        }
+        Ok(())
     }
 }
 

@@ -22,6 +22,6 @@ impl Containers {
             lasted_ms: longest.as_millis() as u64,
         });
         info!("{}", Wording::of(&fact));
-        tokio::spawn(async move { record_event(&node, fact).await });
+        thermidor_worker::spawn(async move { record_event(&node, fact).await });
     }
 }

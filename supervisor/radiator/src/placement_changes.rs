@@ -4,10 +4,12 @@
 use std::sync::Arc;
 use thermidor_model::State;
 use thermidor_raft::StateWatch;
+use tokio::sync::watch::error::RecvError;
 
-/// Waits until what is to run, or where, may differ from `seen`. `false`: the daemon is ending.
-pub(super) async fn placement_changed(state: &mut StateWatch, seen: &State) -> bool {
-    state.wait_for(|now| !std::ptr::eq(Arc::as_ptr(now), seen) && !is_placed_alike(now, seen)).await.is_ok()
+/// Waits until what is to run, or where, may differ from `seen`. Fails if the daemon is ending.
+pub(super) async fn placement_changed(state: &mut StateWatch, seen: &State) -> Result<(), RecvError> {
+    state.wait_for(|now| !std::ptr::eq(Arc::as_ptr(now), seen) && !is_placed_alike(now, seen)).await?;
+    Ok(())
 }
 
 /// Every field is named, so that a new one does not compile until it is compared or left out.
@@ -50,7 +52,7 @@ mod tests {
             change(&mut now);
             assert!(now != seen);
             let (_sender, state) = watch::channel(Arc::new(now));
-            placement_changed(&mut state.into(), &seen).now_or_never() == Some(true)
+            placement_changed(&mut state.into(), &seen).map(|it| it.is_ok()).now_or_never() == Some(true)
         };
         assert!(!ends_wait(|state| {
             let sealed = Some(Sealed { nonce: [0; 12], bytes: vec![1], key: state.keys.sealed_under });
@@ -73,6 +75,6 @@ mod tests {
         unequal_to_itself.overrides.targets_c.insert("salon".parse().unwrap(), f64::NAN);
         let seen = Arc::new(unequal_to_itself);
         let (_sender, state) = watch::channel(seen.clone());
-        assert_eq!(placement_changed(&mut state.into(), &seen).now_or_never(), None);
+        assert_eq!(placement_changed(&mut state.into(), &seen).map(|it| it.is_ok()).now_or_never(), None);
     }
 }

@@ -18,6 +18,8 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::next_tick;
 use thermidor_model::reconcile::{Step, WAITS_FOR_LEASE, reconcile};
 use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
@@ -38,98 +40,170 @@ const FAILED_REST: Duration = Duration::from_millis(500);
 /// Size of the queue of finished steps: each service has at most one step in progress.
 const DONE_MAX: usize = 256;
 
-/// Reconciles for as long as the daemon lives.
-pub async fn run(containers: Containers, volumes: Volumes) {
-    // Until the engine was asked, what runs here would look stopped.
-    containers.refresh().await;
-    // Until a volume's process was asked it would look lost, and its service would be killed.
-    volumes.wait_until_asked().await;
-    let (done, mut ended) = mpsc::channel::<(ServiceName, bool)>(DONE_MAX);
-    let mut busy: BTreeMap<ServiceName, Option<Instant>> = BTreeMap::new();
-    // The last step of each service, and how it is given up.
-    let mut begun: BTreeMap<ServiceName, (Step, Arc<Notify>)> = BTreeMap::new();
-    let mut starts = StartQueue::default();
-    let node = containers.node.clone();
-    let shared = containers.shared.clone();
-    let mut state = node.state();
-    let mut waits: Option<Instant> = None;
-    let mut last_comparison = LastComparison::default();
-    let mut part_tests = PartTests::default();
-    let mut home = Arc::new(State::default());
-    loop {
-        let soon = waits.is_some_and(|since| since.elapsed() < LEASE_SOON);
-        let stands_by = busy.is_empty() && last_comparison.stands_by(&home, node.id());
-        let due = match (soon, stands_by) {
-            (true, _) => tokio::time::Instant::now() + slowness::stretched_less(LEASE_EVERY),
-            (false, false) => next_tick(slowness::stretched_less(PAGE_EVERY)),
-            (false, true) => next_tick(LOOK_EVERY),
-        };
-        tokio::select! {
-            () = sleep_until(due) => {
-                let leases = held_leases(&containers.page, &state.borrow());
-                if !soon && !stands_by && busy.is_empty() && !last_comparison.is_due(&leases) {
-                    continue;
-                }
-            }
-            _ = shared.wake.notified() => {}
-            lives = placement_changed(&mut state, &home) => if !lives { return },
-            Some((service, well)) = ended.recv() => {
-                if let Some((Step::Start { .. }, _)) = begun.get(&service) {
-                    starts.note_end(&service, well, Instant::now());
-                }
-                match well {
-                    true => busy.remove(&service),
-                    false => busy.insert(service, Some(Instant::now() + FAILED_REST)),
-                };
-            }
+/// The end of a step that ran beside the loop.
+struct StepEnd {
+    service: ServiceName,
+    has_succeeded: bool,
+}
+
+/// Gives each service its next step.
+pub struct Reconciler {
+    containers: Containers,
+    volumes: Volumes,
+    states: StateWatch,
+    /// The state of the last comparison.
+    home: Arc<State>,
+    last_comparison: LastComparison,
+    end_sender: mpsc::Sender<StepEnd>,
+    end_receiver: mpsc::Receiver<StepEnd>,
+    /// The services that get no new step: one is in progress, or has failed and is followed by a delay until that time.
+    busy: BTreeMap<ServiceName, Option<Instant>>,
+    /// The last step of each service, and how it is given up.
+    begun: BTreeMap<ServiceName, (Step, Arc<Notify>)>,
+    starts: StartQueue,
+    /// Since when a service has been waiting for its lease.
+    awaits_lease_since: Option<Instant>,
+    part_tests: PartTests,
+}
+
+impl Reconciler {
+    pub fn new(containers: Containers, volumes: Volumes) -> Self {
+        let (end_sender, end_receiver) = mpsc::channel(DONE_MAX);
+        Self {
+            states: containers.node.state(),
+            containers,
+            volumes,
+            home: Arc::default(),
+            last_comparison: LastComparison::default(),
+            end_sender,
+            end_receiver,
+            busy: BTreeMap::new(),
+            begun: BTreeMap::new(),
+            starts: StartQueue::default(),
+            awaits_lease_since: None,
+            part_tests: PartTests::default(),
         }
+    }
+
+    /// Begins a step, unless its service is busy. A step in progress is given up if this one takes precedence.
+    fn offer_step(&mut self, service: ServiceName, step: Step) {
+        if self.busy.contains_key(&service) {
+            if let Some((present, given_up)) = self.begun.get(&service)
+                && present.gives_way_to(&step)
+            {
+                given_up.notify_one();
+            }
+            return;
+        }
+        if matches!(step, Step::Rest(_)) {
+            return;
+        }
+
+        debug!(%service, ?step, "next");
+        self.busy.insert(service.clone(), None);
+        let given_up = Arc::new(Notify::new());
+        self.begun.insert(service.clone(), (step.clone(), given_up.clone()));
+
+        let containers = self.containers.clone();
+        let volumes = self.volumes.clone();
+        let end_sender = self.end_sender.clone();
+        thermidor_worker::spawn(async move {
+            let result = tokio::select! {
+                result = executor::execute(&containers, &volumes, &service, &step) => result,
+                () = given_up.notified() => Ok(()),
+            };
+            note_step(&containers.shared, &service, &step, result.as_ref().err());
+            // The loop outlives every step; if it is gone, the daemon is ending.
+            let _ended_daemon = end_sender.send(StepEnd { service, has_succeeded: result.is_ok() }).await;
+        });
+    }
+
+    fn record_end(&mut self, StepEnd { service, has_succeeded }: StepEnd) {
+        if let Some((Step::Start { .. }, _)) = self.begun.get(&service) {
+            self.starts.note_end(&service, has_succeeded, Instant::now());
+        }
+        if has_succeeded {
+            self.busy.remove(&service);
+        } else {
+            self.busy.insert(service, Some(Instant::now() + FAILED_REST));
+        }
+    }
+}
+
+impl Worker for Reconciler {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "reconciler"
+    }
+
+    /// Most readings of the lease page begin no round, so `wait_for_work` has the timer.
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn start(&mut self) {
+        // Until the engine was asked, what runs here would look stopped.
+        self.containers.refresh().await;
+        // Until a volume's process was asked it would look lost, and its service would be killed.
+        self.volumes.wait_until_asked().await;
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let containers = &self.containers;
+        let shared = &containers.shared;
         let now = Instant::now();
-        busy.retain(|_, rest| rest.is_none_or(|until| until > now));
-        home = state.borrow_and_update();
-        let leases = held_leases(&containers.page, &home);
-        if last_comparison.note(&leases, now) {
+        self.busy.retain(|_, rest| rest.is_none_or(|until| until > now));
+        self.home = self.states.borrow_and_update();
+        let leases = held_leases(&containers.page, &self.home);
+        if self.last_comparison.note(&leases, now) {
             shared.leases_changed.notify_one();
         }
+
         containers.note_pauses();
         containers.follow_apps();
-        part_tests.begin_wanted(&containers);
-        let (mut steps, rests) = next_steps(node.id(), &shared, &home, leases, now);
-        last_comparison.again = rests;
-        waits = if steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {
-            Some(waits.unwrap_or(now))
+        self.part_tests.begin_wanted(containers);
+
+        let (mut steps, next_retry) = next_steps(containers.node.id(), shared, &self.home, leases, now);
+        self.last_comparison.again = next_retry;
+        self.awaits_lease_since = if steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {
+            Some(self.awaits_lease_since.unwrap_or(now))
         } else {
             None
         };
-        starts.admit(&mut steps, &home, |service| busy.contains_key(service), now);
-        shared.lock().is_busy_with_starts = starts.is_busy();
+
+        self.starts.admit(&mut steps, &self.home, |service| self.busy.contains_key(service), now);
+        shared.lock().is_busy_with_starts = self.starts.is_busy();
         for (service, step) in steps {
-            if busy.contains_key(&service) {
-                if let Some((present, given_up)) = begun.get(&service)
-                    && present.gives_way_to(&step)
-                {
-                    given_up.notify_one();
+            self.offer_step(service, step);
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        loop {
+            let is_lease_near = self.awaits_lease_since.is_some_and(|since| since.elapsed() < LEASE_SOON);
+            let stands_by =
+                self.busy.is_empty() && self.last_comparison.stands_by(&self.home, self.containers.node.id());
+            let due = match (is_lease_near, stands_by) {
+                (true, _) => tokio::time::Instant::now() + slowness::stretched_less(LEASE_EVERY),
+                (false, false) => next_tick(slowness::stretched_less(PAGE_EVERY)),
+                (false, true) => next_tick(LOOK_EVERY),
+            };
+
+            tokio::select! {
+                () = sleep_until(due) => {
+                    let leases = held_leases(&self.containers.page, &self.states.borrow());
+                    let only_reads_page = !is_lease_near && !stands_by && self.busy.is_empty();
+                    if only_reads_page && !self.last_comparison.is_due(&leases) {
+                        continue;
+                    }
                 }
-                continue;
+                () = self.containers.shared.wake.notified() => {}
+                changed = placement_changed(&mut self.states, &self.home) => changed?,
+                Some(end) = self.end_receiver.recv() => self.record_end(end),
             }
-            if matches!(step, Step::Rest(_)) {
-                continue;
-            }
-            debug!(%service, ?step, "next");
-            busy.insert(service.clone(), None);
-            let given_up = Arc::new(Notify::new());
-            begun.insert(service.clone(), (step.clone(), given_up.clone()));
-            let containers = containers.clone();
-            let volumes = volumes.clone();
-            let done = done.clone();
-            tokio::spawn(async move {
-                let well = tokio::select! {
-                    well = executor::execute(&containers, &volumes, &service, &step) => well,
-                    () = given_up.notified() => Ok(()),
-                };
-                note_step(&containers.shared, &service, &step, well.as_ref().err());
-                // The loop outlives every step; if it is gone, the daemon is ending.
-                let _ended_daemon = done.send((service, well.is_ok())).await;
-            });
+            return Ok(());
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::ingress::blocked_ports::BlockedPorts;
 use crate::leader::Leader;
 use crate::member_call::call_leader;
 use crate::sealed_declaration::SealedDeclaration;
+use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -19,6 +20,7 @@ use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::tie_breaker::TieReport;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::{Leadership, Node};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 
 /// Time limit for sending a report.
@@ -27,45 +29,97 @@ const REPORT_MAX: Duration = Duration::from_millis(800);
 /// How soon a new report is sent after a failure.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// Reports for as long as the daemon lives. `reports` gets each report, whether or not a leader does.
-pub async fn run(
+/// How long a requested report waits, so that it covers the changes that come with the first.
+const GATHER_DELAY: Duration = Duration::from_millis(20);
+
+/// Draws this radiator's reports, and sends them to the leader.
+pub struct Reporter {
     node: Node,
     declaration: SealedDeclaration,
     leader: Leader,
     run_dir: PathBuf,
     shared: SharedObserved,
-    mut dial: ThermostatDial,
+    dial: ThermostatDial,
+    /// Gets each report, whether or not a leader does.
     reports: watch::Sender<Option<Report>>,
-) {
-    let every = Duration::from_millis(node.state().borrow().timing.report_ms);
-    let mut leadership = node.leadership();
-    let mut blocked_ports = BlockedPorts::default();
-    loop {
-        let state = node.state().borrow();
-        let reading = dial.read(&declaration.state_with_settings()).await;
-        let mut report = draw(node.id(), &shared.lock(), &state, reading);
-        report.tie = tie_report(&shared.lock(), &state, leader.gives_up_round());
-        blocked_ports.add_to(&mut report, &run_dir, &state, Instant::now());
-        reports.send_replace(Some(report.clone()));
-        let told = leadership.borrow_and_update().leader;
+    report_interval: Duration,
+    leadership: watch::Receiver<Leadership>,
+    /// The leader for which the last report was meant.
+    recipient: Option<NodeId>,
+    /// When the next report is due, or `None` if it is due at once.
+    due: Option<tokio::time::Instant>,
+    blocked_ports: BlockedPorts,
+}
+
+impl Reporter {
+    pub fn new(
+        node: Node,
+        declaration: SealedDeclaration,
+        leader: Leader,
+        run_dir: PathBuf,
+        shared: SharedObserved,
+        dial: ThermostatDial,
+        reports: watch::Sender<Option<Report>>,
+    ) -> Self {
+        Self {
+            report_interval: Duration::from_millis(node.state().borrow().timing.report_ms),
+            leadership: node.leadership(),
+            recipient: None,
+            due: None,
+            blocked_ports: BlockedPorts::default(),
+            node,
+            declaration,
+            leader,
+            run_dir,
+            shared,
+            dial,
+            reports,
+        }
+    }
+}
+
+impl Worker for Reporter {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "reporter"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        let reading = self.dial.read(&self.declaration.state_with_settings()).await;
+        let mut report = draw(self.node.id(), &self.shared.lock(), &state, reading);
+        report.tie = tie_report(&self.shared.lock(), &state, self.leader.gives_up_round());
+        self.blocked_ports.add_to(&mut report, &self.run_dir, &state, Instant::now());
+        self.reports.send_replace(Some(report.clone()));
+
+        self.recipient = self.leadership.borrow_and_update().leader;
         // A new leader knows nothing and places nothing here before the first report, so a report that is still on its
         // way to the previous one is given up.
         let delivered = tokio::select! {
-            delivered = deliver(&node, &leader, report) => delivered,
-            () = another_leads(&mut leadership, told) => continue,
-        };
-        let due = match delivered {
-            Ok(()) => next_tick(every),
-            Err(e) => {
-                tracing::debug!("can't send the report to the leader: {e}");
-                within(AGAIN)
+            delivered = deliver(&self.node, &self.leader, report) => delivered,
+            () = another_leads(&mut self.leadership, self.recipient) => {
+                self.due = None;
+                return Ok(());
             }
         };
+
+        self.due = Some(if delivered.is_ok() { next_tick(self.report_interval) } else { within(AGAIN) });
+        delivered.context("can't send the report to the leader")
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let Some(due) = self.due else { return Ok(()) };
         tokio::select! {
-            _ = tokio::time::sleep_until(due) => {}
-            _ = shared.report_now.notified() => tokio::time::sleep(Duration::from_millis(20)).await,
-            () = another_leads(&mut leadership, told) => {}
+            () = tokio::time::sleep_until(due) => {}
+            () = self.shared.report_now.notified() => tokio::time::sleep(GATHER_DELAY).await,
+            () = another_leads(&mut self.leadership, self.recipient) => {}
         }
+        Ok(())
     }
 }
 

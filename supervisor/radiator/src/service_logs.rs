@@ -3,18 +3,21 @@
 use crate::command_support::current_state;
 use crate::containers::Containers;
 use crate::member_call::{MemberCall, MemberError, call};
+use anyhow::Context as _;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_host::error_chain::chain;
 use thermidor_host::{slowness, time_zone};
 use thermidor_model::failure::Failure;
 use thermidor_model::spec::PartName;
 use thermidor_model::{NodeId, ServiceName, State};
-use thermidor_raft::{CallError, Node};
+use thermidor_raft::{CallError, Node, StateWatch};
 use thermidor_services::docker::{Engine, EngineError, LogFilter, LogHistory, StampedLine};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 
 /// How many lines a reader who follows asks for at first. The engine reads that many at each question.
 const FOLLOWED_LINES_MAX: usize = 2000;
@@ -308,44 +311,72 @@ fn ensure_declared(state: &State, name: &ServiceName, part: Option<&PartName>) -
     Ok(())
 }
 
-/// Deletes the kept logs that are too old, and those of removed services. Runs for as long as the daemon lives.
-pub async fn expire(containers: Containers) {
-    let mut states = containers.node.state();
-    // The containers of a removed service go after it, and leave their logs.
-    let mut container_changes = containers.shared.containers_changed.subscribe();
-    loop {
-        let services = BTreeSet::from_iter(states.borrow_and_update().services.keys().cloned());
-        let leftovers = || {
-            let observed = containers.shared.lock();
-            Vec::from_iter(observed.containers.keys().filter(|name| !services.contains(*name)).cloned())
-        };
-        let leftovers_before = leftovers();
+/// Deletes the kept logs that are too old, and those of removed services.
+pub struct LogCleaner {
+    containers: Containers,
+    states: StateWatch,
+    container_changes: watch::Receiver<u64>,
+    /// The home's services in the last round.
+    services: BTreeSet<ServiceName>,
+    /// The removed services that still had containers then. These go later, and leave their logs.
+    leftovers: Vec<ServiceName>,
+}
+
+impl LogCleaner {
+    pub fn new(containers: Containers) -> Self {
+        Self {
+            states: containers.node.state(),
+            container_changes: containers.shared.containers_changed.subscribe(),
+            services: BTreeSet::new(),
+            leftovers: Vec::new(),
+            containers,
+        }
+    }
+}
+
+impl Worker for LogCleaner {
+    fn name(&self) -> &'static str {
+        "log-expiry"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.services = self.states.borrow_and_update().services.keys().cloned().collect();
+        self.leftovers = leftovers(&self.containers, &self.services);
 
         // A daemon that has just started may not know all services yet.
-        if let Ok(current) = current_state(&containers.node).await
-            && let Err(e) = containers.engine.expire_logs(current.services.keys().cloned().collect()).await
-        {
-            tracing::warn!("old logs stay: {}", chain(&e));
-        }
+        let Ok(current) = current_state(&self.containers.node).await else { return Ok(()) };
+        let services = current.services.keys().cloned().collect();
+        self.containers.engine.expire_logs(services).await.context("old logs stay")
+    }
 
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         let leftovers_changed = async {
-            while container_changes.changed().await.is_ok() {
-                if leftovers() != leftovers_before {
+            while self.container_changes.changed().await.is_ok() {
+                if leftovers(&self.containers, &self.services) != self.leftovers {
                     return;
                 }
             }
             std::future::pending::<()>().await;
         };
+        let has_other_services = |state: &Arc<State>| !state.services.keys().eq(&self.services);
+
         tokio::select! {
-            changed = states.wait_for(|state| !state.services.keys().eq(&services)) => {
-                if changed.is_err() {
-                    return;
-                }
-            }
+            changed = self.states.wait_for(has_other_services) => drop(changed?),
             () = leftovers_changed => {}
             () = tokio::time::sleep(EXPIRY_INTERVAL) => {}
         }
+        Ok(())
     }
+}
+
+/// The services that have a container here, but are not among `services`.
+fn leftovers(containers: &Containers, services: &BTreeSet<ServiceName>) -> Vec<ServiceName> {
+    let observed = containers.shared.lock();
+    observed.containers.keys().filter(|name| !services.contains(*name)).cloned().collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use thermidor_api::CommandError;
 use thermidor_model::app_hold::AppHold;
 use thermidor_model::spec::PartName;
 use thermidor_model::{Command, ServiceName};
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 
 /// The pause after holds were released, or that has failed.
@@ -45,25 +46,52 @@ impl AppHolds {
         propose_command(&self.node, Command::HoldApp { id: held.id, hold }).await?;
         Ok(held)
     }
+}
 
-    /// Releases this member's holds that no command uses, those of an earlier daemon too.
-    pub async fn run(self) {
-        let mut states = self.node.state();
-        let mut in_use = self.in_use.subscribe();
-        loop {
-            let mut unused = states.borrow_and_update().overrides.holds.clone();
-            let used = in_use.borrow_and_update().clone();
-            unused.retain(|id, hold| hold.holder == self.node.id() && !used.contains(id));
-            for (id, hold) in &unused {
-                if let Err(e) = propose_command(&self.node, Command::ReleaseApp { id: *id }).await {
-                    tracing::debug!(service = %hold.app, "can't release it yet: {e}");
-                }
-            }
-            tokio::select! {
-                () = tokio::time::sleep(AGAIN), if !unused.is_empty() => {}
-                changed = states.changed() => if changed.is_err() { return },
-                _ = in_use.changed() => {}
+/// Releases this member's holds that no command uses, those of an earlier daemon too.
+pub struct HoldReleaser {
+    states: StateWatch,
+    in_use: watch::Receiver<BTreeSet<u64>>,
+    had_unused: bool,
+    holds: AppHolds,
+}
+
+impl HoldReleaser {
+    pub fn new(holds: AppHolds) -> Self {
+        Self { states: holds.node.state(), in_use: holds.in_use.subscribe(), had_unused: false, holds }
+    }
+}
+
+impl Worker for HoldReleaser {
+    fn name(&self) -> &'static str {
+        "app-holds"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let node = &self.holds.node;
+        let mut unused = self.states.borrow_and_update().overrides.holds.clone();
+        let used = self.in_use.borrow_and_update().clone();
+        unused.retain(|id, hold| hold.holder == node.id() && !used.contains(id));
+        self.had_unused = !unused.is_empty();
+
+        for (id, hold) in &unused {
+            if let Err(e) = propose_command(node, Command::ReleaseApp { id: *id }).await {
+                tracing::debug!(service = %hold.app, "can't release it yet: {e}");
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        tokio::select! {
+            () = tokio::time::sleep(AGAIN), if self.had_unused => {}
+            changed = self.states.changed() => changed?,
+            changed = self.in_use.changed() => changed?,
+        }
+        Ok(())
     }
 }

@@ -7,10 +7,11 @@ use crate::containers::Containers;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::within;
 use thermidor_model::folder_look::{FolderLook, KnownFolder};
 use thermidor_model::state::Role;
 use thermidor_model::{Command, Outcome, ServiceName, State};
+use thermidor_worker::Worker;
 use tracing::debug;
 
 /// How often a folder is looked at while the home does not know it, and an app waits for that.
@@ -22,24 +23,49 @@ const KNOWN_EVERY_ROUNDS: u64 = 5;
 /// By path; `None`: it is missing, or can't be read.
 type Looks = BTreeMap<String, Option<FolderLook>>;
 
-/// Runs for as long as the daemon lives.
-pub async fn run(containers: Containers) {
-    let mut mounts = MountWatch::default();
-    for round in 0..=u64::MAX {
-        let with_known = round.is_multiple_of(KNOWN_EVERY_ROUNDS);
+/// Inspects the host folders of all apps, and keeps the results for the report.
+pub struct HostFolderMonitor {
+    containers: Containers,
+    mounts: MountWatch,
+    round: u64,
+}
+
+impl HostFolderMonitor {
+    pub fn new(containers: Containers) -> Self {
+        Self { mounts: MountWatch::default(), round: 0, containers }
+    }
+}
+
+impl Worker for HostFolderMonitor {
+    fn name(&self) -> &'static str {
+        "host-folders"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let containers = &self.containers;
+        let with_known = self.round.is_multiple_of(KNOWN_EVERY_ROUNDS);
+        self.round += 1;
+
         let state = containers.node.state().borrow();
         let mut for_leader = BTreeMap::new();
         for app in state.services.keys() {
-            let looks = follow(&containers, &state, app, with_known, &mut mounts).await;
-            for_leader.extend((!looks.is_empty()).then(|| (app.clone(), looks)));
+            let looks = follow(containers, &state, app, with_known, &mut self.mounts).await;
+            if !looks.is_empty() {
+                for_leader.insert(app.clone(), looks);
+            }
         }
         if with_known {
-            mounts.end_round(&containers);
+            self.mounts.end_round(containers);
         }
+
         if containers.shared.lock().services.replace(|it| &mut it.host_folders, for_leader) {
             containers.shared.report_now.notify_one();
         }
-        tick(EVERY).await;
+        Ok(())
     }
 }
 

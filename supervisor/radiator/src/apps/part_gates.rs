@@ -30,7 +30,7 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
     let gate = (service.clone(), part.clone());
     let turn = rand::random();
     containers.shared.lock().services.edit(service).closed_gates.insert(part.clone(), turn);
-    tokio::spawn(async move {
+    thermidor_worker::spawn(async move {
         let (service, part) = &gate;
         let mut awaited = BTreeMap::new();
         let waiting = async {

@@ -39,12 +39,15 @@ impl PartTests {
         let found = containers.shared.lock();
         for (app, decided) in found.apps.decisions() {
             for part in &decided.test {
-                let begin = || tokio::spawn(test_while_wanted(containers.clone(), app.clone(), part.clone()));
+                let begin = || {
+                    thermidor_worker::spawn(test_while_wanted(containers.clone(), app.clone(), part.clone()))
+                };
                 self.tasks.entry((app.clone(), part.clone())).or_insert_with(begin);
             }
             for (part, report) in &decided.parts {
                 if report.state == PartState::Unhealthy && !decided.test.contains(part) {
-                    let begin = || tokio::spawn(inquire(containers.clone(), app.clone(), part.clone()));
+                    let begin =
+                        || thermidor_worker::spawn(inquire(containers.clone(), app.clone(), part.clone()));
                     self.inquiries.entry((app.clone(), part.clone())).or_insert_with(begin);
                 }
             }

@@ -31,7 +31,7 @@ pub(super) fn release_when_ready(containers: &Containers, service: &ServiceName,
     let service = service.clone();
     let app = app.clone();
     let job = job.to_owned();
-    tokio::spawn(async move {
+    thermidor_worker::spawn(async move {
         let ports = awaited_ports(&containers, &service, &app, None).await;
         for server in app.servers_awaited_through(&job) {
             loop {

@@ -8,28 +8,48 @@ use futures::future::join_all;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use thermidor_host::ticks::tick;
+use std::time::Duration;
 use thermidor_model::{Command, ServiceName, State};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 use tracing::warn;
 
-/// Runs for as long as the daemon lives.
-pub(super) async fn run(containers: Containers) {
-    let mut changes = containers.shared.containers_changed.subscribe();
-    loop {
-        changes.mark_unchanged();
-        let state = containers.node.state().borrow();
-        let outcomes = join_all(state.services.keys().map(|name| record(&containers, &state, name))).await;
+/// Records the jobs that have completed here.
+pub(super) struct CompletionRecorder {
+    containers: Containers,
+    changes: watch::Receiver<u64>,
+}
+
+impl CompletionRecorder {
+    pub(super) fn new(containers: Containers) -> Self {
+        Self { changes: containers.shared.containers_changed.subscribe(), containers }
+    }
+}
+
+impl Worker for CompletionRecorder {
+    fn name(&self) -> &'static str {
+        "job-completions"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(LOOK_EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.changes.mark_unchanged();
+        let state = self.containers.node.state().borrow();
+        let outcomes =
+            join_all(state.services.keys().map(|name| record(&self.containers, &state, name))).await;
         for (service, outcome) in state.services.keys().zip(outcomes) {
             if let Err(e) = outcome {
                 warn!(%service, "can't record yet that it has completed: {e:#}");
             }
         }
-        drop(state);
+        Ok(())
+    }
 
-        tokio::select! {
-            () = tick(LOOK_EVERY) => {}
-            changed = changes.changed() => if changed.is_err() { return },
-        }
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.changes.changed().await?)
     }
 }
 

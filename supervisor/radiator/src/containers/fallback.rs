@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::events::Wording;
 use thermidor_host::threads::blocking;
-use thermidor_host::ticks::tick;
 use thermidor_model::event::{Fact, RadiatorEvent};
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::telemetry::CRASHES_MAX;
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_services::docker::{ContainerSpec, EngineError, ImageSource, PREVIOUS_IMAGE};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 use tracing::warn;
 
 /// How often a service on trial is looked at while it is active here, and how often otherwise.
@@ -28,32 +29,60 @@ const ENDS_MAX: u32 = CRASHES_MAX - 2;
 /// The id of each service's container, and since when it is watched.
 type WatchedContainers = BTreeMap<ServiceName, (String, Instant)>;
 
-/// Runs for as long as the daemon lives.
-pub(super) async fn run(containers: Containers) {
-    let mut changes = containers.shared.containers_changed.subscribe();
-    let mut watched = WatchedContainers::new();
-    loop {
-        changes.borrow_and_update();
+/// Judges the new images that are on trial here, and returns to the previous ones if they fail.
+pub(super) struct ImageFallback {
+    containers: Containers,
+    changes: watch::Receiver<u64>,
+    watched: WatchedContainers,
+    has_active_trial: bool,
+}
+
+impl ImageFallback {
+    pub(super) fn new(containers: Containers) -> Self {
+        Self {
+            changes: containers.shared.containers_changed.subscribe(),
+            watched: WatchedContainers::new(),
+            has_active_trial: false,
+            containers,
+        }
+    }
+}
+
+impl Worker for ImageFallback {
+    fn name(&self) -> &'static str {
+        "image-fallback"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(if self.has_active_trial { LOOK_EVERY } else { IDLE_EVERY })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let containers = &self.containers;
+        self.changes.borrow_and_update();
         let plans = containers.specs.plans();
         let state = containers.node.state().borrow();
+
         let mut problems = Vec::new();
-        let mut every = IDLE_EVERY;
+        self.has_active_trial = false;
         for (service, plan) in plans.iter() {
             let Ok(plan) = plan else { continue };
             let Some(trial) = containers.trial_of(plan) else { continue };
             if state.is_active_on(service, containers.node.id()) {
-                every = LOOK_EVERY;
-                if let Err(e) = containers.judge_image(&state, plan, trial, &mut watched).await {
+                self.has_active_trial = true;
+                if let Err(e) = containers.judge_image(&state, plan, trial, &mut self.watched).await {
                     warn!(%service, "can't return to its previous image yet: {e}");
                 }
             }
             problems.extend(containers.image_problem(plan));
         }
+
         containers.shared.lock().set_problems(ProblemCode::ImageFailed, problems);
-        tokio::select! {
-            _ = tick(every) => {}
-            changed = changes.changed() => if changed.is_err() { return },
-        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.changes.changed().await?)
     }
 }
 
@@ -202,6 +231,6 @@ impl Containers {
         let fact = Fact::from(event);
         warn!("{}", Wording::of(&fact));
         let node = self.node.clone();
-        tokio::spawn(async move { record_event(&node, fact).await });
+        thermidor_worker::spawn(async move { record_event(&node, fact).await });
     }
 }

@@ -2,13 +2,16 @@
 
 use super::Containers;
 use crate::command_support::propose_command;
+use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::error_chain::chain;
 use thermidor_host::ticks::tick;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::docker::ContainerStatus;
-use tracing::{debug, warn};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
+use tracing::warn;
 
 /// How often the layers of running containers are checked. Data that is younger may be left behind by a move for heat, and
 /// is then set aside.
@@ -33,33 +36,54 @@ fn listed(containers: &Containers) -> Vec<ContainerStatus> {
     containers.shared.lock().containers.values().map(|seen| seen.found.clone()).collect()
 }
 
-/// Notes each run that outdates the layers on other radiators. No start waits for that. Runs for as long as the daemon lives.
-pub(super) async fn note_runs(containers: Containers) {
-    let mut changes = containers.shared.containers_changed.subscribe();
-    loop {
-        changes.mark_unchanged();
-        let state = containers.node.state().borrow();
-        let node = containers.node.id();
-        // A daemon that has just started may not know its home yet.
-        let mut is_done = state.spec().is_some();
-        for found in listed(&containers) {
+/// Records each run that outdates the layers on other radiators. No start waits for that.
+pub(super) struct RunRecorder {
+    containers: Containers,
+    changes: watch::Receiver<u64>,
+    /// Whether the last round has recorded all runs.
+    is_done: bool,
+}
+
+impl RunRecorder {
+    pub(super) fn new(containers: Containers) -> Self {
+        Self { changes: containers.shared.containers_changed.subscribe(), is_done: false, containers }
+    }
+}
+
+impl Worker for RunRecorder {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "container-runs"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(if self.is_done { CHECK_INTERVAL } else { NOTE_RETRY_DELAY })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.changes.mark_unchanged();
+        let state = self.containers.node.state().borrow();
+        let node = self.containers.node.id();
+
+        self.is_done = false;
+        for found in listed(&self.containers) {
             let epoch = started(&found).iter().map(|container| container.epoch).max().unwrap_or(0);
             if !state.is_new_run(&found.service, node, epoch) {
                 continue;
             }
             let note = Command::NoteRun { service: found.service.clone(), node, epoch };
-            if let Err(e) = propose_command(&containers.node, note).await {
-                debug!(service = %found.service, "can't tell the home that it has run here: {e}");
-                is_done = false;
-                break;
-            }
+            let recorded = propose_command(&self.containers.node, note).await;
+            recorded.with_context(|| format!("can't tell the home that {} has run here", found.service))?;
         }
-        drop(state);
 
-        tokio::select! {
-            () = tick(if is_done { CHECK_INTERVAL } else { NOTE_RETRY_DELAY }) => {}
-            changed = changes.changed() => if changed.is_err() { return },
-        }
+        // A daemon that has just started may not know its home yet.
+        self.is_done = state.spec().is_some();
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.changes.changed().await?)
     }
 }
 
@@ -77,40 +101,70 @@ struct CheckSubject {
     disposable: Vec<String>,
 }
 
-/// Checks the layers, and what was set aside. Runs for as long as the daemon lives.
-pub(super) async fn watch(containers: Containers) {
-    let mut changes = containers.shared.containers_changed.subscribe();
-    let mut checks = BTreeMap::new();
-    let mut last_trouble = None;
-    loop {
-        changes.mark_unchanged();
-        let state = containers.node.state().borrow();
-        let all = listed(&containers);
-        checks.retain(|service, _| all.iter().any(|found| found.service == *service));
+/// Checks the layers of the containers, and what was set aside.
+pub(super) struct LayerMonitor {
+    containers: Containers,
+    changes: watch::Receiver<u64>,
+    checks: BTreeMap<ServiceName, LastCheck>,
+    /// An error is logged only if it differs from this one.
+    last_error: Option<String>,
+}
+
+impl LayerMonitor {
+    pub(super) fn new(containers: Containers) -> Self {
+        Self {
+            changes: containers.shared.containers_changed.subscribe(),
+            checks: BTreeMap::new(),
+            last_error: None,
+            containers,
+        }
+    }
+}
+
+impl Worker for LayerMonitor {
+    fn name(&self) -> &'static str {
+        "container-layers"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.changes.mark_unchanged();
+        let state = self.containers.node.state().borrow();
+        let all = listed(&self.containers);
+        self.checks.retain(|service, _| all.iter().any(|found| found.service == *service));
         for found in &all {
-            check_if_due(&containers, &state, found, &mut checks).await;
+            check_if_due(&self.containers, &state, found, &mut self.checks).await;
         }
         drop(state);
 
-        let trouble = match containers.engine.tend_set_aside().await {
+        let error = match self.containers.engine.tend_set_aside().await {
             Ok(with_data) => {
-                containers.shared.lock().set_aside = with_data;
+                self.containers.shared.lock().set_aside = with_data;
                 None
             }
             Err(e) => Some(chain(&e)),
         };
-        if let Some(why) = trouble.as_ref().filter(|_| trouble != last_trouble) {
-            warn!("{why}");
+        if error != self.last_error
+            && let Some(text) = &error
+        {
+            warn!("{text}");
         }
-        last_trouble = trouble;
+        self.last_error = error;
+        Ok(())
+    }
 
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
             () = tick(CHECK_INTERVAL) => {}
-            changed = changes.changed() => match changed {
-                Ok(()) => tokio::time::sleep(CHANGE_DELAY).await,
-                Err(_) => return,
-            },
+            changed = self.changes.changed() => {
+                changed?;
+                tokio::time::sleep(CHANGE_DELAY).await;
+            }
         }
+        Ok(())
     }
 }
 

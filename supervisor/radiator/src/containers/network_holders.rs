@@ -9,7 +9,9 @@ use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::EngineError;
-use tracing::{debug, warn};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
+use tracing::debug;
 
 /// How long holders wait after containers have changed: more starts may follow, for which clients wait.
 const AFTER_CHANGE: Duration = Duration::from_secs(5);
@@ -36,24 +38,51 @@ fn first_among(state: &State, wants_holder: impl Fn(&ServiceName) -> bool) -> Ve
     services.into_iter().take(SERVICES_MAX).map(|(name, _)| name.clone()).collect()
 }
 
-/// Runs for as long as the daemon lives.
-pub(super) async fn run(containers: Containers) {
-    let mut changes = containers.shared.containers_changed.subscribe();
-    loop {
+/// Creates and removes the network holders, a while after containers have changed.
+pub(super) struct NetworkHolderKeeper {
+    containers: Containers,
+    changes: watch::Receiver<u64>,
+}
+
+impl NetworkHolderKeeper {
+    pub(super) fn new(containers: Containers) -> Self {
+        Self { changes: containers.shared.containers_changed.subscribe(), containers }
+    }
+}
+
+impl Worker for NetworkHolderKeeper {
+    fn name(&self) -> &'static str {
+        "network-holders"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn start(&mut self) {
         tokio::time::sleep(slowness::stretched_less(AFTER_CHANGE)).await;
-        changes.mark_unchanged();
-        match tend(&containers).await {
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.changes.mark_unchanged();
+        match tend(&self.containers).await {
             Ok(()) => {}
             Err(e) if e.is_temporary() => debug!("{e}"),
             Err(e) => {
-                warn!("{e}");
-                containers.refresh().await;
+                self.containers.refresh().await;
+                return Err(e.into());
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
             () = tick(STANDBY_EVERY) => {}
-            changed = changes.changed() => if changed.is_err() { return },
+            changed = self.changes.changed() => changed?,
         }
+        tokio::time::sleep(slowness::stretched_less(AFTER_CHANGE)).await;
+        Ok(())
     }
 }
 

@@ -8,20 +8,22 @@ use crate::health::fill_rate::FillRate;
 use crate::observed::SharedObserved;
 use crate::volumes::former_images;
 use crate::volumes::write_back::served_by;
+use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_backup::restore::count_sets_aside;
 use thermidor_backup::volume_files::{BEFORE, EARLIER};
 use thermidor_host::disk_space::{DiskSpace, FILES_LOW, FILES_MIN};
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
-use thermidor_host::ticks::tick;
 use thermidor_model::problem::{Problem, ProblemCode};
-use thermidor_model::{NodeId, State};
+use thermidor_model::{NodeId, State, VolumeName};
 use thermidor_raft::{Node, Reserve};
+use thermidor_worker::Worker;
 use tracing::debug;
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -79,32 +81,44 @@ fn full(text: String) -> Problem {
     Problem::new(ProblemCode::DiskFull, text)
 }
 
-/// Checks for as long as the daemon lives.
-pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
-    let mut disk_rate = FillRate::default();
-    let volume_rates = std::sync::Arc::<parking_lot::Mutex<BTreeMap<_, _>>>::default();
-    loop {
-        let state = node.state().borrow();
-        let on_disk = paths.clone();
-        let of = state.clone();
-        let reserve = node.reserve().clone();
+/// Checks the free space of the disk with the home's data, and of the volumes that are served here.
+pub struct DiskSpaceMonitor {
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+    disk_rate: FillRate,
+    volume_rates: Arc<parking_lot::Mutex<BTreeMap<VolumeName, FillRate>>>,
+}
+
+impl DiskSpaceMonitor {
+    pub fn new(node: Node, paths: Paths, shared: SharedObserved) -> Self {
+        Self { disk_rate: FillRate::default(), volume_rates: Arc::default(), node, paths, shared }
+    }
+
+    async fn check_disk(&mut self, state: Arc<State>) {
+        let on_disk = self.paths.clone();
+        let reserve = self.node.reserve().clone();
         let looking = tokio::task::spawn_blocking(move || {
             // An image that can't be read is no room for anything; the new replica logs why.
-            let reusable = former_images::reusable_bytes(&on_disk, &of).unwrap_or_default();
+            let reusable = former_images::reusable_bytes(&on_disk, &state).unwrap_or_default();
             (look(&on_disk.data, &reserve), space_for_volumes(&on_disk.data), reusable)
         });
         let (looked, space, reusable) =
             looking.await.unwrap_or_else(|e| (Err(io::Error::other(e)), None, BTreeMap::new()));
+
         let trouble = match looked {
-            Ok((space, missing)) => disk_trouble(space, &paths.data, missing, &mut disk_rate),
+            Ok((space, missing)) => disk_trouble(space, &self.paths.data, missing, &mut self.disk_rate),
             Err(e) => Some(full(format!("can't read the free space of the disk: {e}"))),
         };
-        tell(&shared, trouble);
-        shared.lock().disk = space;
-        shared.lock().reusable_bytes = reusable;
-        let me = node.id();
-        let paths = paths.clone();
-        let rates = volume_rates.clone();
+        tell(&self.shared, trouble);
+        self.shared.lock().disk = space;
+        self.shared.lock().reusable_bytes = reusable;
+    }
+
+    async fn check_volumes(&self, state: Arc<State>) -> anyhow::Result<()> {
+        let me = self.node.id();
+        let paths = self.paths.clone();
+        let rates = self.volume_rates.clone();
         let serves = served_by(&state, me).next().is_some() || apps_here(&state, me).next().is_some();
         let of_volumes = move || {
             [
@@ -114,16 +128,37 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
             ]
             .concat()
         };
+
+        let problems = if serves {
+            tokio::task::spawn_blocking(of_volumes)
+                .await
+                .context("can't read the free space of the volumes")?
+        } else {
+            Vec::new()
+        };
+        self.shared.lock().full_volumes = problems;
+        Ok(())
+    }
+}
+
+impl Worker for DiskSpaceMonitor {
+    fn name(&self) -> &'static str {
+        "disk-space"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        self.check_disk(state.clone()).await;
+
         // A look into a paused volume would wait until the pause ends.
-        if !shared.lock().has_paused_lease() {
-            let troubles =
-                if serves { tokio::task::spawn_blocking(of_volumes).await } else { Ok(Vec::new()) };
-            match troubles {
-                Ok(troubles) => shared.lock().full_volumes = troubles,
-                Err(e) => tracing::warn!("can't read the free space of the volumes: {e}"),
-            }
+        if self.shared.lock().has_paused_lease() {
+            return Ok(());
         }
-        tick(EVERY).await;
+        self.check_volumes(state).await
     }
 }
 
@@ -191,23 +226,42 @@ fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem
 }
 
 /// Warns when the disk with the container engine's images is nearly full, if that is not the disk of the home's data.
-/// Runs for as long as the daemon lives.
-pub async fn watch_engine_disk(containers: Containers) {
-    let mut folders = Vec::new();
-    loop {
+pub struct EngineDiskMonitor {
+    containers: Containers,
+    /// Where the engine keeps its images. It is empty while that is unknown.
+    folders: Vec<PathBuf>,
+}
+
+impl EngineDiskMonitor {
+    pub fn new(containers: Containers) -> Self {
+        Self { folders: Vec::new(), containers }
+    }
+}
+
+impl Worker for EngineDiskMonitor {
+    fn name(&self) -> &'static str {
+        "engine-disk-space"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(ENGINE_CHECK_INTERVAL)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
         // An engine keeps its folders until it is restarted.
-        if containers.shared.lock().engine_trouble.is_some() {
-            folders.clear();
-        } else if folders.is_empty() {
-            let asked = containers.engine.image_folders().await;
-            folders =
+        if self.containers.shared.lock().engine_trouble.is_some() {
+            self.folders.clear();
+        } else if self.folders.is_empty() {
+            let asked = self.containers.engine.image_folders().await;
+            self.folders =
                 asked.inspect_err(|e| debug!("the engine's folders are unknown: {e}")).unwrap_or_default();
         }
-        let of_engine = folders.clone();
-        let data = containers.paths.data.clone();
+
+        let of_engine = self.folders.clone();
+        let data = self.containers.paths.data.clone();
         let problem = blocking(move || engine_disk_nearly_full(&of_engine, &data)).await;
-        containers.shared.lock().set_problems(ProblemCode::EngineDiskFull, Vec::from_iter(problem));
-        tick(ENGINE_CHECK_INTERVAL).await;
+        self.containers.shared.lock().set_problems(ProblemCode::EngineDiskFull, Vec::from_iter(problem));
+        Ok(())
     }
 }
 

@@ -8,6 +8,8 @@ use thermidor_host::ip_routes::IpRoute;
 use thermidor_host::threads::blocking;
 use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_network::{BRIDGES, HostFirewall, RulesetChanges};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
@@ -20,39 +22,83 @@ const READ_INTERVAL: Duration = Duration::from_secs(60);
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 
-/// Runs for as long as the daemon lives.
-pub async fn run(containers: Containers) {
-    let mut changes = RulesetChanges::open().inspect_err(|e| warn!("can't follow the firewall: {e}")).ok();
-    let mut states = containers.node.state();
-    let needed_in = |state: &State| NeededPorts::of_member(state, containers.node.address().port(), false);
-    let mut last = Vec::new();
-    let mut reported = Vec::new();
-    loop {
-        let state = states.borrow_and_update();
-        let needed = needed_in(&state);
-        let found = problems(&containers, &state, &needed).await;
-        drop(state);
-        if found != reported && found == last {
-            found.iter().for_each(|problem| warn!("{problem}"));
-            containers.shared.lock().set_problems(ProblemCode::Firewall, found.clone());
-            containers.shared.report_now.notify_one();
-            reported.clone_from(&found);
+/// Reads the machine's firewall rules when they or the needed ports change, and reports what they break.
+pub struct FirewallMonitor {
+    containers: Containers,
+    changes: Option<RulesetChanges>,
+    states: StateWatch,
+    /// The ports for which the rules were last read.
+    needed: NeededPorts,
+    last_found: Vec<Problem>,
+    reported: Vec<Problem>,
+}
+
+impl FirewallMonitor {
+    pub fn new(containers: Containers) -> Self {
+        Self {
+            changes: None,
+            states: containers.node.state(),
+            needed: needed_ports(&containers, &containers.node.state().borrow()),
+            last_found: Vec::new(),
+            reported: Vec::new(),
+            containers,
         }
-        last = found;
+    }
+}
+
+impl Worker for FirewallMonitor {
+    fn name(&self) -> &'static str {
+        "host-firewall"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn start(&mut self) {
+        self.changes = RulesetChanges::open().inspect_err(|e| warn!("can't follow the firewall: {e}")).ok();
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        self.needed = needed_ports(&self.containers, &state);
+        let found = problems(&self.containers, &state, &self.needed).await;
+        drop(state);
+
+        if found != self.reported && found == self.last_found {
+            found.iter().for_each(|problem| warn!("{problem}"));
+            self.containers.shared.lock().set_problems(ProblemCode::Firewall, found.clone());
+            self.containers.shared.report_now.notify_one();
+            self.reported.clone_from(&found);
+        }
+        self.last_found = found;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         sleep(READ_INTERVAL_MIN).await;
+        if self.last_found != self.reported {
+            return Ok(());
+        }
+
         let ports_change = async {
-            while states.changed().await.is_ok() && needed_in(&states.borrow_and_update()) == needed {
+            while self.states.changed().await.is_ok()
+                && needed_ports(&self.containers, &self.states.borrow_and_update()) == self.needed
+            {
                 sleep(READ_INTERVAL_MIN).await;
             }
         };
-        if last == reported {
-            tokio::select! {
-                () = next_change(&mut changes) => {}
-                () = ports_change => {}
-                () = sleep(READ_INTERVAL) => {}
-            }
+        tokio::select! {
+            () = next_change(&mut self.changes) => {}
+            () = ports_change => {}
+            () = sleep(READ_INTERVAL) => {}
         }
+        Ok(())
     }
+}
+
+fn needed_ports(containers: &Containers, state: &State) -> NeededPorts {
+    NeededPorts::of_member(state, containers.node.address().port(), false)
 }
 
 async fn problems(containers: &Containers, state: &State, needed: &NeededPorts) -> Vec<Problem> {

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use thermidor_api::events::Wording;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
-use thermidor_host::ticks::tick;
 use thermidor_model::app_start::PartState;
 use thermidor_model::event::{Fact, RadiatorEvent, RestartCause};
 use thermidor_model::problem::Severity;
@@ -19,39 +18,72 @@ use thermidor_model::spec::{PartName, RecipeSpec, Restart};
 use thermidor_model::{NodeId, ProblemCode, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::recipe::publications::{PortKind, publications};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 use tracing::warn;
 
 const LOOK_EVERY: Duration = Duration::from_secs(4);
 /// While a service starts or is silent, so that its first answer shows soon.
 const SILENT_LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Runs for as long as the daemon lives.
-pub async fn run(node: Node, shared: SharedObserved) {
-    let mut watches = Watches::default();
-    let mut changes = shared.containers_changed.subscribe();
-    let mut every = LOOK_EVERY;
-    loop {
-        tokio::select! {
-            () = tick(slowness::stretched_less(every)) => {}
-            Ok(()) = changes.changed() => {}
+/// Watches the ports of the services that run here, and restarts those that stay silent.
+pub struct SilenceMonitor {
+    node: Node,
+    shared: SharedObserved,
+    changes: watch::Receiver<u64>,
+    watches: Watches,
+    is_any_silent: bool,
+}
+
+impl SilenceMonitor {
+    pub fn new(node: Node, shared: SharedObserved) -> Self {
+        Self {
+            changes: shared.containers_changed.subscribe(),
+            watches: Watches::default(),
+            is_any_silent: false,
+            node,
+            shared,
         }
-        let state = node.state().borrow();
-        let served = served(&shared.lock(), &state, node.id());
-        let mut findings = watches.look(&served, Instant::now());
-        add_ended_parts(&mut findings, &served, &shared.lock(), &state);
+    }
+}
+
+impl Worker for SilenceMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "silent-services"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        let interval = if self.is_any_silent { SILENT_LOOK_EVERY } else { LOOK_EVERY };
+        Some(slowness::stretched_less(interval))
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        let served = served(&self.shared.lock(), &state, self.node.id());
+        let mut findings = self.watches.look(&served, Instant::now());
+        add_ended_parts(&mut findings, &served, &self.shared.lock(), &state);
+
         let PortFindings { silences, closed } = findings;
-        every = if silences.is_empty() { LOOK_EVERY } else { SILENT_LOOK_EVERY };
+        self.is_any_silent = !silences.is_empty();
         {
-            let mut found = shared.lock();
+            let mut found = self.shared.lock();
             found.set_problems(ProblemCode::PortClosed, closed);
             if found.services.replace(|it| &mut it.silence, silences) {
-                shared.report_now.notify_one();
+                self.shared.report_now.notify_one();
             }
         }
-        for (service, silent_for) in watches.overdue(&served, Instant::now()) {
+
+        for (service, silent_for) in self.watches.overdue(&served, Instant::now()) {
             let cause = RestartCause::Silent { silent_ms: silent_for.as_millis() as u64 };
-            restart(&node, &shared, &state, service, cause).await;
+            restart(&self.node, &self.shared, &state, service, cause).await;
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.changes.changed().await?)
     }
 }
 

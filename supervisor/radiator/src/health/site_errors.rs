@@ -7,59 +7,96 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-use thermidor_host::ticks::tick;
 use thermidor_model::spec::{WEB_HTTPS, WebSite};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_network::answering_address;
 use thermidor_raft::Node;
 use thermidor_services::probe::web;
 use thermidor_services::recipe::publications::{PortKind, publications};
+use thermidor_worker::Worker;
 
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(5);
 const FAILING_MAX: Duration = Duration::from_secs(120);
 const ANSWER_MAX: Duration = Duration::from_secs(15);
 
-/// Runs for as long as the daemon lives.
-pub async fn run(node: Node, shared: SharedObserved) {
-    let mut failing_since = BTreeMap::<u16, Instant>::new();
-    let mut round_at = Instant::now();
-    loop {
-        tick(LOOK_AGAIN_EVERY).await;
-        let state = node.state().borrow();
-        let before = std::mem::take(&mut failing_since);
+/// Requests the sites of the web server that runs here, and reports those that answer only with server errors.
+pub struct SiteMonitor {
+    node: Node,
+    shared: SharedObserved,
+    /// Since when each site has been failing, by its inner port.
+    failing_since: BTreeMap<u16, Instant>,
+    /// When all sites are requested again. Until then only the failing ones are.
+    all_due_at: Instant,
+}
+
+impl SiteMonitor {
+    pub fn new(node: Node, shared: SharedObserved) -> Self {
+        Self { failing_since: BTreeMap::new(), all_due_at: Instant::now(), node, shared }
+    }
+
+    /// `before` is what `failing_since` was after the previous round.
+    async fn check_sites(
+        &mut self,
+        state: &State,
+        server: SocketAddr,
+        before: &BTreeMap<u16, Instant>,
+    ) -> Vec<Problem> {
+        let are_all_due = self.all_due_at <= Instant::now();
+        if are_all_due {
+            self.all_due_at = Instant::now() + LOOK_EVERY;
+        }
+        let due = sites(state).filter(|(_, site)| are_all_due || before.contains_key(&site.inner_port));
+        let asked = Vec::from_iter(due.map(|(app, site)| async move {
+            (app, site, web::status(server, &site.name, &format!("{}/", site.path), ANSWER_MAX).await)
+        }));
+
         let mut problems = Vec::new();
-        if let Some(server) = server_here(&state, &node) {
-            let is_round = round_at <= Instant::now();
-            if is_round {
-                round_at = Instant::now() + LOOK_EVERY;
-            }
-            let due = sites(&state).filter(|(_, site)| is_round || before.contains_key(&site.inner_port));
-            let asked = Vec::from_iter(due.map(|(app, site)| async move {
-                (app, site, web::status(server, &site.name, &format!("{}/", site.path), ANSWER_MAX).await)
-            }));
-            for (app, site, answer) in join_all(asked).await {
-                let since = before.get(&site.inner_port).copied();
-                let is_open = state
-                    .is_reported(&thermidor_model::problem::ProblemId::new(ProblemCode::SiteFailing, app));
-                let what = match answer {
-                    Ok(status) if is_server_error(status) => format!("answers only with HTTP {status}"),
-                    // No answer disproves nothing. The probe of the web server and the watch of the ports report that.
-                    Err(why) if since.is_some() || is_open => {
-                        format!("has answered only with server errors, and now not at all: {why}")
-                    }
-                    _ => continue,
-                };
-                let since = since.unwrap_or_else(Instant::now);
-                failing_since.insert(site.inner_port, since);
-                let text = format!("https://{}{}/ {what}", site.name, site.path);
-                let problem = Problem::new(ProblemCode::SiteFailing, text).about(app);
-                if since.elapsed() >= FAILING_MAX || is_open {
-                    problems.push(problem);
+        for (app, site, answer) in join_all(asked).await {
+            let since = before.get(&site.inner_port).copied();
+            let is_open =
+                state.is_reported(&thermidor_model::problem::ProblemId::new(ProblemCode::SiteFailing, app));
+            let what = match answer {
+                Ok(status) if is_server_error(status) => format!("answers only with HTTP {status}"),
+                // No answer disproves nothing. The probe of the web server and the watch of the ports report that.
+                Err(why) if since.is_some() || is_open => {
+                    format!("has answered only with server errors, and now not at all: {why}")
                 }
+                _ => continue,
+            };
+
+            let since = since.unwrap_or_else(Instant::now);
+            self.failing_since.insert(site.inner_port, since);
+            let text = format!("https://{}{}/ {what}", site.name, site.path);
+            let problem = Problem::new(ProblemCode::SiteFailing, text).about(app);
+            if since.elapsed() >= FAILING_MAX || is_open {
+                problems.push(problem);
             }
         }
-        shared.lock().set_problems(ProblemCode::SiteFailing, problems);
+        problems
+    }
+}
+
+impl Worker for SiteMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "site-errors"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(LOOK_AGAIN_EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        let before = std::mem::take(&mut self.failing_since);
+        let problems = match server_here(&state, &self.node) {
+            Some(server) => self.check_sites(&state, server, &before).await,
+            None => Vec::new(),
+        };
+        self.shared.lock().set_problems(ProblemCode::SiteFailing, problems);
+        Ok(())
     }
 }
 

@@ -8,35 +8,58 @@ use std::time::Duration;
 use thermidor_model::ServiceName;
 use thermidor_model::name::UnixMs;
 use thermidor_services::docker::ImageSource;
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 
 /// How soon the engine is asked again about an image of which it gave no time.
 const ASK_AGAIN: Duration = Duration::from_secs(60);
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// Asks the engine once about each image, for as long as the daemon lives.
-pub async fn run(containers: Containers) {
-    let mut changes = containers.shared.containers_changed.subscribe();
-    loop {
-        changes.borrow_and_update();
-        let images = running_recipe_images(&containers);
-        let mut known = containers.shared.lock().packages_installed_ms.clone();
+/// Asks the engine once about each image.
+pub struct ImageAgeReader {
+    containers: Containers,
+    changes: watch::Receiver<u64>,
+}
+
+impl ImageAgeReader {
+    pub fn new(containers: Containers) -> Self {
+        Self { changes: containers.shared.containers_changed.subscribe(), containers }
+    }
+}
+
+impl Worker for ImageAgeReader {
+    fn name(&self) -> &'static str {
+        "image-age"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(ASK_AGAIN)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.changes.borrow_and_update();
+        let images = running_recipe_images(&self.containers);
+        let mut known = self.containers.shared.lock().packages_installed_ms.clone();
         known.retain(|image, _| images.contains(image));
+
         for image in images {
             if known.contains_key(&image) {
                 continue;
             }
-            let answer = containers.engine.packages_installed_ms(&image).await;
+            let answer = self.containers.engine.packages_installed_ms(&image).await;
             match answer {
                 Ok(at_ms) => known.extend(at_ms.map(|at_ms| (image, at_ms))),
                 Err(e) => tracing::debug!("the age of image {image} is unknown: {e}"),
             }
         }
-        containers.shared.lock().packages_installed_ms = known;
-        tokio::select! {
-            _ = tokio::time::sleep(ASK_AGAIN) => {}
-            changed = changes.changed() => if changed.is_err() { return },
-        }
+
+        self.containers.shared.lock().packages_installed_ms = known;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.changes.changed().await?)
     }
 }
 

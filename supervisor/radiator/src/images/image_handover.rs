@@ -286,7 +286,8 @@ impl ImageHandover {
         let (sender, pieces) = mpsc::channel(EXPORT_AHEAD);
         let engine = self.engine.clone();
         let image = id.clone();
-        let task = tokio::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
+        let task =
+            thermidor_worker::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
         let mut exports = self.exports.lock();
         exports.retain(|(to, _), earlier| {
             earlier.asked.elapsed() < EXPORT_PATIENCE && (*to != from || earlier.image != image)

@@ -15,6 +15,8 @@ use thermidor_model::state::{ImageVersion, Role};
 use thermidor_model::update::{Update, WHOLE_SERVICE};
 use thermidor_model::{Backoff, Command, NodeId, Outcome, ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 use tracing::{debug, info};
 
 /// How often new services are looked for, beside changes of the containers.
@@ -35,39 +37,69 @@ struct UnagreedImage {
     id: String,
 }
 
-/// Tells the home which versions run here, for as long as the daemon lives.
-pub async fn run(containers: Containers) {
-    let mut changes = containers.shared.containers_changed.subscribe();
-    // By the image's id: when its registry was asked in vain, and the pause after that.
-    let mut unknown: BTreeMap<String, (Instant, Duration)> = BTreeMap::new();
-    let is_due =
-        |last: Option<&(Instant, Duration)>| last.is_none_or(|(asked, pause)| asked.elapsed() >= *pause);
-    loop {
-        changes.borrow_and_update();
-        unknown.retain(|_, (asked, _)| asked.elapsed() < 2 * BACKOFF.max);
-        if unagreed_here(&containers).iter().any(|image| is_due(unknown.get(&image.id))) {
-            // A container that was listed before an `apply` may have the image of another tag.
-            containers.refresh().await;
+/// Tells the home which versions of images run here.
+pub struct ImageVersionRecorder {
+    containers: Containers,
+    changes: watch::Receiver<u64>,
+    /// When the registry of an image was asked in vain, and the delay after that, by the image's id.
+    unknown: BTreeMap<String, (Instant, Duration)>,
+}
+
+impl ImageVersionRecorder {
+    pub fn new(containers: Containers) -> Self {
+        Self {
+            changes: containers.shared.containers_changed.subscribe(),
+            unknown: BTreeMap::new(),
+            containers,
         }
-        for image in unagreed_here(&containers) {
-            if !is_due(unknown.get(&image.id)) {
+    }
+
+    fn is_due(&self, image: &UnagreedImage) -> bool {
+        self.unknown.get(&image.id).is_none_or(|(asked, delay)| asked.elapsed() >= *delay)
+    }
+}
+
+impl Worker for ImageVersionRecorder {
+    fn name(&self) -> &'static str {
+        "image-versions"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.changes.borrow_and_update();
+        self.unknown.retain(|_, (asked, _)| asked.elapsed() < 2 * BACKOFF.max);
+        if unagreed_here(&self.containers).iter().any(|image| self.is_due(image)) {
+            // A container that was listed before an `apply` may have the image of another tag.
+            self.containers.refresh().await;
+        }
+
+        for image in unagreed_here(&self.containers) {
+            if !self.is_due(&image) {
                 continue;
             }
-            match agree(&containers, &image).await {
+            match agree(&self.containers, &image).await {
                 Ok(true) => {}
                 Ok(false) => {
-                    let pause = next_pause(&image.part, unknown.get(&image.id).map(|(_, pause)| *pause));
-                    unknown.insert(image.id, (Instant::now(), pause));
+                    let pause = next_pause(&image.part, self.unknown.get(&image.id).map(|(_, pause)| *pause));
+                    self.unknown.insert(image.id, (Instant::now(), pause));
                 }
                 Err(e) => {
                     debug!(service = %image.service, "the version of its image is not agreed yet: {e:#}")
                 }
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            _ = tokio::time::sleep(LOOK_EVERY) => {}
-            changed = changes.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(LOOK_EVERY) => {}
+            changed = self.changes.changed() => changed?,
         }
+        Ok(())
     }
 }
 

@@ -6,9 +6,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::time::Duration;
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
-use thermidor_host::ticks::tick;
 use thermidor_ingress::LastBeat;
 use thermidor_machine::replaced_program::running_process;
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -71,22 +71,45 @@ impl Silence {
     }
 }
 
-/// Watches the ingress for as long as the daemon lives, and says whether it has been silent for a while.
-pub async fn run(paths: &Paths, is_silent: watch::Sender<bool>) {
-    let mut known = None;
-    let mut silence = Silence::default();
-    loop {
-        tick(slowness::stretched_less(LOOK_EVERY)).await;
+/// Kills an ingress that hangs, and says whether it has been silent for a while.
+pub struct IngressWatchdog {
+    paths: Paths,
+    is_silent: watch::Sender<bool>,
+    last_seen: Option<(Pid, LastBeat)>,
+    silence: Silence,
+}
+
+impl IngressWatchdog {
+    pub fn new(paths: Paths, is_silent: watch::Sender<bool>) -> Self {
+        Self { last_seen: None, silence: Silence::default(), paths, is_silent }
+    }
+}
+
+impl Worker for IngressWatchdog {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "ingress-watchdog"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(slowness::stretched_less(LOOK_EVERY))
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let paths = &self.paths;
         let seen = running_process(paths, "ingress")
             .and_then(|pid| Some((pid, LastBeat::of(&paths.run, pid.as_raw_nonzero().get())?)));
-        let before = std::mem::replace(&mut known, seen);
-        let unchanged = seen.filter(|_| before == seen);
+        let before = std::mem::replace(&mut self.last_seen, seen);
+        let unchanged = if before == seen { seen } else { None };
         let is_overdue = unchanged.is_some_and(|(_, beat)| beat.is_overdue());
-        is_silent.send_if_modified(|was| std::mem::replace(was, is_overdue) != is_overdue);
+        self.is_silent.send_if_modified(|was| std::mem::replace(was, is_overdue) != is_overdue);
+
         let Some((pid, _)) = unchanged else {
-            silence = Silence::default();
-            continue;
+            self.silence = Silence::default();
+            return Ok(());
         };
+        let silence = &mut self.silence;
         if Usage::of(pid).is_some_and(|usage| silence.is_hang(usage, slowness::stretched_less(COMPUTED_MAX)))
         {
             match kill_process(pid, Signal::KILL) {
@@ -94,6 +117,13 @@ pub async fn run(paths: &Paths, is_silent: watch::Sender<bool>) {
                 Err(e) => warn!("the ingress hangs, and can't be killed: {e}"),
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        // The writer of the routes shares this worker's task, which must end when that has stopped.
+        self.is_silent.closed().await;
+        Err(Stopped)
     }
 }
 

@@ -2,23 +2,24 @@
 
 use super::address_release::EarlyDrain;
 use super::held_replies::held_volumes;
-use super::hung_ingress;
+use super::hung_ingress::IngressWatchdog;
 use super::part_routes::{PartRoutes, RunningPart};
 use crate::guard_client::GuardConnection;
 use crate::observed::SharedObserved;
 use crate::placement_changes::placement_changed;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::paths::{Paths, TUNNEL_PORT};
-use thermidor_host::ticks::tick;
-use thermidor_ingress::{PortRoute, Route, Routes, SILENT_INGRESS};
+use thermidor_ingress::{LeavingAddress, PortRoute, Route, Routes, SILENT_INGRESS};
 use thermidor_machine::replaced_program::{NO_INGRESS, running_process};
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::state::{Phase, State};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_planner::placement::moves_with_address;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
 use thermidor_services::recipe;
+use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -35,64 +36,91 @@ const SLOWNESS_MAX: u64 = 5;
 /// A restart takes less.
 const MISSING_TOLD_AFTER: Duration = Duration::from_secs(5);
 
-/// Writes the table and watches the ingress for as long as the daemon lives.
-pub async fn run(node: Node, paths: Paths, shared: SharedObserved, guard: GuardConnection) {
-    let (tell, is_silent) = watch::channel(false);
-    tokio::select! {
-        () = write_tables(node, paths.clone(), shared, guard, is_silent) => {}
-        () = hung_ingress::run(&paths, tell) => {}
-    }
-}
-
-async fn write_tables(
+/// Starts the workers that write the table and watch the ingress.
+pub fn spawn_workers(
+    workers: &Workers,
     node: Node,
     paths: Paths,
     shared: SharedObserved,
     guard: GuardConnection,
-    mut is_silent: watch::Receiver<bool>,
 ) {
-    let mut state = node.state();
-    let mut written: Option<Routes> = None;
-    let mut seen = shared.containers_changed.subscribe();
-    let mut leaving = shared.leaving_address.subscribe();
-    let mut missing = MissingIngress::default();
-    let mut parts = PartRoutes::default();
-    let mut early = EarlyDrain::default();
-    loop {
-        let home = state.borrow_and_update();
-        seen.borrow_and_update();
-        let mut table = draw(&home, node.id(), |service| shared.lock().backend(service));
-        parts.add_to(&mut table, &home, node.id(), |service, part| {
-            let found = shared.lock();
-            let is_closed =
-                part.is_some_and(|part| found.services.of(service).closed_gates.contains_key(part));
-            RunningPart::of(&found, service, part).filter(|_| !is_closed && !home.holds_clients(service))
-        });
-        for route in table.services.iter().filter(|route| route.active == Some(node.id())) {
-            let volumes = held_volumes(&home, node.id(), &paths, &route.name);
-            if !volumes.is_empty() {
-                table.held_volumes.insert(route.name.clone(), volumes);
-            }
+    let (silence_sender, is_silent) = watch::channel(false);
+    let watchdog = IngressWatchdog::new(paths.clone(), silence_sender);
+    workers.spawn_together(RouteWriter::new(node, paths, shared, guard, is_silent), watchdog);
+}
+
+/// How a round of the [`RouteWriter`] has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TableState {
+    Settled,
+    /// Something has failed, or the ingress or the engine is away.
+    Troubled,
+    /// A container has got an IPv6 address, so the table must be drawn again at once.
+    Outdated,
+}
+
+/// Draws the routing table, and writes it if it has changed.
+struct RouteWriter {
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+    guard: GuardConnection,
+    is_silent: watch::Receiver<bool>,
+    states: StateWatch,
+    container_changes: watch::Receiver<u64>,
+    leaving: watch::Receiver<Option<LeavingAddress>>,
+    /// The state from which the last table was drawn.
+    home: Arc<State>,
+    written: Option<Routes>,
+    table_state: TableState,
+    missing: MissingIngress,
+    parts: PartRoutes,
+    early: EarlyDrain,
+}
+
+impl RouteWriter {
+    fn new(
+        node: Node,
+        paths: Paths,
+        shared: SharedObserved,
+        guard: GuardConnection,
+        is_silent: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            states: node.state(),
+            container_changes: shared.containers_changed.subscribe(),
+            leaving: shared.leaving_address.subscribe(),
+            home: Arc::default(),
+            written: None,
+            table_state: TableState::Settled,
+            missing: MissingIngress::default(),
+            parts: PartRoutes::default(),
+            early: EarlyDrain::default(),
+            node,
+            paths,
+            shared,
+            guard,
+            is_silent,
         }
+    }
+
+    async fn update_table(&mut self, home: &State) -> TableState {
+        let mut table = self.draw_table(home);
         // Clients that have waited for the web server must arrive with their own addresses.
-        if parts.has_new_web_server() && parts.give_ipv6().await {
-            continue;
+        if self.parts.has_new_web_server() && self.parts.give_ipv6().await {
+            return TableState::Outdated;
         }
-        parts.add_dns_addresses(&mut table, &home, node.id()).await;
-        table.leaving_address = early.leaving(&home, node.id(), *leaving.borrow_and_update());
-        let lacks_ingress = running_process(&paths, "ingress").is_none();
+        self.parts.add_dns_addresses(&mut table, home, self.node.id()).await;
+        table.leaving_address = self.early.leaving(home, self.node.id(), *self.leaving.borrow_and_update());
+
+        let lacks_ingress = running_process(&self.paths, "ingress").is_none();
         let is_missed = lacks_ingress && table.has_ports();
-        let trouble = missing.trouble(is_missed, Instant::now());
-        let silent = is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
-        let trouble = trouble.or(silent);
-        shared
-            .lock()
-            .set_problems(thermidor_model::ProblemCode::ClientsUnseen, Vec::from_iter(parts.trouble()));
-        shared.lock().ingress_trouble = trouble;
-        let mut is_troubled = lacks_ingress || shared.lock().engine_trouble.is_some();
-        if written.as_ref() != Some(&table) {
-            match table.save(&paths.run) {
-                Ok(()) => written = Some(table),
+        self.report_problems(is_missed);
+
+        let mut is_troubled = lacks_ingress || self.shared.lock().engine_trouble.is_some();
+        if self.written.as_ref() != Some(&table) {
+            match table.save(&self.paths.run) {
+                Ok(()) => self.written = Some(table),
                 Err(e) => {
                     warn!("can't write the routing table of the ingress: {e}");
                     is_troubled = true;
@@ -101,22 +129,80 @@ async fn write_tables(
         }
         if let Some(address) = home.spec().map(|s| s.address) {
             let (ip, prefix) = address.map_or((None, 0), |a| (Some(a.ip), a.prefix));
-            if let Err(e) = guard.set_floating_address(ip, prefix).await {
+            if let Err(e) = self.guard.set_floating_address(ip, prefix).await {
                 tracing::debug!("can't register the floating address with the guard: {e:#}");
                 is_troubled = true;
             }
         }
+
         // After the table is written: no other service waits for this.
-        if parts.give_ipv6().await {
-            continue;
+        if self.parts.give_ipv6().await {
+            TableState::Outdated
+        } else if is_troubled {
+            TableState::Troubled
+        } else {
+            TableState::Settled
+        }
+    }
+
+    fn draw_table(&mut self, home: &State) -> Routes {
+        let node = self.node.id();
+        let mut table = draw(home, node, |service| self.shared.lock().backend(service));
+        self.parts.add_to(&mut table, home, node, |service, part| {
+            let found = self.shared.lock();
+            let is_closed =
+                part.is_some_and(|part| found.services.of(service).closed_gates.contains_key(part));
+            RunningPart::of(&found, service, part).filter(|_| !is_closed && !home.holds_clients(service))
+        });
+
+        for route in table.services.iter().filter(|route| route.active == Some(node)) {
+            let volumes = held_volumes(home, node, &self.paths, &route.name);
+            if !volumes.is_empty() {
+                table.held_volumes.insert(route.name.clone(), volumes);
+            }
+        }
+        table
+    }
+
+    fn report_problems(&mut self, is_missed: bool) {
+        let trouble = self.missing.trouble(is_missed, Instant::now());
+        let silent = self.is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
+        let trouble = trouble.or(silent);
+        self.shared
+            .lock()
+            .set_problems(thermidor_model::ProblemCode::ClientsUnseen, Vec::from_iter(self.parts.trouble()));
+        self.shared.lock().ingress_trouble = trouble;
+    }
+}
+
+impl Worker for RouteWriter {
+    fn name(&self) -> &'static str {
+        "ingress-routes"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(if self.table_state == TableState::Troubled { AGAIN } else { LOOK_EVERY })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let home = self.states.borrow_and_update();
+        self.container_changes.borrow_and_update();
+        self.table_state = self.update_table(&home).await;
+        self.home = home;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.table_state == TableState::Outdated {
+            return Ok(());
         }
         tokio::select! {
-            lives = placement_changed(&mut state, &home) => if !lives { return },
-            changed = seen.changed() => if changed.is_err() { return },
-            changed = leaving.changed() => if changed.is_err() { return },
-            changed = is_silent.changed() => if changed.is_err() { return },
-            () = tick(if is_troubled { AGAIN } else { LOOK_EVERY }) => {}
+            changed = placement_changed(&mut self.states, &self.home) => changed?,
+            changed = self.container_changes.changed() => changed?,
+            changed = self.leaving.changed() => changed?,
+            changed = self.is_silent.changed() => changed?,
         }
+        Ok(())
     }
 }
 

@@ -15,13 +15,14 @@ use thermidor_model::mail::{checks, sts};
 use thermidor_model::site_dns::certificate_secret;
 use thermidor_model::spec::SecretName;
 use thermidor_model::state::Sealed;
-use thermidor_model::{Command, Outcome, State};
-use thermidor_raft::Node;
+use thermidor_model::{Backoff, Command, Outcome, State};
+use thermidor_raft::{Node, StateWatch};
 use thermidor_services::docker::trust::write_trusted_roots;
 use thermidor_services::recipe::certificate::ChainAndKey;
 use thermidor_services::recipe::web_authority::{AUTHORITY_SECRET, WebAuthority};
 use thermidor_services::recipe::web_config;
 use thermidor_services::recipe::web_config::AcmeAccount;
+use thermidor_worker::{Stopped, Worker};
 use tracing::{info, warn};
 
 /// Time limit for recording the authority, and the pause after a failure.
@@ -123,16 +124,37 @@ pub(crate) fn roots_for_parts(node: &Node, state: &State, paths: &Paths) -> Opti
 
 /// Creates the authority, and extends it to new names, while the web server is active here. It wakes only when the
 /// state changes.
-pub async fn keep_authority(node: Node) {
-    let mut applied = node.state();
-    loop {
-        let state = applied.borrow_and_update();
-        if let Err(e) = renew(&node, &state).await {
-            warn!("can't record the authority for the names of the LAN yet: {e:#}");
-            tokio::time::sleep(RECORD_MAX).await;
-        } else if applied.changed().await.is_err() {
-            return;
-        }
+pub struct AuthorityKeeper {
+    node: Node,
+    states: StateWatch,
+}
+
+impl AuthorityKeeper {
+    pub fn new(node: Node) -> Self {
+        Self { states: node.state(), node }
+    }
+}
+
+impl Worker for AuthorityKeeper {
+    fn name(&self) -> &'static str {
+        "web-authority"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff { first: RECORD_MAX, max: RECORD_MAX })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        renew(&self.node, &state).await.context("can't record the authority for the names of the LAN yet")
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.states.changed().await?)
     }
 }
 

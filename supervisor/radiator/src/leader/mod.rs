@@ -10,7 +10,7 @@ mod unreported;
 pub use requests::{LeaderError, RemoveMember, ShowView};
 
 use crate::placement_changes::placement_changed;
-use anyhow::{bail, ensure};
+use anyhow::{Context as _, bail, ensure};
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -26,8 +26,9 @@ use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed,
 use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
 use thermidor_planner::placement::{Action, Now, Reason, UNREACHABLE_MAX_MS, plan, small_disks};
 use thermidor_planner::voters;
-use thermidor_raft::{Leadership, Node, ProposeError};
-use tokio::sync::Notify;
+use thermidor_raft::{Leadership, Node, ProposeError, StateWatch};
+use thermidor_worker::{Stopped, Worker, Workers};
+use tokio::sync::{Notify, watch};
 use tracing::{debug, info, warn};
 
 /// Longest pause between two rounds while something is in progress.
@@ -335,32 +336,9 @@ impl Leader {
         Ok((observed, connectivity))
     }
 
-    /// Observes, plans and proposes for as long as the daemon lives.
-    pub async fn run(self) {
-        tokio::select! {
-            () = self.plan_in_rounds() => {}
-            () = self.watch_own_link() => {}
-        }
-    }
-
-    async fn plan_in_rounds(&self) {
-        let mut state = self.node.state();
-        let mut leadership = self.node.leadership();
-        let mut seen = Arc::new(State::default());
-        loop {
-            tokio::select! {
-                _ = tokio::time::sleep(self.look_in()) => {}
-                _ = self.wake.notified() => {}
-                lives = placement_changed(&mut state, &seen) => if !lives { return },
-                changed = leadership.changed() => if changed.is_err() { return },
-            }
-            seen = state.borrow();
-            if let Ok(leading) = self.leadership()
-                && let Err(why) = self.look(&leading).await
-            {
-                debug!("trying again: {why}");
-            }
-        }
+    /// Starts the leader's loop, and the watch of the only voter's link.
+    pub fn spawn_workers(&self, workers: &Workers) {
+        workers.spawn_together(LeaderLoop::new(self.clone()), own_link::OwnLinkMonitor::new(self.clone()));
     }
 
     /// The pause before the next round, which ends early when a lease does.
@@ -415,7 +393,7 @@ impl Leader {
         if let Some(turn) = turn.ok().filter(|_| !membership.is_empty()) {
             let this = self.clone();
             let leadership = leadership.clone();
-            tokio::spawn(async move {
+            thermidor_worker::spawn(async move {
                 for action in membership {
                     this.execute(&leadership, action).await;
                 }
@@ -563,6 +541,58 @@ pub fn now() -> Now {
     let minute_of_day = zoned.hour() as u16 * 60 + zoned.minute() as u16;
     let weekday = zoned.weekday().to_monday_zero_offset() as u16;
     Now { unix_ms: zoned.timestamp().as_millisecond().max(0) as u64, minute_of_day, weekday }
+}
+
+/// Observes, plans and proposes while this member leads.
+struct LeaderLoop {
+    leader: Leader,
+    states: StateWatch,
+    leadership: watch::Receiver<Leadership>,
+    /// The state at the start of the last round.
+    seen: Arc<State>,
+}
+
+impl LeaderLoop {
+    fn new(leader: Leader) -> Self {
+        Self {
+            states: leader.node.state(),
+            leadership: leader.node.leadership(),
+            seen: Arc::default(),
+            leader,
+        }
+    }
+}
+
+impl Worker for LeaderLoop {
+    const WAITS_FIRST: bool = true;
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "leader"
+    }
+
+    /// A round must begin just when a lease ends, which a shared tick would not ensure.
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.seen = self.states.borrow();
+        if let Ok(leading) = self.leader.leadership() {
+            self.leader.look(&leading).await.context("trying again")?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        tokio::select! {
+            () = tokio::time::sleep(self.leader.look_in()) => {}
+            () = self.leader.wake.notified() => {}
+            changed = placement_changed(&mut self.states, &self.seen) => changed?,
+            changed = self.leadership.changed() => changed?,
+        }
+        Ok(())
+    }
 }
 
 #[cfg(test)]

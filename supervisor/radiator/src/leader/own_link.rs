@@ -3,38 +3,65 @@
 use super::Leader;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::lease::PAUSE_MAX;
 use thermidor_model::timing::Timing;
 use thermidor_model::{NodeId, State};
 use thermidor_network::floating_address::Netlink;
 use thermidor_raft::Leadership;
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 use tracing::debug;
 
 /// How often the only voter checks within the length of a lease.
 const CHECKS_PER_LEASE: u64 = 4;
 
-impl Leader {
-    /// Runs for as long as the daemon lives. It only waits while this member is not the only voter.
-    pub(super) async fn watch_own_link(&self) {
-        let mut changes = self.node.leadership();
-        loop {
-            let leadership = changes.borrow_and_update().clone();
-            if !leadership.is_only_voter() {
-                if changes.changed().await.is_err() {
-                    return;
-                }
-                continue;
-            }
+/// Records that the only voter runs and has its link. It only waits while this member is not the only voter.
+pub(super) struct OwnLinkMonitor {
+    leader: Leader,
+    changes: watch::Receiver<Leadership>,
+    is_only_voter: bool,
+}
 
-            if !self.is_link_down(&leadership).await {
-                self.node.note_only_voter_connected(&leadership);
-            }
-            let lease_ms = self.node.state().borrow().timing.lease_ms;
-            tokio::time::sleep(Timing::ms(lease_ms / CHECKS_PER_LEASE)).await;
-        }
+impl OwnLinkMonitor {
+    pub(super) fn new(leader: Leader) -> Self {
+        Self { changes: leader.node.leadership(), is_only_voter: false, leader }
+    }
+}
+
+impl Worker for OwnLinkMonitor {
+    fn name(&self) -> &'static str {
+        "leader-own-link"
     }
 
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let leadership = self.changes.borrow_and_update().clone();
+        self.is_only_voter = leadership.is_only_voter();
+        if self.is_only_voter && !self.leader.is_link_down(&leadership).await {
+            self.leader.node.note_only_voter_connected(&leadership);
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if !self.is_only_voter {
+            return Ok(self.changes.changed().await?);
+        }
+
+        let lease_ms = self.leader.node.state().borrow().timing.lease_ms;
+        tokio::time::sleep(Timing::ms(lease_ms / CHECKS_PER_LEASE)).await;
+        // This fails once the member has stopped.
+        self.changes.has_changed()?;
+        Ok(())
+    }
+}
+
+impl Leader {
     pub(super) async fn is_link_down(&self, leadership: &Leadership) -> bool {
         let leading_ms = boottime_ns().saturating_sub(leadership.since_boottime_ns) / 1_000_000;
         let state = self.node.state().borrow();

@@ -11,6 +11,8 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::event::{CrashSeries, RadiatorEvent};
 use thermidor_model::name::UnixMs;
 use thermidor_raft::Node;
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
 const SINGLE_EVENTS_MAX: u32 = 10;
@@ -83,34 +85,86 @@ async fn record(node: Node, mut event: RadiatorEvent) {
     }
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(containers: Containers) {
-    let node = &containers.node;
-    let mut crashes = containers.shared.lock().crashes.listen();
-    let mut ledger = CrashLedger::default();
-    // Recording may wait for a majority, and the next crash must be judged by the lease of its own moment.
-    let record = |event| tokio::spawn(record(node.clone(), event));
-    let here = || node.state().borrow().name_of(node.id());
+/// Records the crashes of containers as events, and sums up those that repeat.
+pub struct CrashRecorder {
+    containers: Containers,
+    crashes: mpsc::Receiver<Crash>,
+    /// The crash that the next round is about. Without one, that round records the summaries.
+    received: Option<Crash>,
+    ledger: CrashLedger,
+}
 
-    loop {
-        tokio::select! {
-            crash = crashes.recv() => {
-                let Some(Crash { service, part, epoch, exit_code, is_out_of_memory }) = crash else { return };
-                // The guard kills what has lost its lease.
-                if !containers.keeps_epoch(&service, epoch) {
-                    continue;
-                }
-                let series = CrashSeries { service, part, is_out_of_memory };
-                if ledger.note(series.clone(), exit_code, Instant::now(), unix_ms()) {
-                    record(RadiatorEvent::Crashed { series, radiator: here(), exit_code, noticed_ms: None });
-                }
-            }
-            Some(()) = OptionFuture::from(ledger.next_summary_at().map(sleep_until)) => {
-                for (series, CrashSummary { count, exit_codes, last_ms }) in ledger.take_summaries(Instant::now()) {
-                    record(RadiatorEvent::CrashedAgain { series, radiator: here(), count, exit_codes, last_ms });
-                }
-            }
+impl CrashRecorder {
+    pub fn new(containers: Containers) -> Self {
+        let crashes = containers.shared.lock().crashes.listen();
+        Self { crashes, received: None, ledger: CrashLedger::default(), containers }
+    }
+
+    fn record_crash(&mut self, crash: Crash) {
+        let Crash { service, part, epoch, exit_code, is_out_of_memory } = crash;
+        // The guard kills what has lost its lease.
+        if !self.containers.keeps_epoch(&service, epoch) {
+            return;
         }
+
+        let series = CrashSeries { service, part, is_out_of_memory };
+        if self.ledger.note(series.clone(), exit_code, Instant::now(), unix_ms()) {
+            let radiator = self.radiator_name();
+            self.spawn_recording(RadiatorEvent::Crashed { series, radiator, exit_code, noticed_ms: None });
+        }
+    }
+
+    fn record_summaries(&mut self) {
+        for (series, summary) in self.ledger.take_summaries(Instant::now()) {
+            let CrashSummary { count, exit_codes, last_ms } = summary;
+            let radiator = self.radiator_name();
+            self.spawn_recording(RadiatorEvent::CrashedAgain {
+                series,
+                radiator,
+                count,
+                exit_codes,
+                last_ms,
+            });
+        }
+    }
+
+    /// Recording may wait for a majority, and the next crash must be judged by the lease of its own moment.
+    fn spawn_recording(&self, event: RadiatorEvent) {
+        thermidor_worker::spawn(record(self.containers.node.clone(), event));
+    }
+
+    fn radiator_name(&self) -> String {
+        let node = &self.containers.node;
+        node.state().borrow().name_of(node.id())
+    }
+}
+
+impl Worker for CrashRecorder {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "crash-events"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        match self.received.take() {
+            Some(crash) => self.record_crash(crash),
+            None => self.record_summaries(),
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let summary_due = OptionFuture::from(self.ledger.next_summary_at().map(sleep_until));
+        tokio::select! {
+            crash = self.crashes.recv() => self.received = Some(crash.ok_or(Stopped)?),
+            Some(()) = summary_due => {}
+        }
+        Ok(())
     }
 }
 

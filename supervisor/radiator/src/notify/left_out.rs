@@ -9,9 +9,9 @@ use std::time::Duration;
 use thermidor_api::format::listed;
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
-use thermidor_host::ticks::tick;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 use thermidor_raft::Node;
+use thermidor_worker::Worker;
 
 const EVERY: Duration = Duration::from_secs(10);
 /// A machine counts as on for so long after its last attempt to connect.
@@ -47,14 +47,35 @@ fn kept_images(radiator: String, folders: &[PathBuf]) -> Option<Problem> {
     )
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
-    loop {
-        tick(EVERY).await;
-        let state = node.state().borrow();
-        let paths = paths.clone();
-        let on = node.outdated_callers(ON_FOR);
-        let radiator = state.name_of(node.id());
+/// Reports machines that have returned after a rescue, and the images that this one has kept from before.
+pub struct ReturnedMachineMonitor {
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+}
+
+impl ReturnedMachineMonitor {
+    pub fn new(node: Node, paths: Paths, shared: SharedObserved) -> Self {
+        Self { node, paths, shared }
+    }
+}
+
+impl Worker for ReturnedMachineMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "returned-machines"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        let paths = self.paths.clone();
+        let on = self.node.outdated_callers(ON_FOR);
+        let radiator = state.name_of(self.node.id());
         let folders = blocking(move || former_images::with_own_writes(&paths, &state)).await;
         let folders = folders.unwrap_or_else(|e| {
             tracing::warn!("can't list the images from before this machine joined again: {e}");
@@ -63,7 +84,8 @@ pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
 
         let mut problems = Vec::from_iter(kept_images(radiator, &folders));
         problems.extend(on.iter().copied().map(returned));
-        shared.lock().set_problems(ProblemCode::MachineReturned, problems);
+        self.shared.lock().set_problems(ProblemCode::MachineReturned, problems);
+        Ok(())
     }
 }
 

@@ -4,11 +4,14 @@
 use crate::member_call::{MemberCall, call};
 use crate::sealed_declaration::SealedDeclaration;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_model::State;
 use thermidor_model::spec::{EnvValue, SealedValues};
 use thermidor_model::state::Role;
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tracing::debug;
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);
@@ -42,21 +45,51 @@ pub fn answer(declaration: &SealedDeclaration) -> SealedValues {
     declaration.channel_values(&state).only(&stored_urls(&state))
 }
 
-/// Runs on a witness, for as long as the daemon lives.
-pub async fn run(declaration: SealedDeclaration) {
-    let node = declaration.node();
-    let mut states = node.state();
-    while let Ok(state) = states.wait_for(|state| !has_all(&declaration.channel_values(state), state)).await {
-        for (radiator, _) in state.members.iter().filter(|(_, member)| member.role == Role::Radiator) {
+/// Borrows the URLs of the channels from a radiator whenever this witness lacks one.
+pub struct ChannelBorrower {
+    declaration: SealedDeclaration,
+    states: StateWatch,
+    /// The state whose channels are missing.
+    state: Arc<State>,
+}
+
+impl ChannelBorrower {
+    pub fn new(declaration: SealedDeclaration) -> Self {
+        Self { states: declaration.node().state(), state: Arc::default(), declaration }
+    }
+}
+
+impl Worker for ChannelBorrower {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "lent-channels"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let node = self.declaration.node();
+        for (radiator, _) in self.state.members.iter().filter(|(_, member)| member.role == Role::Radiator) {
             match call(node, *radiator, &LendChannels, slowness::stretched(ANSWER_MAX)).await {
-                Ok(lent) if has_all(&lent, &state) => {
-                    declaration.hold(lent);
+                Ok(lent) if has_all(&lent, &self.state) => {
+                    self.declaration.hold(lent);
                     break;
                 }
                 Ok(_) => debug!(radiator, "a radiator has other channels than this witness knows of"),
                 Err(why) => debug!(radiator, "can't ask for the channels: {why}"),
             }
         }
+
         tokio::time::sleep(RETRY_DELAY).await;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let lacks_channels = |state: &Arc<State>| !has_all(&self.declaration.channel_values(state), state);
+        self.state = self.states.wait_for(lacks_channels).await?;
+        Ok(())
     }
 }

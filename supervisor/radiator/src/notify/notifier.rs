@@ -14,11 +14,12 @@ use thermidor_api::CommandError;
 use thermidor_api::digest::{Digest, next_events};
 use thermidor_api::notify::{Channel, ChannelTest};
 use thermidor_host::clock::unix_ms;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::within;
 use thermidor_model::spec::{EnvValue, NotifySpec, NotifyUrl, PAGE_NTFY_SECRET};
-use thermidor_model::state::Role;
+use thermidor_model::state::{Role, Sealed};
 use thermidor_model::{Backoff, Command, NodeId, Problem, ProblemCode, State};
 use thermidor_raft::Node;
+use thermidor_worker::Worker;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -105,45 +106,80 @@ impl Backlogs {
     }
 }
 
-/// Runs for as long as the daemon lives. `problems` has what this member saw when it last spoke for the home.
-pub async fn run(
+/// Delivers the home's outbox while this member speaks for the home, and retries what a channel has failed to send.
+pub struct Notifier {
     sealed: SealedDeclaration,
     leader: Leader,
     shared: SharedObserved,
+    /// What this member saw when it last spoke for the home.
     problems: watch::Receiver<Vec<Problem>>,
-) {
-    let node = sealed.node().clone();
-    let mut backlogs = Backlogs::default();
-    let mut revision = None;
-    // A leader without a majority can send, but can't record that.
-    let mut delivered: Vec<u64> = Vec::new();
-    loop {
-        tick(POLL_INTERVAL).await;
+    backlogs: Backlogs,
+    /// The declaration's revision and the page's secret for ntfy in the last round.
+    revision: Option<(u64, Option<Sealed>)>,
+    /// The numbers of the events that were sent. A leader without a majority can send, but can't record that.
+    delivered: Vec<u64>,
+}
+
+impl Notifier {
+    pub fn new(
+        sealed: SealedDeclaration,
+        leader: Leader,
+        shared: SharedObserved,
+        problems: watch::Receiver<Vec<Problem>>,
+    ) -> Self {
+        Self {
+            backlogs: Backlogs::default(),
+            revision: None,
+            delivered: Vec::new(),
+            sealed,
+            leader,
+            shared,
+            problems,
+        }
+    }
+}
+
+impl Worker for Notifier {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "notifier"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(POLL_INTERVAL)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let node = self.sealed.node().clone();
         let state = node.state().borrow();
 
         // A channel that has just been corrected does not wait out its backoff.
         let applied =
             state.declared.as_ref().map(|it| (it.revision, state.secrets.get(PAGE_NTFY_SECRET).cloned()));
-        if std::mem::replace(&mut revision, applied.clone()) != applied {
-            backlogs.0.values_mut().for_each(|backlog| backlog.retry_at = Instant::now());
+        if self.revision != applied {
+            self.revision = applied;
+            self.backlogs.0.values_mut().for_each(|backlog| backlog.retry_at = Instant::now());
         }
-        backlogs.retry(&sealed, &state).await;
+        self.backlogs.retry(&self.sealed, &state).await;
 
-        delivered.retain(|number| state.outbox.iter().any(|event| event.number == *number));
-        if !state.outbox.is_empty() && speaks_for_home(&node, &leader).await {
+        self.delivered.retain(|number| state.outbox.iter().any(|event| event.number == *number));
+        if !state.outbox.is_empty() && speaks_for_home(&node, &self.leader).await {
             let unsent: Vec<_> =
-                state.outbox.iter().filter(|it| !delivered.contains(&it.number)).cloned().collect();
+                state.outbox.iter().filter(|it| !self.delivered.contains(&it.number)).cloned().collect();
             let unsent = next_events(&unsent);
-            let digest = Digest::of(&home_name(&state), &unsent, &problems.borrow());
-            if !unsent.is_empty() && backlogs.deliver(&sealed, &state, &digest).await {
-                delivered.extend(unsent.iter().map(|event| event.number));
+            let digest = Digest::of(&home_name(&state), &unsent, &self.problems.borrow());
+            if !unsent.is_empty() && self.backlogs.deliver(&self.sealed, &state, &digest).await {
+                self.delivered.extend(unsent.iter().map(|event| event.number));
             }
-            record_delivery(&node, &delivered).await;
+            record_delivery(&node, &self.delivered).await;
         } else {
             // Another member has sent it, or will.
-            backlogs.0.retain(|_, backlog| !backlog.owed.is_empty());
+            self.backlogs.0.retain(|_, backlog| !backlog.owed.is_empty());
         }
-        shared.lock().set_troubles(ProblemCode::NotifyFails, backlogs.troubles());
+
+        self.shared.lock().set_troubles(ProblemCode::NotifyFails, self.backlogs.troubles());
+        Ok(())
     }
 }
 

@@ -3,18 +3,45 @@
 use crate::command_support::record_event;
 use crate::observed::SharedObserved;
 use std::collections::BTreeMap;
+use std::time::Duration;
+use thermidor_model::ServiceName;
 use thermidor_model::event::RadiatorEvent;
 use thermidor_raft::Node;
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 
-/// Runs for as long as the daemon lives.
-pub async fn run(node: Node, shared: SharedObserved) {
-    let mut changes = shared.containers_changed.subscribe();
-    let mut known = BTreeMap::new();
-    while changes.changed().await.is_ok() {
-        let (here, mut events) = (node.state().borrow().name_of(node.id()), Vec::new());
-        for (service, seen) in &shared.lock().containers {
+/// Records an event when a service is cut off from its network.
+pub struct NetworkLossRecorder {
+    node: Node,
+    shared: SharedObserved,
+    changes: watch::Receiver<u64>,
+    /// Whether each service was cut off when it was last listed.
+    was_cut_off: BTreeMap<ServiceName, bool>,
+}
+
+impl NetworkLossRecorder {
+    pub fn new(node: Node, shared: SharedObserved) -> Self {
+        Self { changes: shared.containers_changed.subscribe(), was_cut_off: BTreeMap::new(), node, shared }
+    }
+}
+
+impl Worker for NetworkLossRecorder {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "network-loss-events"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let here = self.node.state().borrow().name_of(self.node.id());
+        let mut events = Vec::new();
+        for (service, seen) in &self.shared.lock().containers {
             let found = &seen.found;
-            let was_cut_off = known.insert(service.clone(), found.is_cut_off).unwrap_or_default();
+            let was_cut_off = self.was_cut_off.insert(service.clone(), found.is_cut_off).unwrap_or_default();
             if found.is_cut_off && !was_cut_off {
                 events.push(RadiatorEvent::NetworkHolderStopped {
                     service: service.clone(),
@@ -22,8 +49,14 @@ pub async fn run(node: Node, shared: SharedObserved) {
                 });
             }
         }
+
         for event in events {
-            record_event(&node, event).await;
+            record_event(&self.node, event).await;
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.changes.changed().await?)
     }
 }

@@ -52,7 +52,7 @@ impl<T: Clone + Send + Sync + 'static> SlowMeasure<T> {
         });
         if begins {
             let progress = self.0.clone();
-            tokio::spawn(async move {
+            thermidor_worker::spawn(async move {
                 let result = measure.await;
                 progress.send_replace(MeasureProgress {
                     is_running: false,

@@ -6,4 +6,4 @@ mod sessions;
 mod start;
 
 pub use relay::relay;
-pub use sessions::CommandSessions;
+pub use sessions::{CommandSessions, OneOffSweeper};

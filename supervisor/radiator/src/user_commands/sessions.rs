@@ -14,9 +14,10 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, StreamMessage};
 use thermidor_host::slowness;
-use thermidor_model::ServiceName;
+use thermidor_model::{Backoff, ServiceName};
 use thermidor_services::docker::EngineError;
 use thermidor_services::docker::attached::{AttachedCommand, CommandId, CommandOutput};
+use thermidor_worker::Worker;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Mutex, Notify, OnceCell, mpsc};
 use tokio::time::timeout;
@@ -67,18 +68,40 @@ pub struct CommandSessions {
     swept: Arc<OnceCell<()>>,
 }
 
+/// Ends the one-off commands of an earlier daemon, once the engine answers.
+pub struct OneOffSweeper {
+    sessions: CommandSessions,
+}
+
+impl OneOffSweeper {
+    pub fn new(sessions: CommandSessions) -> Self {
+        Self { sessions }
+    }
+}
+
+impl Worker for OneOffSweeper {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "one-off-sweep"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff { first: SILENT_MAX, max: SILENT_MAX })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.sessions.sweep().await.context("can't end the one-off commands of an earlier daemon yet")
+    }
+}
+
 impl CommandSessions {
     pub fn new(containers: Containers) -> Self {
         Self { containers, open: Arc::default(), swept: Arc::default() }
-    }
-
-    /// Ends the one-off commands of an earlier daemon, once the engine answers.
-    pub async fn run(self) {
-        while let Err(e) = self.sweep().await {
-            debug!("can't end the one-off commands of an earlier daemon yet: {e}");
-            tokio::time::sleep(SILENT_MAX).await;
-        }
-        std::future::pending().await
     }
 
     async fn sweep(&self) -> Result<(), EngineError> {
@@ -100,7 +123,7 @@ impl CommandSessions {
     pub async fn answer(&self, SessionCall(number, message): SessionCall) -> anyhow::Result<RawBytes> {
         let answer = match message {
             // A start is not given up half-way.
-            StreamMessage::Open(order) => tokio::spawn(self.clone().begin(number, order)).await?,
+            StreamMessage::Open(order) => thermidor_worker::spawn(self.clone().begin(number, order)).await?,
             message => self.pass_on(number, message).await,
         };
         Ok(RawBytes(answer.unwrap_or_else(failure).encode()?.into()))
@@ -147,7 +170,7 @@ impl CommandSessions {
         let session =
             Arc::new(CommandSession { id, input: typed, output: Mutex::new(to_poll), heard, closed });
         self.open.lock().insert(number, session.clone());
-        tokio::spawn(async move {
+        thermidor_worker::spawn(async move {
             let reading = async {
                 let last = self.follow(&session.id, output, &printed, &order.service, stops).await;
                 printed.send(last.unwrap_or_else(failure)).await.is_ok()

@@ -11,37 +11,65 @@ use thermidor_machine::membership::former::Former;
 use thermidor_model::event::RadiatorEvent;
 use thermidor_model::state::RemovedImage;
 use thermidor_model::{Command, Outcome, VolumeName};
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
 use thermidor_volume::control::{ControlError, VolumeControl};
 use thermidor_volume::host_path::Folder;
 use thermidor_volume::image::delete;
+use thermidor_worker::{Stopped, Worker};
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 /// How soon a failed deletion is tried again.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// Deletes for as long as the daemon lives.
-pub async fn run(node: Node, paths: Paths) {
-    let mut state = node.state();
-    loop {
+/// Deletes this radiator's images of removed volumes.
+pub struct ImageDeleter {
+    node: Node,
+    paths: Paths,
+    states: StateWatch,
+    /// Whether the last round has left an image.
+    has_failed: bool,
+}
+
+impl ImageDeleter {
+    pub fn new(node: Node, paths: Paths) -> Self {
+        Self { states: node.state(), has_failed: false, node, paths }
+    }
+}
+
+impl Worker for ImageDeleter {
+    fn name(&self) -> &'static str {
+        "volume-deletion"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
         let mine: Vec<RemovedImage> = {
-            let state = state.borrow_and_update();
-            let me = node.id();
+            let state = self.states.borrow_and_update();
+            let me = self.node.id();
             state.removed_images.iter().filter(|r| r.node == me).cloned().collect()
         };
-        let mut left = false;
+
+        self.has_failed = false;
         for removed in mine {
-            if let Err(e) = remove_image(&node, &paths, &removed).await {
+            if let Err(e) = remove_image(&self.node, &self.paths, &removed).await {
                 warn!(volume = %removed.volume, "can't delete the image of a removed volume, trying again: {e:#}");
-                left = true;
+                self.has_failed = true;
             }
         }
-        if left {
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.has_failed {
             tokio::time::sleep(AGAIN).await;
-        } else if state.changed().await.is_err() {
-            return;
+        } else {
+            self.states.changed().await?;
         }
+        Ok(())
     }
 }
 

@@ -30,6 +30,7 @@ use thermidor_model::{NodeId, VolumeName};
 use thermidor_raft::StateWatch;
 use thermidor_volume::control::{Configuration, Connection, ControlError, Refused, Status, VolumeControl};
 use thermidor_volume::host_path::{Folder, FolderError};
+use thermidor_worker::{Stopped, Worker};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -105,6 +106,52 @@ pub struct Volumes {
     state: StateWatch,
     /// When each process was last started here.
     started: Arc<Mutex<BTreeMap<VolumeName, Instant>>>,
+}
+
+/// Keeps one task for each volume that has a replica here.
+pub struct VolumeSupervisor {
+    volumes: Volumes,
+    keepers: BTreeMap<VolumeName, JoinHandle<()>>,
+}
+
+impl VolumeSupervisor {
+    pub fn new(volumes: Volumes) -> Self {
+        Self { keepers: BTreeMap::new(), volumes }
+    }
+}
+
+impl Worker for VolumeSupervisor {
+    fn name(&self) -> &'static str {
+        "volumes"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let wanted = self.volumes.here();
+        let gone: Vec<_> = self.keepers.keys().filter(|v| !wanted.contains(*v)).cloned().collect();
+        for volume in gone {
+            if let Some(keeper) = self.keepers.remove(&volume) {
+                keeper.abort();
+            }
+            self.volumes.end(&volume).await;
+        }
+
+        for volume in wanted {
+            let volumes = self.volumes.clone();
+            self.keepers.entry(volume.clone()).or_insert_with(|| match volumes.folder(&volume) {
+                Some(folder) => thermidor_worker::spawn(volumes.keep_folder(volume, folder)),
+                None => thermidor_worker::spawn(volumes.keep(volume)),
+            });
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.volumes.state.changed().await?)
+    }
 }
 
 impl Volumes {
@@ -283,31 +330,6 @@ impl Volumes {
         }
         if told.map(|t| t.state) != report.map(|r| r.state) {
             self.shared.report_now.notify_one();
-        }
-    }
-
-    /// Keeps one task for each volume that has a replica here, for as long as the daemon lives.
-    pub async fn run(mut self) {
-        let mut keepers: BTreeMap<VolumeName, JoinHandle<()>> = BTreeMap::new();
-        loop {
-            let wanted = self.here();
-            let gone: Vec<_> = keepers.keys().filter(|v| !wanted.contains(*v)).cloned().collect();
-            for volume in gone {
-                if let Some(keeper) = keepers.remove(&volume) {
-                    keeper.abort();
-                }
-                self.end(&volume).await;
-            }
-            for volume in wanted {
-                let this = self.clone();
-                keepers.entry(volume.clone()).or_insert_with(|| match this.folder(&volume) {
-                    Some(folder) => tokio::spawn(this.keep_folder(volume, folder)),
-                    None => tokio::spawn(this.keep(volume)),
-                });
-            }
-            if self.state.changed().await.is_err() {
-                return;
-            }
         }
     }
 

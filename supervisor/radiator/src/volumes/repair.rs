@@ -16,7 +16,7 @@ use thermidor_api::repair::{LostAndFound, RepairProgress, damage_problem, snapsh
 use thermidor_api::repair_losses::{RepairLosses, how_to_restore};
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::within;
 use thermidor_model::event::{CheckOutcome, Fact, RadiatorEvent};
 use thermidor_model::kept_backups::{KeepOrder, KeepReason};
 use thermidor_model::placement::StopReason;
@@ -28,6 +28,7 @@ use thermidor_volume::control::{ControlError, Status, VolumeControl};
 use thermidor_volume::health::{Checked, Damage, FullCheck, Health};
 use thermidor_volume::loop_device::VolumePaths;
 use thermidor_volume::repair::lost_files;
+use thermidor_worker::Worker;
 
 const EVERY: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -244,43 +245,76 @@ impl RepairWatch {
     }
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
-    let mut restarted: BTreeMap<VolumeName, Instant> = BTreeMap::new();
-    let mut watch =
-        RepairWatch { node: node.clone(), paths, recorded: BTreeMap::new(), losses: BTreeMap::new() };
-    loop {
-        tick(EVERY).await;
-        restarted.retain(|_, at| at.elapsed() < STALE_RESTARTS_APART);
-        let state = node.state().borrow();
-        let mut problems = Vec::new();
+/// Reports damaged file systems, and restarts the services whose volumes need or have had a repair.
+pub struct RepairMonitor {
+    node: Node,
+    shared: SharedObserved,
+    watch: RepairWatch,
+    /// When the service of each volume was last restarted for a stale cache.
+    restarted: BTreeMap<VolumeName, Instant>,
+}
+
+impl RepairMonitor {
+    pub fn new(node: Node, paths: Paths, shared: SharedObserved) -> Self {
+        Self {
+            watch: RepairWatch {
+                node: node.clone(),
+                paths,
+                recorded: BTreeMap::new(),
+                losses: BTreeMap::new(),
+            },
+            restarted: BTreeMap::new(),
+            node,
+            shared,
+        }
+    }
+}
+
+impl Worker for RepairMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "volume-repair"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.restarted.retain(|_, at| at.elapsed() < STALE_RESTARTS_APART);
+        let state = self.node.state().borrow();
         let (healths, devices) = {
-            let found = shared.lock();
+            let found = self.shared.lock();
             (found.file_systems.clone(), found.devices.clone())
         };
+
+        let mut problems = Vec::new();
         for (name, health) in healths {
             let Some((volume, device)) = state.volumes.get(&name).zip(devices.get(&name)) else { continue };
-            if let Err(e) = watch.record(&name, volume, &health).await {
+            if let Err(e) = self.watch.record(&name, volume, &health).await {
                 tracing::warn!(volume = %name, "can't record its repair yet: {e:#}");
             }
-            problems.extend(watch.problems(&name, volume, &health).await);
+            problems.extend(self.watch.problems(&name, volume, &health).await);
 
             let reason = match health.damage {
                 Some(Damage::Due) => StopReason::Repair { volume: name.clone() },
-                _ if health.has_stale_cache && !restarted.contains_key(&name) => {
+                _ if health.has_stale_cache && !self.restarted.contains_key(&name) => {
                     StopReason::Repaired { volume: name.clone() }
                 }
                 _ => continue,
             };
-            let stop = restart_here(&state, node.id(), &volume.service, reason);
+            let stop = restart_here(&state, self.node.id(), &volume.service, reason);
             let Some(stop) = stop.filter(|_| *device == Device::Attached(volume.epoch)) else { continue };
-            match node.propose(stop, within(ANSWER_MAX)).await {
-                Ok(_) if health.has_stale_cache => drop(restarted.insert(name, Instant::now())),
+            match self.node.propose(stop, within(ANSWER_MAX)).await {
+                Ok(_) if health.has_stale_cache => drop(self.restarted.insert(name, Instant::now())),
                 Ok(_) => {}
                 Err(e) => tracing::warn!(volume = %name, "can't restart its service yet: {e}"),
             }
         }
-        shared.lock().set_problems(ProblemCode::VolumeDamaged, problems);
+
+        self.shared.lock().set_problems(ProblemCode::VolumeDamaged, problems);
+        Ok(())
     }
 }
 

@@ -11,7 +11,6 @@ use thermidor_api::events::Wording;
 use thermidor_api::scrub::StartedCheck;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::tick;
 use thermidor_model::VolumeName;
 use thermidor_model::event::{Fact, RadiatorEvent};
 use thermidor_model::name::UnixMs;
@@ -20,6 +19,7 @@ use thermidor_model::state::State;
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_raft::Node;
 use thermidor_volume::control::{ControlError, VolumeControl};
+use thermidor_worker::Worker;
 use tracing::warn;
 
 /// How long another radiator may take to start the comparison.
@@ -97,12 +97,33 @@ fn new_repairs(state: &State, volume: &VolumeName, record: &ScrubRecord, now_ms:
     facts.filter(|fact| state.last_event(|known| known == fact).is_none()).collect()
 }
 
-/// Reports for as long as the daemon lives.
-pub async fn run(node: Node, shared: SharedObserved) {
-    let mut recorded = Vec::new();
-    loop {
-        tick(EVERY).await;
-        record_findings(&node, &shared, &mut recorded).await;
+/// Records what the checks of the volumes have found as events.
+pub struct ScrubRecorder {
+    node: Node,
+    shared: SharedObserved,
+    recorded: Vec<Fact>,
+}
+
+impl ScrubRecorder {
+    pub fn new(node: Node, shared: SharedObserved) -> Self {
+        Self { recorded: Vec::new(), node, shared }
+    }
+}
+
+impl Worker for ScrubRecorder {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "volume-scrub"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        record_findings(&self.node, &self.shared, &mut self.recorded).await;
+        Ok(())
     }
 }
 

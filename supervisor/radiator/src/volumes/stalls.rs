@@ -16,6 +16,7 @@ use thermidor_model::{ServiceName, VolumeName};
 use thermidor_volume::activity::Activity;
 use thermidor_volume::control::ControlError;
 use thermidor_volume::loop_device::VolumePaths;
+use thermidor_worker::Worker;
 use tokio::task::JoinHandle;
 use tracing::{debug, warn};
 
@@ -90,20 +91,43 @@ struct ServedVolume {
     epoch: u64,
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(containers: Containers, volumes: Volumes) {
-    let mut watches: BTreeMap<ServedVolume, JoinHandle<()>> = BTreeMap::new();
-    loop {
-        tick(slowness::stretched_less(CHECK_INTERVAL)).await;
-        let served = served_volumes(&containers);
+/// Keeps one task for each volume that is served here, which watches it for stalls.
+pub struct StallMonitor {
+    containers: Containers,
+    volumes: Volumes,
+    watches: BTreeMap<ServedVolume, JoinHandle<()>>,
+}
 
-        for (_, watch) in watches.extract_if(.., |volume, _| !served.contains(volume)) {
+impl StallMonitor {
+    pub fn new(containers: Containers, volumes: Volumes) -> Self {
+        Self { watches: BTreeMap::new(), containers, volumes }
+    }
+}
+
+impl Worker for StallMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "volume-stalls"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(slowness::stretched_less(CHECK_INTERVAL))
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let served = served_volumes(&self.containers);
+
+        for (_, watch) in self.watches.extract_if(.., |volume, _| !served.contains(volume)) {
             watch.abort();
         }
         for volume in served {
-            let start = || tokio::spawn(watch(containers.clone(), volumes.clone(), volume.clone()));
-            watches.entry(volume.clone()).or_insert_with(start);
+            let start = || {
+                thermidor_worker::spawn(watch(self.containers.clone(), self.volumes.clone(), volume.clone()))
+            };
+            self.watches.entry(volume.clone()).or_insert_with(start);
         }
+        Ok(())
     }
 }
 
@@ -136,8 +160,8 @@ async fn watch(containers: Containers, volumes: Volumes, served: ServedVolume) {
         stall,
     });
     warn!("{}", Wording::of(&fact));
-    tokio::spawn(async move { record_event(&node, fact).await });
-    tokio::spawn(async move {
+    thermidor_worker::spawn(async move { record_event(&node, fact).await });
+    thermidor_worker::spawn(async move {
         if let Err(e) = volumes.detach(&volume, true).await {
             warn!(%volume, "can't cut its device off: {e}");
         }
@@ -162,7 +186,7 @@ async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &Ser
         let is_writable = write_test.as_ref().is_none_or(JoinHandle::is_finished);
         if is_writable && progress.needs_test(Instant::now()) && is_running(containers, &served.service) {
             let paths = paths.clone();
-            write_test = Some(tokio::spawn(async move {
+            write_test = Some(thermidor_worker::spawn(async move {
                 // An error is an answer too, and the volume's process deals with its cause.
                 if let Err(e) = write_back_process::ask(paths.clone(), Task::TestWriting).await {
                     debug!(dir = %paths.dir.display(), "can't write to the volume: {e}");

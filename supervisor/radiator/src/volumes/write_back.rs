@@ -5,7 +5,7 @@ use super::write_back_process::{self, Task};
 use crate::ingress::held_replies::covers_all_clients;
 use crate::member_call::{Acknowledged, MemberCall, call};
 use anyhow::{anyhow, ensure};
-use futures::future::join_all;
+use futures::future::{BoxFuture, Join, Ready, join, join_all, ready};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use serde::{Deserialize, Serialize};
@@ -22,7 +22,8 @@ use thermidor_model::state::{Phase, Volume};
 use thermidor_model::{NodeId, ServiceName, State, VolumeName};
 use thermidor_raft::Node;
 use thermidor_volume::loop_device::VolumePaths;
-use tokio::time::{MissedTickBehavior, interval_at};
+use thermidor_worker::{Stopped, Worker};
+use tokio::time::{Interval, MissedTickBehavior, interval_at};
 use tracing::warn;
 
 /// How long a snapshot waits for the active radiator.
@@ -85,28 +86,58 @@ fn is_paused(page: Option<&LeasePage>, service: &ServiceName) -> bool {
     page.and_then(|page| page.held(service.as_str(), 0)).is_some_and(|lease| lease.until_ns <= boottime_ns())
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(node: Node, paths: Paths) {
-    let mut page = None;
-    let volumes = || {
-        page = page.take().or_else(|| LeasePage::open(&paths.lease_page()).ok());
-        let state = node.state();
-        let state = state.borrow();
-        let runs = |volume: &&VolumeName| !is_paused(page.as_ref(), &state.volumes[*volume].service);
-        served_by(&state, node.id()).filter(runs).cloned().collect::<Vec<_>>()
-    };
+/// Writes back the volumes that are served here, twice a second.
+pub struct PeriodicWriteBack {
+    node: Node,
+    paths: Paths,
+    page: Option<LeasePage>,
+    schedule: WriteBackSchedule<BoxFuture<'static, io::Result<u32>>>,
+}
 
-    let node = &node;
-    let paths = &paths;
-    let write_back = |volume: VolumeName| async move {
-        let mountpoint = VolumePaths { dir: paths.volume(volume.as_str()) }.mount();
-        let is_covered = is_covered(&node.state().borrow(), &volume);
-        let before = if is_covered { written_bytes(&mountpoint) } else { None };
-        here(paths, &volume).await?;
-        let written = before.and_then(|before| written_bytes(&mountpoint)?.checked_sub(before));
-        Ok::<u32, io::Error>(turns_to_skip(written))
-    };
-    repeat(EVERY, volumes, write_back).await;
+impl PeriodicWriteBack {
+    pub fn new(node: Node, paths: Paths) -> Self {
+        Self { page: None, schedule: WriteBackSchedule::new(EVERY), node, paths }
+    }
+}
+
+impl Worker for PeriodicWriteBack {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "volume-write-back"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        if self.page.is_none() {
+            self.page = LeasePage::open(&self.paths.lease_page()).ok();
+        }
+        let state = self.node.state().borrow();
+        let runs = |volume: &&VolumeName| !is_paused(self.page.as_ref(), &state.volumes[*volume].service);
+        let volumes = served_by(&state, self.node.id()).filter(runs).cloned().collect();
+
+        let begin = |volume| write_back_once(self.node.clone(), self.paths.clone(), volume).boxed();
+        self.schedule.begin_turn(volumes, begin);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.schedule.wait_for_turn().await;
+        Ok(())
+    }
+}
+
+/// Returns how many turns the volume skips afterwards.
+async fn write_back_once(node: Node, paths: Paths, volume: VolumeName) -> io::Result<u32> {
+    let mountpoint = VolumePaths { dir: paths.volume(volume.as_str()) }.mount();
+    let is_covered = is_covered(&node.state().borrow(), &volume);
+    let before = if is_covered { written_bytes(&mountpoint) } else { None };
+    here(&paths, &volume).await?;
+    let written = before.and_then(|before| written_bytes(&mountpoint)?.checked_sub(before));
+    Ok(turns_to_skip(written))
 }
 
 fn is_covered(state: &State, volume: &VolumeName) -> bool {
@@ -129,41 +160,64 @@ fn written_bytes(mountpoint: &Path) -> Option<u64> {
     Some(counters.split_whitespace().nth(SECTORS_WRITTEN_FIELD)?.parse::<u64>().ok()? * SECTOR_BYTES)
 }
 
-/// Writes each volume back again and again. One that takes long, as behind a slow replica, does not delay the others.
-/// `write_back` returns how many turns that volume skips.
-async fn repeat<F: Future<Output = io::Result<u32>>>(
-    every: Duration,
-    mut volumes: impl FnMut() -> Vec<VolumeName>,
-    write_back: impl Fn(VolumeName) -> F,
-) {
-    let mut busy = BTreeSet::new();
-    let mut failing = BTreeSet::new();
-    let mut running = FuturesUnordered::new();
-    let mut resting = BTreeMap::<VolumeName, u32>::new();
-    let mut due = interval_at(next_tick(every), every);
-    due.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            _ = due.tick() => {
-                for volume in volumes() {
-                    if !resting.contains_key(&volume) && busy.insert(volume.clone()) {
-                        running.push(write_back(volume.clone()).map(|done| (volume, done)));
-                    }
-                }
-                resting.values_mut().for_each(|skips| *skips -= 1);
-                resting.retain(|_, skips| *skips > 0);
+/// Gives each volume its turns. A write-back that takes long, as behind a slow replica, does not delay the others.
+/// `F` is a write-back, which returns how many turns its volume skips.
+struct WriteBackSchedule<F: Future> {
+    turns: Interval,
+    running: FuturesUnordered<Join<Ready<VolumeName>, F>>,
+    busy: BTreeSet<VolumeName>,
+    failing: BTreeSet<VolumeName>,
+    /// How many more turns each quiet volume skips.
+    resting: BTreeMap<VolumeName, u32>,
+}
+
+impl<F: Future<Output = io::Result<u32>>> WriteBackSchedule<F> {
+    fn new(interval: Duration) -> Self {
+        let mut turns = interval_at(next_tick(interval), interval);
+        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            turns,
+            running: FuturesUnordered::new(),
+            busy: BTreeSet::new(),
+            failing: BTreeSet::new(),
+            resting: BTreeMap::new(),
+        }
+    }
+
+    fn begin_turn(&mut self, volumes: Vec<VolumeName>, write_back: impl Fn(VolumeName) -> F) {
+        for volume in volumes {
+            if !self.resting.contains_key(&volume) && self.busy.insert(volume.clone()) {
+                self.running.push(join(ready(volume.clone()), write_back(volume)));
             }
-            Some((volume, done)) = running.next() => {
-                busy.remove(&volume);
-                match done {
-                    Ok(skips) => {
-                        failing.remove(&volume);
-                        resting.extend((skips > 0).then_some((volume, skips)));
-                    }
-                    Err(e) if failing.insert(volume.clone()) => warn!(%volume, "can't write the volume back: {e}"),
-                    Err(_) => {}
+        }
+
+        self.resting.values_mut().for_each(|skips| *skips -= 1);
+        self.resting.retain(|_, skips| *skips > 0);
+    }
+
+    /// The write-backs only make progress during this wait.
+    async fn wait_for_turn(&mut self) {
+        loop {
+            tokio::select! {
+                _ = self.turns.tick() => return,
+                Some((volume, result)) = self.running.next() => self.record_end(volume, result),
+            }
+        }
+    }
+
+    fn record_end(&mut self, volume: VolumeName, result: io::Result<u32>) {
+        self.busy.remove(&volume);
+        match result {
+            Ok(skips) => {
+                self.failing.remove(&volume);
+                if skips > 0 {
+                    self.resting.insert(volume, skips);
                 }
             }
+            Err(e) if self.failing.insert(volume.clone()) => {
+                warn!(%volume, "can't write the volume back: {e}")
+            }
+            Err(_) => {}
         }
     }
 }
@@ -187,6 +241,18 @@ mod tests {
     use thermidor_model::spec::VolumeDriver;
     use thermidor_model::testing::{box_volume, mail, serving_home};
     use thermidor_testing::small_home::SmallHome;
+
+    async fn repeat<F: Future<Output = io::Result<u32>>>(
+        interval: Duration,
+        volumes: impl Fn() -> Vec<VolumeName>,
+        write_back: impl Fn(VolumeName) -> F,
+    ) {
+        let mut schedule = WriteBackSchedule::new(interval);
+        loop {
+            schedule.wait_for_turn().await;
+            schedule.begin_turn(volumes(), &write_back);
+        }
+    }
 
     #[test]
     fn only_replicated_volumes_of_services_that_run_here_are_written_back() {

@@ -164,7 +164,7 @@ pub fn watch_jobs(containers: &Containers, app: &ServiceName, started: &BTreeSet
     for job in recorded_among(&containers.node.state().borrow(), app, started) {
         let containers = containers.clone();
         let app = app.clone();
-        tokio::spawn(async move {
+        thermidor_worker::spawn(async move {
             if let Err(e) = record_completion(&containers, &app, &job).await {
                 warn!(service = %app, "can't record that {job} has completed, so it will run again: {e:#}");
             }

@@ -18,7 +18,8 @@ use thermidor_host::ticks::within;
 use thermidor_machine::membership::former::Former;
 use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::{NodeId, ServiceName, State};
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 pub use transfer::{HoldContext, ReadContext};
@@ -206,28 +207,65 @@ impl BuildContexts {
         });
         Ok(deleted.await??)
     }
+}
 
-    /// Runs for as long as the daemon does.
-    pub async fn run(self, shared: SharedObserved) {
-        let mut states = self.node.state();
-        loop {
-            let used = states.borrow_and_update().used_context_files();
-            let missing = self.get_all(&used).await;
-            let pause = if missing.is_empty() { CHECK_EVERY } else { ASK_AGAIN };
-            shared.lock().services.replace(|it| &mut it.missing_context, missing);
-            let others_are_used = states.wait_for(|state| state.used_context_files() != used);
-            let waited = timeout(pause, others_are_used).await.map(|changed| changed.is_ok());
-            match waited {
-                Ok(true) => {}
-                // The daemon is ending.
-                Ok(false) => return,
-                Err(_) => {
-                    if let Err(e) = self.delete_unused(UNUSED_MAX).await {
-                        tracing::debug!("can't delete unused build contexts now: {e:#}");
-                    }
-                }
-            }
+/// Fetches the build contexts that are in use, and deletes the others.
+pub struct BuildContextKeeper {
+    contexts: BuildContexts,
+    shared: SharedObserved,
+    states: StateWatch,
+    /// The contexts that were in use in the last round.
+    used: BTreeSet<(ServiceName, String)>,
+    is_any_missing: bool,
+    /// Whether the last wait ended without a change of the contexts in use.
+    is_deletion_due: bool,
+}
+
+impl BuildContextKeeper {
+    pub fn new(contexts: BuildContexts, shared: SharedObserved) -> Self {
+        Self {
+            states: contexts.node.state(),
+            used: BTreeSet::new(),
+            is_any_missing: false,
+            is_deletion_due: false,
+            contexts,
+            shared,
         }
+    }
+}
+
+impl Worker for BuildContextKeeper {
+    fn name(&self) -> &'static str {
+        "build-contexts"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        if self.is_deletion_due
+            && let Err(e) = self.contexts.delete_unused(UNUSED_MAX).await
+        {
+            tracing::debug!("can't delete unused build contexts now: {e:#}");
+        }
+
+        self.used = self.states.borrow_and_update().used_context_files();
+        let missing = self.contexts.get_all(&self.used).await;
+        self.is_any_missing = !missing.is_empty();
+        self.shared.lock().services.replace(|it| &mut it.missing_context, missing);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let delay = if self.is_any_missing { ASK_AGAIN } else { CHECK_EVERY };
+        let others_are_used = self.states.wait_for(|state| state.used_context_files() != self.used);
+        let waited = timeout(delay, others_are_used).await;
+        self.is_deletion_due = waited.is_err();
+        if let Ok(changed) = waited {
+            changed?;
+        }
+        Ok(())
     }
 }
 
