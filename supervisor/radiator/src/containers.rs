@@ -84,7 +84,7 @@ impl Containers {
     pub fn follow_apps(&self) {
         let state = self.node.state().borrow();
         if self.shared.lock().follow_apps(&state, self.node.id(), uptime_ms()) {
-            self.shared.report_now.notify_one();
+            self.shared.request_report();
         }
     }
 
@@ -99,16 +99,14 @@ impl Containers {
     }
 
     pub(super) fn announce_change(&self) {
-        self.shared.containers_changed.send_modify(|n| *n += 1);
-        self.shared.wake.notify_one();
-        self.shared.report_now.notify_one();
+        self.shared.announce_container_change();
     }
 
     /// Stores that the engine does not answer, and what still runs according to the kernel.
     pub fn note_engine_failure(&self, why: &EngineError) {
-        if self.shared.lock().containers.is_empty() {
+        if self.shared.lock().containers().is_empty() {
             let registered = self.registered_containers();
-            self.shared.lock().containers = registered;
+            self.shared.lock().assume_containers(registered);
         }
         let state = self.node.state().borrow();
         let is_alive = |found: &ContainerStatus| self.lives(&state, found);
@@ -190,7 +188,7 @@ impl Worker for ContainerMonitor {
 async fn until_refresh_is_due(containers: &Containers) {
     let began = Instant::now();
     loop {
-        let troubled = containers.shared.lock().engine_trouble.is_some();
+        let troubled = containers.shared.lock().is_engine_down();
         let every = if troubled { TROUBLE_EVERY } else { slowness::stretched_less(LOOK_EVERY) };
         sleep_until(next_tick(every)).await;
         let state = containers.node.state().borrow();
@@ -235,7 +233,7 @@ impl Worker for EngineEventFollower {
         let events =
             self.containers.engine.events(since_s).await.context("can't follow the engine's events")?;
         self.events = Some(events.boxed());
-        self.containers.shared.lock().apps.note_event_stream(true);
+        self.containers.shared.lock().note_event_stream(true);
         Ok(())
     }
 
@@ -243,7 +241,7 @@ impl Worker for EngineEventFollower {
         let containers = &self.containers;
         if let Some(events) = self.events.take() {
             let why = list_after_events(events, || containers.refresh()).await;
-            containers.shared.lock().apps.note_event_stream(false);
+            containers.shared.lock().note_event_stream(false);
             debug!("lost the engine's event stream: {why}");
             // The engine may have stopped, and its containers with it.
             containers.refresh().await;

@@ -39,7 +39,7 @@ async fn refresh_in_sync_set(
 ) -> anyhow::Result<()> {
     let unproved: Vec<VolumeName> = {
         let found = containers.shared.lock();
-        let proves_nothing = |name: &&VolumeName| found.replicas.get(*name).is_none_or(|r| r.unproved);
+        let proves_nothing = |name: &&VolumeName| found.replicas().get(*name).is_none_or(|r| r.unproved);
         volumes.keys().filter(proves_nothing).cloned().collect()
     };
     if unproved.is_empty() {
@@ -138,7 +138,7 @@ pub async fn execute(
         }
         Step::GiveBack { epoch } => give_back(containers, service, *epoch).await?,
     }
-    containers.shared.wake.notify_one();
+    containers.shared.wake_reconciler();
     Ok(())
 }
 
@@ -166,23 +166,23 @@ async fn start(
     began: Instant,
 ) -> anyhow::Result<()> {
     networks::before_start(containers, service).await?;
-    containers.shared.lock().services.edit(service).is_stopping = false;
+    containers.shared.lock().begin_start(service);
     // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
     containers
         .register_container(service, epoch)
         .await
         .context("registering the container with the guard")?;
-    containers.shared.lock().services.edit(service).start.note_request();
+    containers.shared.lock().note_start_request(service);
     let started =
         containers.engine.start_leased(service, epoch, || containers.has_lease(service, epoch)).await;
-    containers.shared.lock().services.edit(service).start.note_return();
+    containers.shared.lock().note_start_return(service);
     match &started {
         Ok(started) => containers.note_started(started).await,
         Err(_) => containers.refresh().await,
     }
     if let Err(refused @ EngineError::Refused { .. }) = &started {
         let mut found = containers.shared.lock();
-        found.services.edit(service).note_crash(epoch, refused.to_string(), Instant::now());
+        found.note_refused_start(service, epoch, refused.to_string(), Instant::now());
     }
     started.context("starting the container")?;
     tracing::info!(%service, epoch, ms = elapsed_ms(began), "started its container");
@@ -215,10 +215,10 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     let state = containers.node.state().borrow();
     let spec = state.declared_service(service);
     let grace = Duration::from_secs(spec.map_or(10, |s| s.stop_grace_s));
-    containers.shared.lock().services.edit(service).is_stopping = true;
+    containers.shared.lock().begin_stop(service);
     tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());
     // Asked before the first signal: a program that is ending may have no handler any more.
-    let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
+    let pid = containers.shared.lock().container(service).and_then(|c| c.found.pid);
     let grace = match spec.zip(pid) {
         Some((spec, pid)) => {
             (containers.hooks.before_stop)(containers, service, spec, pid).await.unwrap_or(grace)
@@ -278,8 +278,8 @@ async fn stop_without_engine(pid: u32, grace: impl Future<Output = ()>) -> anyho
 }
 
 async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
-    containers.shared.lock().services.edit(service).is_stopping = true;
-    let pid = containers.shared.lock().containers.get(service).and_then(|c| c.found.pid);
+    containers.shared.lock().begin_stop(service);
+    let pid = containers.shared.lock().container(service).and_then(|c| c.found.pid);
     // Through the control group first: the engine may hang, and a process that writes must not wait for it.
     if let Some(pid) = pid {
         let fenced = tokio::task::spawn_blocking(move || {

@@ -123,14 +123,14 @@ impl GuardConnection {
     /// Gives a lease back: nothing of that epoch runs or is attached. While the guard does not answer this fails, but
     /// the leader learns that the service has ended, and records it once the lease must have ended too.
     pub async fn release(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
-        let is_missing = self.shared.lock().missing_guard.is_some();
+        let is_missing = self.shared.lock().missing_guard().is_some();
         if is_missing {
             let run_dir = self.run_dir.clone();
             let name = service.clone();
             tokio::task::spawn_blocking(move || end_unguarded(&run_dir, &name, epoch)).await??;
             self.expected.lock().await.remove(service);
             if self.shared.lock().note_end_unguarded(service, epoch) {
-                self.shared.report_now.notify_one();
+                self.shared.request_report();
             }
             bail!("the guard does not answer");
         }
@@ -141,7 +141,7 @@ impl GuardConnection {
 
     /// Ends a service's lease if it is paused: a process that waits for its volume can't die before.
     pub async fn end_pause(&self, service: &ServiceName) {
-        let Some(lease) = self.shared.lock().services.of(service).paused_lease else { return };
+        let Some(lease) = self.shared.lock().service(service).paused_lease() else { return };
         if let Err(e) = self.done(&Call::GiveUp { service: service.clone(), epoch: lease.epoch }).await {
             warn!(%service, "can't end its pause: {e:#}");
         }
@@ -151,7 +151,7 @@ impl GuardConnection {
     fn end_pauses_without_guard(&self, missing_for: Duration) {
         match end_pauses(&self.run_dir, missing_for < stretched_less(GUARD_RETURN_TIMEOUT)) {
             Ok(ended) if ended.is_empty() => {}
-            Ok(_) => self.shared.wake.notify_one(),
+            Ok(_) => self.shared.wake_reconciler(),
             Err(e) => warn!("can't end the paused leases without the guard: {e}"),
         }
     }
@@ -185,7 +185,7 @@ impl GuardConnection {
         let drain = release.leaving().and_then(|_| IngressStatus::read(&self.run_dir)?.drain);
         let due = release.advance(state, node, status, drain, Instant::now());
         let leaving = release.leaving();
-        self.shared.leaving_address.send_if_modified(|known| std::mem::replace(known, leaving) != leaving);
+        self.shared.announce_leaving_address(leaving);
         let Some(epoch) = due else { return Ok(()) };
         tracing::info!(epoch, ?drain, "giving the floating address back");
         self.done(&Call::ReleaseAddress { epoch }).await
@@ -242,7 +242,7 @@ impl GuardMonitor {
         let is_new_leader = leader.is_some() && leader != self.known_leader;
         let hello =
             if is_new_leader || rights.has_more_than(&self.known_rights) { Call::Ask } else { Call::Hello };
-        let is_shutting_down = self.guard.shared.lock().shutdown_began.is_some();
+        let is_shutting_down = self.guard.shared.lock().is_shutting_down();
         let rules = pause_rules(&self.states.borrow(), is_shutting_down);
 
         // The rules are repeated, because a guard may have lost them.
@@ -271,8 +271,8 @@ impl GuardMonitor {
         self.guard.end_pauses_without_guard(self.answered_at.elapsed());
         let why = format!("{error:#}. Without it nothing runs here: `{START_GUARD}` starts it");
         if self.guard.shared.lock().note_missing_guard(why) {
-            self.guard.shared.wake.notify_one();
-            self.guard.shared.report_now.notify_one();
+            self.guard.shared.wake_reconciler();
+            self.guard.shared.request_report();
         }
     }
 }
@@ -297,7 +297,7 @@ impl Worker for GuardMonitor {
         match self.exchange().await {
             Ok(status) => {
                 self.answered_at = Instant::now();
-                note(&self.guard.shared, status);
+                self.guard.shared.record_guard_status(status);
                 Ok(())
             }
             Err(error) => {
@@ -320,7 +320,7 @@ impl Worker for GuardMonitor {
         // A lease is requested or given back at once: a client waits for it.
         tokio::select! {
             () = tokio::time::sleep_until(due) => {}
-            () = self.guard.shared.leases_changed.notified() => {}
+            () = self.guard.shared.wait_for_guard_client_wakeup() => {}
             changed = self.states.wait_for(has_other_rights) => drop(changed?),
             changed = self.leadership.wait_for(has_other_leader) => drop(changed?),
         }
@@ -367,28 +367,6 @@ impl Rights {
     }
 }
 
-fn note(shared: &SharedObserved, status: StatusReply) {
-    let fenced: BTreeMap<ServiceName, u64> = status
-        .leases
-        .iter()
-        .filter(|l| l.left_ms == 0)
-        .filter_map(|l| Some((l.name.parse().ok()?, l.epoch)))
-        .collect();
-    let mut found = shared.lock();
-    let news = found.services.replace(|it| &mut it.fenced, fenced);
-    found.guard_trouble =
-        status.troubles.iter().find(|it| status.address_trouble.as_ref() != Some(it)).cloned();
-    found.address_trouble = status.address_trouble;
-    let is_back = found.missing_guard.take().is_some();
-    drop(found);
-    if news {
-        shared.wake.notify_one();
-    }
-    if is_back {
-        shared.report_now.notify_one();
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -432,7 +410,7 @@ mod tests {
         let shared = SharedObserved::default();
         let guard = GuardConnection::new(dir.path().to_path_buf(), shared.clone());
         let mail = ServiceName::new("mail").unwrap();
-        let ended = || shared.lock().missing_guard.clone().map(|missing| missing.ended);
+        let ended = || shared.lock().missing_guard().cloned().map(|missing| missing.ended);
         assert!(guard.release(&mail, 3).await.is_err());
         assert_eq!(ended(), None, "the guard may only be restarting");
         assert!(shared.lock().note_missing_guard("it does not answer".into()));

@@ -70,12 +70,7 @@ fn report(containers: &Containers, firewall: &Firewall, rules: &FirewallRules) {
     let lasting = firewall.failure().filter(|why| **why != FirewallError::Timeout);
     let missing = lasting.map(|why| MissingRules { why: why.clone(), confined: rules.confined.clone() });
 
-    let mut found = containers.shared.lock();
-    found.network_troubles = problems;
-    if found.missing_rules != missing {
-        found.missing_rules = missing;
-        containers.shared.report_now.notify_one();
-    }
+    containers.shared.record_firewall_status(problems, missing);
 }
 
 /// Keeps the firewall rules of the services in force.
@@ -170,7 +165,7 @@ fn warn_of_no_changes(why: &std::io::Error) {
 
 fn running(containers: &Containers) -> BTreeSet<ServiceName> {
     let found = containers.shared.lock();
-    found.containers.iter().filter(|(_, seen)| seen.found.running).map(|(name, _)| name.clone()).collect()
+    found.containers().iter().filter(|(_, seen)| seen.found.running).map(|(name, _)| name.clone()).collect()
 }
 
 /// `None` while no container has had a network of its own: such a home needs no nft.
@@ -310,7 +305,7 @@ impl Worker for NetworkCleaner {
     async fn work(&mut self) -> anyhow::Result<()> {
         let state = self.containers.node.state().borrow();
         let mut of_services: BTreeSet<ServiceName> = state.services.keys().cloned().collect();
-        of_services.extend(self.containers.shared.lock().containers.keys().cloned());
+        of_services.extend(self.containers.shared.lock().containers().keys().cloned());
         let apps = state.services.keys().filter_map(|name| state.declared_app(name));
         let shared: BTreeSet<String> = apps.flat_map(|app| app.shared_networks()).map(String::from).collect();
         let used = UsedNetworks { of_services, shared };

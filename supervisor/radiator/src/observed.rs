@@ -1,15 +1,26 @@
-//! The observed state of this radiator: several tasks write it, the reconciler reads it.
+//! The observed state of this radiator: several tasks write it, the reconciler reads it. They reach it only
+//! through methods, which the submodules have by topic.
 
 mod apps;
 mod completion;
 mod crashes;
+mod engine;
+mod guard;
 mod lifecycle;
+mod network;
 mod pauses;
+mod preparation;
+mod probes;
 mod report;
 mod service;
+mod shutdown;
+mod steps;
+mod volumes;
+mod wakeups;
 
 pub use apps::{AppRuns, seen_parts, uptime_ms};
 pub use crashes::{Crash, CrashFeed};
+pub use engine::ListingFindings;
 pub use service::{BackupHold, CopySession, FailedPreparation, ServiceRecord, ServiceRecords, StartState};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -24,7 +35,7 @@ use thermidor_model::telemetry::{ENGINE_RESTART_MAX_MS, Instance, MissingGuard, 
 use thermidor_model::tie_breaker::TieReport;
 use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
 use thermidor_services::docker;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 /// How long the engine may be away, for an upgrade for example, before services whose containers ended with it move.
 const ENGINE_AWAY_MAX: Duration = Duration::from_millis(ENGINE_RESTART_MAX_MS);
@@ -44,51 +55,51 @@ pub struct ObservedContainer {
 #[derive(Debug, Default)]
 pub struct Observed {
     /// The engine's last list.
-    pub containers: BTreeMap<ServiceName, ObservedContainer>,
-    pub services: ServiceRecords,
+    containers: BTreeMap<ServiceName, ObservedContainer>,
+    services: ServiceRecords,
     /// Why the engine does not answer; `None` if it does.
-    pub engine_trouble: Option<String>,
+    engine_trouble: Option<String>,
     /// When the packages in the built images of recipes were installed, by the image's id, Unix ms.
-    pub packages_installed_ms: BTreeMap<String, u64>,
+    packages_installed_ms: BTreeMap<String, u64>,
     /// A hash of the contents of each service's image, by the image's id.
-    pub image_identities: BTreeMap<String, String>,
-    pub devices: BTreeMap<VolumeName, Device>,
+    image_identities: BTreeMap<String, String>,
+    devices: BTreeMap<VolumeName, Device>,
     /// Replicas, for the report.
-    pub replicas: BTreeMap<VolumeName, ReplicaReport>,
-    pub file_systems: BTreeMap<VolumeName, thermidor_volume::health::Health>,
+    replicas: BTreeMap<VolumeName, ReplicaReport>,
+    file_systems: BTreeMap<VolumeName, thermidor_volume::health::Health>,
     /// Why replicas are smaller than their volumes should be, or can't be reached.
-    pub short: BTreeMap<VolumeName, String>,
+    short: BTreeMap<VolumeName, String>,
     /// The disk that holds the volumes.
-    pub disk: Option<DiskSpace>,
+    disk: Option<DiskSpace>,
     /// Space there that new replicas have already, bytes.
-    pub reusable_bytes: BTreeMap<VolumeName, u64>,
+    reusable_bytes: BTreeMap<VolumeName, u64>,
     /// A warning about a full disk.
-    pub space_trouble: Option<Problem>,
+    space_trouble: Option<Problem>,
     /// Warnings about volumes that are full, or nearly, and about files that apps have kept there.
-    pub full_volumes: Vec<Problem>,
+    full_volumes: Vec<Problem>,
     /// Why the firewall's rules can't be loaded, or what they have refused.
-    pub network_troubles: Vec<String>,
-    pub missing_rules: Option<crate::networks::MissingRules>,
+    network_troubles: Vec<String>,
+    missing_rules: Option<crate::networks::MissingRules>,
     /// A warning that no ingress runs.
-    pub ingress_trouble: Option<String>,
+    ingress_trouble: Option<String>,
     /// What is wrong with the guard.
-    pub guard_trouble: Option<String>,
+    guard_trouble: Option<String>,
     /// Why the guard can't add or remove the floating address.
-    pub address_trouble: Option<String>,
+    address_trouble: Option<String>,
     /// Set while the guard does not answer.
-    pub missing_guard: Option<MissingGuard>,
+    missing_guard: Option<MissingGuard>,
     /// When the handover began, if its machine is shutting down. That is in the future while it has to wait.
-    pub shutdown_began: Option<Instant>,
+    shutdown_began: Option<Instant>,
     /// `None`: the home has no tie-breaker, or it has not been probed yet.
-    pub tie: Option<TieReport>,
+    tie: Option<TieReport>,
     /// The daemon is about to end, so the tie-breaker must not be armed.
-    pub is_ending: bool,
+    is_ending: bool,
     /// Whether services are starting, so that other work for the engine should wait.
-    pub is_busy_with_starts: bool,
-    pub apps: AppRuns,
-    pub crashes: CrashFeed,
+    is_busy_with_starts: bool,
+    apps: AppRuns,
+    crashes: CrashFeed,
     /// The data that former containers had outside their volumes.
-    pub set_aside: Vec<docker::SetAside>,
+    set_aside: Vec<docker::SetAside>,
     /// What the features have found wrong here.
     feature_problems: BTreeMap<ProblemCode, Vec<Problem>>,
     /// Since when the engine does not answer.
@@ -104,18 +115,24 @@ pub struct Observed {
 pub struct SharedObserved {
     found: Arc<Mutex<Observed>>,
     /// Wakes the reconciler.
-    pub wake: Arc<Notify>,
+    wake: Arc<Notify>,
     /// Has a report sent now.
-    pub report_now: Arc<Notify>,
+    report_now: Arc<Notify>,
     /// Wakes the task that asks the guard for its status: the lease page has changed.
-    pub leases_changed: Arc<Notify>,
+    leases_changed: Arc<Notify>,
     /// Counts how often the containers have changed.
-    pub containers_changed: watch::Sender<u64>,
+    containers_changed: watch::Sender<u64>,
     /// The floating address while the ingress is to drain it.
-    pub leaving_address: watch::Sender<Option<LeavingAddress>>,
+    leaving_address: watch::Sender<Option<LeavingAddress>>,
 }
 
 impl SharedObserved {
+    /// Begins with the runs of apps that the previous daemon has left.
+    pub fn new(apps: AppRuns) -> Self {
+        let observed = Observed { apps, ..Observed::default() };
+        Self { found: Arc::new(Mutex::new(observed)), ..Self::default() }
+    }
+
     /// Held during a start, while a restore exchanges the service's files, and while a new container needs folders among
     /// them. An app's is taken before those of its shared folders, and these in the order of their names.
     pub async fn no_start(&self, service: &ServiceName) -> tokio::sync::OwnedMutexGuard<u64> {
@@ -136,6 +153,11 @@ impl SharedObserved {
 }
 
 impl Observed {
+    /// Returns the crashes from now on. There is one listener.
+    pub fn listen_for_crashes(&mut self) -> mpsc::Receiver<Crash> {
+        self.crashes.listen()
+    }
+
     /// How long the engine has not answered, ms; 0: it answers.
     pub fn engine_away_ms(&self, now: Instant) -> u64 {
         self.engine_away_since.map_or(0, |since| now.duration_since(since).as_millis() as u64)
@@ -166,23 +188,6 @@ impl Observed {
 
     pub fn has_run_for(&self, service: &ServiceName, time: Duration) -> bool {
         self.is_running(service) && self.services.of(service).changed_at.is_some_and(|at| at.elapsed() > time)
-    }
-
-    /// The guard does not answer. Returns whether that is new.
-    pub fn note_missing_guard(&mut self, why: String) -> bool {
-        self.guard_trouble = Some(why);
-        let news = self.missing_guard.is_none();
-        if news {
-            self.missing_guard = Some(MissingGuard::default());
-        }
-        news
-    }
-
-    /// Nothing of a service runs here any more, and the guard is not there to give its lease back. Returns whether that
-    /// is new.
-    pub fn note_end_unguarded(&mut self, service: &ServiceName, epoch: u64) -> bool {
-        let Some(missing) = &mut self.missing_guard else { return false };
-        missing.ended.insert(service.clone(), epoch) != Some(epoch)
     }
 
     /// The input of `reconcile`.

@@ -22,7 +22,7 @@ use thermidor_raft::StateWatch;
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep_until;
-use tracing::{debug, warn};
+use tracing::debug;
 
 /// How often the lease page is read while this radiator has a service: nothing reports that it has changed.
 const PAGE_EVERY: Duration = Duration::from_millis(100);
@@ -157,7 +157,7 @@ impl Worker for Reconciler {
         self.home = self.states.borrow_and_update();
         let leases = held_leases(&containers.page, &self.home);
         if self.last_comparison.note(&leases, now) {
-            shared.leases_changed.notify_one();
+            shared.wake_guard_client();
         }
 
         containers.note_pauses();
@@ -173,7 +173,7 @@ impl Worker for Reconciler {
         };
 
         self.starts.admit(&mut steps, &self.home, |service| self.busy.contains_key(service), now);
-        shared.lock().is_busy_with_starts = self.starts.is_busy();
+        shared.lock().record_start_activity(self.starts.is_busy());
         for (service, step) in steps {
             self.offer_step(service, step);
         }
@@ -199,7 +199,7 @@ impl Worker for Reconciler {
                         continue;
                     }
                 }
-                () = self.containers.shared.wake.notified() => {}
+                () = self.containers.shared.wait_for_reconciler_wakeup() => {}
                 changed = placement_changed(&mut self.states, &self.home) => changed?,
                 Some(end) = self.end_receiver.recv() => self.record_end(end),
             }
@@ -252,21 +252,15 @@ fn next_steps(
 ) -> (BTreeMap<ServiceName, Step>, Option<Instant>) {
     let mut found = shared.lock();
     for (name, service) in &state.services {
-        found.services.edit(name).reset_backoff(service.epoch);
+        found.reset_backoff(name, service.epoch);
     }
     let actual = found.actual(leases, now);
     let mut steps = reconcile(state, node, &actual);
     // A one-off command starts outside of these steps, and is not listed yet.
     steps.retain(|service, step| {
-        !(matches!(step, Step::Detach { force: false, .. })
-            && found.services.of(service).start.is_request_open())
+        !(matches!(step, Step::Detach { force: false, .. }) && found.service(service).is_start_request_open())
     });
-    // If a service has nothing left to do, the error of its last step is over.
-    for (service, record) in found.services.iter_mut() {
-        if matches!(steps.get(service), None | Some(Step::Rest(_))) {
-            record.step_error = None;
-        }
-    }
+    found.forget_settled_errors(&steps);
     (steps, found.next_retry(now))
 }
 
@@ -277,15 +271,7 @@ fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u6
 
 /// Stores why a step failed for the report, and logs each reason once.
 fn note_step(shared: &SharedObserved, service: &ServiceName, step: &Step, failed: Option<&anyhow::Error>) {
-    let mut found = shared.lock();
-    let record = found.services.edit(service);
-    let error = failed.map(failure_of);
-    if let Some(failure) = &error
-        && error != record.step_error
-    {
-        warn!(%service, ?step, "{}", failure.in_full());
-    }
-    record.step_error = error;
+    shared.lock().record_step_result(service, step, failed.map(failure_of));
 }
 
 #[cfg(test)]

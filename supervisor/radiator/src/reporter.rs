@@ -116,7 +116,7 @@ impl Worker for Reporter {
         let Some(due) = self.due else { return Ok(()) };
         tokio::select! {
             () = tokio::time::sleep_until(due) => {}
-            () = self.shared.report_now.notified() => tokio::time::sleep(GATHER_DELAY).await,
+            () = self.shared.wait_for_report_request() => tokio::time::sleep(GATHER_DELAY).await,
             () = another_leads(&mut self.leadership, self.recipient) => {}
         }
         Ok(())
@@ -163,33 +163,31 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         service_w: climate.machine.service_w,
         memory_free_bytes: climate.machine.memory_free_bytes,
         cores: climate.machine.cores,
-        disk_free_bytes: found.disk.map(|space| space.free),
-        disk_size_bytes: found.disk.map(|space| space.size),
+        disk_free_bytes: found.disk().map(|space| space.free),
+        disk_size_bytes: found.disk().map(|space| space.size),
         engine_away_ms: found.engine_away_ms(at),
-        disk_free_files: found.disk.and_then(|space| space.free_files),
-        reusable_bytes: found.reusable_bytes.clone(),
+        disk_free_files: found.disk().and_then(|space| space.free_files),
+        reusable_bytes: found.reusable_bytes().clone(),
         images,
         image_identities: unagreed_images
             .iter()
-            .filter_map(|(s, id)| Some((s.clone(), found.image_identities.get(id)?.clone())))
+            .filter_map(|(s, id)| Some((s.clone(), found.image_identity(id)?.clone())))
             .collect(),
         unagreed_images,
         awaited_images: declared()
-            .filter(|s| found.containers.get(*s).is_some_and(|seen| seen.awaits_image))
+            .filter(|s| found.container(s).is_some_and(|seen| seen.awaits_image))
             .cloned()
             .collect(),
-        retried_images: found
-            .services
-            .names_where(|it| it.failed_preparation.as_ref().is_some_and(|it| it.is_retrying)),
+        retried_images: found.retried_images(),
         image_age_days: image_age::days(found, unix_ms()),
-        host_folders: found.services.select(|it| it.host_folders.clone()),
+        host_folders: found.host_folders(),
         layer_ties: loose_data::ties(found, state, node),
         instances: declared().filter_map(|s| Some((s.clone(), instance(s)?))).collect(),
-        replicas: found.replicas.clone(),
-        probes: found.services.select(|it| it.probe.as_ref()?.report(at)),
-        missing_guard: found.missing_guard.clone(),
-        shutdown_ms: found.shutdown_began.map(|began| began.elapsed().as_millis() as u64),
-        address_trouble: found.address_trouble.clone(),
+        replicas: found.replicas().clone(),
+        probes: found.probe_reports(at),
+        missing_guard: found.missing_guard().cloned(),
+        shutdown_ms: found.shutdown_ms(),
+        address_trouble: found.address_error().map(str::to_owned),
         blocked_ports: BTreeMap::new(),
         tie: None,
         heat: climate.heat,
@@ -200,18 +198,18 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
 /// A radiator that will stop, restart or leave gives its round up, so that this is not taken for its loss.
 fn tie_report(found: &Observed, state: &State, gives_up: bool) -> Option<TieReport> {
     let round = state.tie_round.as_ref().map(|round| round.number);
-    let has_tie_breaker = found.tie.is_some() || round.is_some();
-    if has_tie_breaker && (found.is_ending || gives_up) {
+    let has_tie_breaker = found.tie_report().is_some() || round.is_some();
+    if has_tie_breaker && (found.is_ending() || gives_up) {
         return Some(TieReport { has_spent: round, ..TieReport::default() });
     }
-    found.tie.clone()
+    found.tie_report().cloned()
 }
 
 /// The id of the image of a service's container, if home.yaml names it by a tag that may mean another one elsewhere.
 fn unagreed_image(found: &Observed, state: &State, service: &ServiceName) -> Option<String> {
     let declared = state.declared_service(service)?;
     let name = declared.image.as_deref().filter(|name| declared.build.is_none() && !name.contains('@'))?;
-    let id = &found.containers.get(service).filter(|container| container.current)?.found.image;
+    let id = &found.container(service).filter(|container| container.current)?.found.image;
     (state.image_version(service, name).is_none() && !id.is_empty()).then(|| id.clone())
 }
 
@@ -231,9 +229,12 @@ mod tests {
     fn a_radiator_that_will_stop_is_not_ready_for_a_tie() {
         let ready = TieReport { reaches_place: true, ready_for: Some(1), ..TieReport::default() };
         let report = |tie: Option<&TieReport>, is_ending, is_upgrading| {
-            let mut found = Observed::default();
-            (found.tie, found.is_ending) = (tie.cloned(), is_ending);
-            tie_report(&found, &State::default(), is_upgrading)
+            let shared = SharedObserved::default();
+            shared.record_tie_report(tie.cloned());
+            if is_ending {
+                shared.begin_daemon_exit();
+            }
+            tie_report(&shared.lock(), &State::default(), is_upgrading)
         };
         assert_eq!(report(Some(&ready), false, false).as_ref(), Some(&ready));
         for withdrawn in [report(Some(&ready), true, false), report(Some(&ready), false, true)] {

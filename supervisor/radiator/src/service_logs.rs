@@ -326,7 +326,7 @@ impl LogCleaner {
     pub fn new(containers: Containers) -> Self {
         Self {
             states: containers.node.state(),
-            container_changes: containers.shared.containers_changed.subscribe(),
+            container_changes: containers.shared.watch_containers(),
             services: BTreeSet::new(),
             leftovers: Vec::new(),
             containers,
@@ -376,7 +376,7 @@ impl Worker for LogCleaner {
 /// The services that have a container here, but are not among `services`.
 fn leftovers(containers: &Containers, services: &BTreeSet<ServiceName>) -> Vec<ServiceName> {
     let observed = containers.shared.lock();
-    observed.containers.keys().filter(|name| !services.contains(*name)).cloned().collect()
+    observed.containers().keys().filter(|name| !services.contains(*name)).cloned().collect()
 }
 
 #[cfg(test)]

@@ -27,8 +27,8 @@ const GRACE_S: u64 = 10;
 fn decision(containers: &Containers, service: &ServiceName, epoch: u64) -> Option<(AppDecision, bool)> {
     containers.follow_apps();
     let found = containers.shared.lock();
-    let run = found.apps.run(service).filter(|run| run.epoch() == epoch)?;
-    Some((found.apps.decisions().get(service)?.clone(), !run.has_started()))
+    let run = found.apps().run(service).filter(|run| run.epoch() == epoch)?;
+    Some((found.apps().decisions().get(service)?.clone(), !run.has_started()))
 }
 
 /// Starts the parts that are due, at the same time.
@@ -46,7 +46,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
         if is_outdated(containers, plan).await {
             return Ok(());
         }
-        containers.shared.lock().services.edit(service).is_stopping = false;
+        containers.shared.lock().begin_start(service);
     }
     if running_parts(containers, service).is_empty() {
         app_files::deliver(containers, service).await?;
@@ -59,10 +59,10 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     networks::before_start(containers, service).await?;
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
-    containers.shared.lock().services.edit(service).start.note_request();
+    containers.shared.lock().note_start_request(service);
     decided.start.iter().for_each(|part| part_gates::close(containers, service, part));
     let started = join_all(decided.start.iter().map(|part| start_part(containers, plan, part, epoch))).await;
-    containers.shared.lock().services.edit(service).start.note_return();
+    containers.shared.lock().note_start_return(service);
     containers.refresh().await;
     containers.follow_apps();
     app_files::watch_jobs(containers, service, &decided.start);
@@ -79,7 +79,7 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
                     )
                 {
                     let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
-                    containers.shared.lock().apps.note(service, refused);
+                    containers.shared.lock().note_in_app_run(service, refused);
                 }
                 failures.push(format!("starting {part}: {e}"));
             }
@@ -93,11 +93,11 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
 async fn is_outdated(containers: &Containers, plan: &AppPlan) -> bool {
     let service = &plan.service;
     let hash = plan.hash();
-    if containers.shared.lock().containers.get(service).is_none_or(|seen| seen.found.plan_hash == hash) {
+    if containers.shared.lock().container(service).is_none_or(|seen| seen.found.plan_hash == hash) {
         return false;
     }
     containers.refresh().await;
-    containers.shared.lock().containers.get(service).is_some_and(|seen| !seen.current && !seen.found.running)
+    containers.shared.lock().container(service).is_some_and(|seen| !seen.current && !seen.found.running)
 }
 
 /// Once the container has started only `post_start:` is left, for which no stop waits.
@@ -109,7 +109,7 @@ async fn start_part(
 ) -> Result<(), EngineError> {
     let service = &plan.service;
     let last_start =
-        || containers.shared.lock().containers.get(service)?.found.parts.get(part)?.started_at.clone();
+        || containers.shared.lock().container(service)?.found.parts.get(part)?.started_at.clone();
     let before = last_start();
     let is_in_the_way = async {
         while last_start() == before || is_wanted(containers, service, epoch) {
@@ -129,7 +129,7 @@ pub fn is_wanted(containers: &Containers, service: &ServiceName, epoch: u64) -> 
         && state.services.get(service).is_some_and(|placed| placed.phase == Phase::Run)
         && state.blocked_by_restore(service).or(state.blocked_by_update(service)).is_none()
         && state.awaited_folder_text(service).is_none()
-        && !containers.shared.lock().services.of(service).is_stopped_for_backup()
+        && !containers.shared.lock().service(service).is_stopped_for_backup()
 }
 
 /// Tells the guard where the app's control group is. If all that was started has ended already, the guard goes on
@@ -156,7 +156,7 @@ pub async fn register_group(
 
 pub fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap<PartName, ContainerStatus> {
     let found = containers.shared.lock();
-    let parts = found.containers.get(service).into_iter().flat_map(|seen| &seen.found.parts);
+    let parts = found.container(service).into_iter().flat_map(|seen| &seen.found.parts);
     parts.filter(|(_, part)| part.running).map(|(name, part)| (name.clone(), part.clone())).collect()
 }
 
@@ -165,7 +165,7 @@ pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u
     let Some((decided, _)) = decision(containers, service, epoch) else { return Ok(()) };
     let state = containers.node.state().borrow();
     let note = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.note_part_stop(part));
-    containers.shared.lock().apps.note(service, note);
+    containers.shared.lock().note_in_app_run(service, note);
     let app = containers.specs.sealed.app(&state, service);
     let app = app.as_ref();
     let stopped =
@@ -178,10 +178,7 @@ pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u
 }
 
 fn note_stop(containers: &Containers, service: &ServiceName) {
-    let mut found = containers.shared.lock();
-    found.services.edit(service).is_stopping = true;
-    found.services.edit(service).stop_count += 1;
-    found.apps.note(service, AppRun::note_stop);
+    containers.shared.lock().begin_app_stop(service);
 }
 
 /// Stops all parts, each before those that it depends on.
@@ -253,6 +250,6 @@ pub async fn prepare_shared_folders(containers: &Containers, app: &ServiceName) 
 pub fn shared_folders_are_open(containers: &Containers, app: &ServiceName) -> bool {
     let state = containers.node.state().borrow();
     let found = containers.shared.lock();
-    let mut folders = found.containers.get(app).into_iter().flat_map(|seen| &seen.found.folders);
+    let mut folders = found.container(app).into_iter().flat_map(|seen| &seen.found.folders);
     folders.all(|folder| found.is_folder_open(&state, containers.node.id(), folder))
 }

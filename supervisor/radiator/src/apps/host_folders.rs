@@ -62,9 +62,7 @@ impl Worker for HostFolderMonitor {
             self.mounts.end_round(containers);
         }
 
-        if containers.shared.lock().services.replace(|it| &mut it.host_folders, for_leader) {
-            containers.shared.report_now.notify_one();
-        }
+        containers.shared.record_host_folders(for_leader);
         Ok(())
     }
 }
@@ -85,7 +83,7 @@ async fn follow(
     if !is_due {
         return Looks::new();
     }
-    if is_active && !containers.shared.lock().containers.contains_key(app) {
+    if is_active && !containers.shared.lock().containers().contains_key(app) {
         // A daemon that has just started does not know yet that the app runs.
         containers.refresh().await;
     }
@@ -131,7 +129,7 @@ fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
     let Some(Ok(plan)) = plans.get(app) else { return false };
     let hash = plan.hash();
     let observed = containers.shared.lock();
-    observed.containers.get(app).is_some_and(|seen| seen.found.running && seen.found.plan_hash == hash)
+    observed.container(app).is_some_and(|seen| seen.found.running && seen.found.plan_hash == hash)
 }
 
 /// `thermidor service accept-folders`: the app's folders are right as they are on this radiator. Answers with a sentence

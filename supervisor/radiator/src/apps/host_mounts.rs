@@ -32,7 +32,7 @@ impl MountWatch {
         app: &ServiceName,
         looks: Option<&BTreeMap<String, Option<FolderLook>>>,
     ) {
-        if containers.shared.lock().services.of(app).is_stopping {
+        if containers.shared.lock().service(app).is_stopping() {
             return;
         }
         let problem = |text| Problem::new(ProblemCode::DeviceMissing, text).about(app);
@@ -57,12 +57,12 @@ impl MountWatch {
         });
         if could_start && let Some((path, policy)) = replaced_mount(containers, state, app, &mounts) {
             let why = format!("{app} still has an earlier mount of {path}");
-            let is_paused = containers.shared.lock().services.of(app).is_paused();
+            let is_paused = containers.shared.lock().service(app).is_paused();
             if policy != Restart::No && !is_paused {
                 let cause = RestartCause::StaleMount { path: path.to_owned() };
                 restart(&containers.node, &containers.shared, state, app.clone(), cause).await;
             }
-            if !containers.shared.lock().services.of(app).needs_restart {
+            if !containers.shared.lock().service(app).needs_restart() {
                 self.problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));
             }
         }
@@ -83,7 +83,7 @@ fn replaced_mount<'a>(
     of_radiator: &BTreeMap<String, Option<mountinfo::MountEntry>>,
 ) -> Option<(&'a str, Restart)> {
     state.declared_app(app)?.parts.iter().find_map(|(name, part)| {
-        let pid = containers.shared.lock().containers.get(app)?.found.parts.get(name)?.pid?;
+        let pid = containers.shared.lock().container(app)?.found.parts.get(name)?.pid?;
         let of_part = mountinfo::of_process(pid).ok()?;
         part.mounts.iter().find_map(|mount| {
             let MountSource::Host { path, .. } = &mount.source else { return None };

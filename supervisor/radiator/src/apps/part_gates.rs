@@ -29,7 +29,7 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
     let containers = containers.clone();
     let gate = (service.clone(), part.clone());
     let turn = rand::random();
-    containers.shared.lock().services.edit(service).closed_gates.insert(part.clone(), turn);
+    containers.shared.close_gate(service, part, turn);
     thermidor_worker::spawn(async move {
         let (service, part) = &gate;
         let mut awaited = BTreeMap::new();
@@ -46,7 +46,7 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
                 awaited = awaited_ports(&containers, name, theirs, None).await;
                 while !awaited.is_empty() && is_starting(&containers, name, theirs) {
                     // It may still be stopping on its former radiator.
-                    let is_here = containers.shared.lock().apps.decisions().contains_key(name);
+                    let is_here = containers.shared.lock().apps().decisions().contains_key(name);
                     awaited.retain(|other, ports| {
                         !is_here || is_coming_up(&containers, name, theirs, other, ports)
                     });
@@ -59,8 +59,7 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
         if tokio::time::timeout(slowness::stretched_less(CLOSED_MAX), waiting).await.is_err() {
             tracing::info!(%service, "clients reach {part} now, although nothing listens at {awaited:?}");
         }
-        containers.shared.lock().services.edit(service).closed_gates.retain(|_, latest| *latest != turn);
-        containers.shared.containers_changed.send_modify(|changes| *changes += 1);
+        containers.shared.open_gate(service, turn);
     });
 }
 
@@ -93,7 +92,7 @@ fn is_starting(containers: &Containers, name: &ServiceName, app: &AppSpec) -> bo
     });
     let found = containers.shared.lock();
     !is_held_back
-        && found.services.of(name).failed_preparation.is_none()
+        && !found.service(name).has_failed_preparation()
         && !found.has_run_for(name, slowness::stretched_less(CLOSED_MAX))
 }
 
@@ -130,14 +129,14 @@ pub(super) fn is_coming_up(
     ports: &BTreeSet<u16>,
 ) -> bool {
     let found = containers.shared.lock();
-    let report = found.apps.decisions().get(service).and_then(|decided| decided.parts.get(part));
+    let report = found.apps().decisions().get(service).and_then(|decided| decided.parts.get(part));
     if report.is_none_or(|it| {
         it.state.is_trouble()
             || matches!(it.state, PartState::Completed | PartState::Healthy | PartState::Stopped)
     }) {
         return false;
     }
-    let pid = found.containers.get(service).and_then(|seen| seen.found.parts.get(part)?.pid);
+    let pid = found.container(service).and_then(|seen| seen.found.parts.get(part)?.pid);
     drop(found);
     let Some(Ok(open)) = pid.map(PortQueues::of) else { return true };
     // Its settings may name another port than its image.

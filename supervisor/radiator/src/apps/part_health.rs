@@ -37,7 +37,7 @@ impl PartTests {
         self.tasks.retain(|_, task| !task.is_finished());
         self.inquiries.retain(|_, task| !task.is_finished());
         let found = containers.shared.lock();
-        for (app, decided) in found.apps.decisions() {
+        for (app, decided) in found.apps().decisions() {
             for part in &decided.test {
                 let begin = || {
                     thermidor_worker::spawn(test_while_wanted(containers.clone(), app.clone(), part.clone()))
@@ -58,7 +58,7 @@ impl PartTests {
 /// Runs the test once for its output. The task then stays, so that the next one does not begin at once.
 async fn inquire(containers: Containers, app: ServiceName, part: PartName) {
     let started_at =
-        containers.shared.lock().apps.run(&app).and_then(|run| run.running_since(&part)).map(str::to_owned);
+        containers.shared.lock().apps().run(&app).and_then(|run| run.running_since(&part)).map(str::to_owned);
     if let Some(started_at) = started_at {
         match containers.engine.test_part_health(&app, &part).await {
             Ok(Some(Err(why))) => tell_failure(&containers, &app, &part, &started_at, &why.to_string()),
@@ -69,16 +69,15 @@ async fn inquire(containers: Containers, app: ServiceName, part: PartName) {
 }
 
 fn tell_failure(containers: &Containers, app: &ServiceName, part: &str, started_at: &str, why: &str) {
-    containers.shared.lock().apps.note(app, |run| run.note_test_failure(part, started_at, why));
-    containers.shared.wake.notify_one();
+    containers.shared.lock().note_in_app_run(app, |run| run.note_test_failure(part, started_at, why));
+    containers.shared.wake_reconciler();
 }
 
 /// The part's present start and its epoch, while its health is waited for.
 fn wanted(containers: &Containers, app: &ServiceName, part: &str) -> Option<(String, u64)> {
     let found = containers.shared.lock();
-    let is_wanted =
-        found.apps.decisions().get(app)?.test.contains(part) && !found.services.of(app).is_paused();
-    let run = found.apps.run(app).filter(|_| is_wanted)?;
+    let is_wanted = found.apps().decisions().get(app)?.test.contains(part) && !found.service(app).is_paused();
+    let run = found.apps().run(app).filter(|_| is_wanted)?;
     Some((run.running_since(part)?.to_owned(), run.epoch()))
 }
 
@@ -108,10 +107,10 @@ async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartN
             }
         };
         if let Some(answer) = answer {
-            containers.shared.lock().apps.note(&app, |run| run.note_health(&part, &start.0, answer));
+            containers.shared.lock().note_in_app_run(&app, |run| run.note_health(&part, &start.0, answer));
             break;
         }
         tokio::time::sleep((began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
-    containers.shared.wake.notify_one();
+    containers.shared.wake_reconciler();
 }

@@ -47,19 +47,19 @@ pub(super) fn release_when_ready(containers: &Containers, service: &ServiceName,
             }
         }
 
-        containers.shared.lock().apps.note(&service, |run| {
+        containers.shared.lock().note_in_app_run(&service, |run| {
             if run.epoch() == epoch {
                 run.note_servers_ready(&job);
             }
         });
-        containers.shared.wake.notify_one();
+        containers.shared.wake_reconciler();
     });
 }
 
 /// The app's epoch, while a job is held.
 fn held_in(containers: &Containers, service: &ServiceName, job: &str) -> Option<u64> {
     let found = containers.shared.lock();
-    found.apps.run(service).filter(|run| run.is_held(job, uptime_ms())).map(|run| run.epoch())
+    found.apps().run(service).filter(|run| run.is_held(job, uptime_ms())).map(|run| run.epoch())
 }
 
 /// Whether a part passes its health test, or has none and accepts connections.

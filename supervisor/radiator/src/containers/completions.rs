@@ -22,7 +22,7 @@ pub(super) struct CompletionRecorder {
 
 impl CompletionRecorder {
     pub(super) fn new(containers: Containers) -> Self {
-        Self { changes: containers.shared.containers_changed.subscribe(), containers }
+        Self { changes: containers.shared.watch_containers(), containers }
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) struct ImageFallback {
 impl ImageFallback {
     pub(super) fn new(containers: Containers) -> Self {
         Self {
-            changes: containers.shared.containers_changed.subscribe(),
+            changes: containers.shared.watch_containers(),
             watched: WatchedContainers::new(),
             has_active_trial: false,
             containers,
@@ -185,7 +185,7 @@ impl Containers {
         }
         self.store_trial(service, next).await;
         if is_back != was_back {
-            self.shared.lock().services.edit(service).forget_crashes();
+            self.shared.lock().forget_crashes(service);
             let radiator = state.name_of(self.node.id());
             let service = service.clone();
             self.record_in_background(match rejection {
@@ -208,15 +208,15 @@ impl Containers {
         let hash = plan.hash();
         let now = Instant::now();
         let mut observed = self.shared.lock();
-        let found = &observed.containers.get(service)?.found;
-        if observed.engine_trouble.is_some() || found.plan_hash != hash || found.image_version != version {
+        let found = &observed.container(service)?.found;
+        if observed.is_engine_down() || found.plan_hash != hash || found.image_version != version {
             return None;
         }
         let since = watched.get(service).filter(|(id, _)| *id == found.id).map(|(_, since)| *since);
         let Some(since) = since else {
             watched.insert(service.clone(), (found.id.clone(), now));
             // They may be those of another image.
-            observed.services.edit(service).forget_crashes();
+            observed.forget_crashes(service);
             return None;
         };
         let instance = observed.instance(service, now)?;

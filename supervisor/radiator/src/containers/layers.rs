@@ -33,7 +33,7 @@ fn started(found: &ContainerStatus) -> Vec<&ContainerStatus> {
 }
 
 fn listed(containers: &Containers) -> Vec<ContainerStatus> {
-    containers.shared.lock().containers.values().map(|seen| seen.found.clone()).collect()
+    containers.shared.lock().containers().values().map(|seen| seen.found.clone()).collect()
 }
 
 /// Records each run that outdates the layers on other radiators. No start waits for that.
@@ -46,7 +46,7 @@ pub(super) struct RunRecorder {
 
 impl RunRecorder {
     pub(super) fn new(containers: Containers) -> Self {
-        Self { changes: containers.shared.containers_changed.subscribe(), is_done: false, containers }
+        Self { changes: containers.shared.watch_containers(), is_done: false, containers }
     }
 }
 
@@ -113,7 +113,7 @@ pub(super) struct LayerMonitor {
 impl LayerMonitor {
     pub(super) fn new(containers: Containers) -> Self {
         Self {
-            changes: containers.shared.containers_changed.subscribe(),
+            changes: containers.shared.watch_containers(),
             checks: BTreeMap::new(),
             last_error: None,
             containers,
@@ -142,7 +142,7 @@ impl Worker for LayerMonitor {
 
         let error = match self.containers.engine.tend_set_aside().await {
             Ok(with_data) => {
-                self.containers.shared.lock().set_aside = with_data;
+                self.containers.shared.lock().record_data_set_aside(with_data);
                 None
             }
             Err(e) => Some(chain(&e)),
@@ -192,7 +192,7 @@ async fn check_if_due(
     {
         warn!(%service, "it does not move for heat, because its container's files can't be checked: {}", chain(e));
     }
-    containers.shared.lock().services.edit(service).layers = checked.ok();
+    containers.shared.lock().record_layers(service, checked.ok());
 
     let pause = if has_failed { Duration::ZERO } else { began.elapsed() * CHECK_TIME_RATIO };
     let next = (found.running || has_failed).then(|| began + pause.min(CHECK_INTERVAL_MAX));

@@ -2,7 +2,7 @@
 
 use super::planned::{Planned, readiness_without_plan};
 use super::{Containers, network_holders};
-use crate::observed::ObservedContainer;
+use crate::observed::{ListingFindings, ObservedContainer};
 use crate::shared_listing::ListingEnd;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -90,33 +90,23 @@ impl Containers {
                 _ if container.current || stand_ins.contains(service) => Readiness::Ready,
                 _ => continue,
             };
-            found.services.edit(service).readiness = Some(readiness);
+            found.note_readiness(service, &readiness);
         }
         for (service, readiness) in lacking {
-            found.services.edit(&service).readiness = Some(readiness);
+            found.note_readiness(&service, &readiness);
         }
-        for (service, record) in found.services.iter_mut() {
-            record.has_stand_in = stand_ins.contains(service);
-        }
-        found.image_identities = identities;
-        let summary = |s: &BTreeMap<ServiceName, ObservedContainer>| {
-            let summary = |(n, s): (&ServiceName, &ObservedContainer)| {
-                let is = (s.current, s.awaits_image);
-                (n.clone(), s.found.running, s.found.epoch, is, s.found.address, s.found.parts.clone())
-            };
-            s.iter().map(summary).collect::<Vec<_>>()
-        };
+
         // A stopped part gets its new container when it starts, and `apply` does not wait for that.
         current.retain(|app| {
             to_replace.get(app).into_iter().flatten().all(|part| state.stopped_parts(app).contains(part))
         });
-        let matched = current.into_iter().map(|it| (it, revision)).collect();
-        found.services.replace(|it| &mut it.matched_revision, matched);
-        let has_other_parts = found.services.replace(|it| &mut it.parts_to_replace, to_replace);
-        let news =
-            has_other_parts || summary(&found.containers) != summary(&seen) || found.engine_trouble.is_some();
-        found.apps.note_list_time(asked.elapsed());
-        found.update_containers(seen, Instant::now());
+        let findings = ListingFindings {
+            stand_ins,
+            image_identities: identities,
+            matched_revisions: current.into_iter().map(|it| (it, revision)).collect(),
+            parts_to_replace: to_replace,
+        };
+        let news = found.record_listing(seen, findings, asked);
         drop(found);
         if news {
             self.announce_change();

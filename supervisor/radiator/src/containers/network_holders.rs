@@ -46,7 +46,7 @@ pub(super) struct NetworkHolderKeeper {
 
 impl NetworkHolderKeeper {
     pub(super) fn new(containers: Containers) -> Self {
-        Self { changes: containers.shared.containers_changed.subscribe(), containers }
+        Self { changes: containers.shared.watch_containers(), containers }
     }
 }
 
@@ -87,10 +87,7 @@ impl Worker for NetworkHolderKeeper {
 }
 
 async fn tend(containers: &Containers) -> Result<(), EngineError> {
-    let is_busy = || {
-        let found = containers.shared.lock();
-        found.is_busy_with_starts || found.engine_trouble.is_some()
-    };
+    let is_busy = || containers.shared.lock().is_engine_busy();
     if is_busy() {
         return Ok(());
     }

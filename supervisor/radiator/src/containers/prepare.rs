@@ -6,7 +6,6 @@ use anyhow::bail;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Readiness;
-use tracing::debug;
 
 /// How long after a failure the image is requested again.
 const IMAGE_AGAIN: Duration = Duration::from_secs(10);
@@ -49,19 +48,19 @@ impl Containers {
             Some(Ok(plan)) => {
                 // No trouble of this radiator: the leader says so if none has what the app needs.
                 if let Some(lack) = plan.lack(&self.engine).await {
-                    self.note_readiness(service, Readiness::Failed(lack));
+                    self.shared.record_readiness(service, Readiness::Failed(lack));
                     tokio::time::sleep(LOOK_EVERY).await;
                     return Ok(());
                 }
                 let image = plan.images();
                 // An older container may start meanwhile.
-                let is_current = self.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+                let is_current = self.shared.lock().container(service).is_some_and(|seen| seen.current);
                 if !is_current && !self.has_stand_in(service) {
-                    let meanwhile = self.shared.lock().services.edit(service).readiness_during_try(&image);
-                    self.note_readiness(service, meanwhile);
+                    let meanwhile = self.shared.lock().begin_preparation(service, &image);
+                    self.shared.record_readiness(service, meanwhile);
                 }
                 let ready = plan.prepare(self).await;
-                self.shared.lock().services.edit(service).note_try(&image, &ready);
+                self.shared.lock().end_preparation(service, &image, &ready);
                 ready
             }
             Some(Err(why)) => readiness_without_plan(why),
@@ -72,7 +71,7 @@ impl Containers {
             self.refresh().await;
         }
         if !self.has_stand_in(service) {
-            self.note_readiness(service, ready.clone());
+            self.shared.record_readiness(service, ready.clone());
             self.refresh().await;
         }
         if let Readiness::Preparing(_) = ready {
@@ -92,14 +91,6 @@ impl Containers {
     }
 
     pub(super) fn has_stand_in(&self, service: &ServiceName) -> bool {
-        self.shared.lock().services.of(service).has_stand_in
-    }
-
-    fn note_readiness(&self, service: &ServiceName, ready: Readiness) {
-        let before = self.shared.lock().services.edit(service).readiness.replace(ready.clone());
-        if before.as_ref() != Some(&ready) {
-            debug!(%service, ?ready, "readiness");
-            self.shared.report_now.notify_one();
-        }
+        self.shared.lock().service(service).has_stand_in()
     }
 }

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 impl Containers {
     /// Registers the container with the guard before it starts in this epoch.
     pub async fn register_container(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
-        let id = self.shared.lock().containers.get(service).map(|s| s.found.id.clone());
+        let id = self.shared.lock().container(service).map(|s| s.found.id.clone());
         self.guard.register_container(service, epoch, id.context("the service has no container here")?).await
     }
 
@@ -34,8 +34,7 @@ impl Containers {
         let pid = {
             let found = self.shared.lock();
             found
-                .containers
-                .get(service)
+                .container(service)
                 .filter(|s| s.found.running && s.found.epoch == epoch)
                 .and_then(|s| s.found.pid)
         };
@@ -50,7 +49,7 @@ impl Containers {
         let running: Vec<(ServiceName, u64)> = {
             let found = self.shared.lock();
             found
-                .containers
+                .containers()
                 .iter()
                 .filter(|(_, s)| s.found.running)
                 .map(|(n, s)| (n.clone(), s.found.epoch))
@@ -84,7 +83,7 @@ impl Containers {
     /// Whether what runs here under that name is an app. home.yaml may say otherwise by now.
     pub fn runs_as_app(&self, service: &ServiceName) -> bool {
         let state = self.node.state().borrow();
-        self.shared.lock().containers.get(service).is_some_and(|seen| is_app(&state, &seen.found))
+        self.shared.lock().container(service).is_some_and(|seen| is_app(&state, &seen.found))
     }
 
     /// Whether a container or an app still runs, or may. The kernel knows that while the engine is away.

@@ -110,9 +110,8 @@ impl DiskSpaceMonitor {
             Ok((space, missing)) => disk_trouble(space, &self.paths.data, missing, &mut self.disk_rate),
             Err(e) => Some(full(format!("can't read the free space of the disk: {e}"))),
         };
-        tell(&self.shared, trouble);
-        self.shared.lock().disk = space;
-        self.shared.lock().reusable_bytes = reusable;
+        self.shared.record_disk_problem(trouble);
+        self.shared.lock().record_disk_space(space, reusable);
     }
 
     async fn check_volumes(&self, state: Arc<State>) -> anyhow::Result<()> {
@@ -136,7 +135,7 @@ impl DiskSpaceMonitor {
         } else {
             Vec::new()
         };
-        self.shared.lock().full_volumes = problems;
+        self.shared.lock().record_full_volumes(problems);
         Ok(())
     }
 }
@@ -176,18 +175,6 @@ fn look(data: &Path, reserve: &Reserve) -> io::Result<(DiskSpace, u64)> {
         missing = 0;
     }
     Ok((space, missing))
-}
-
-fn tell(shared: &SharedObserved, trouble: Option<Problem>) {
-    let mut found = shared.lock();
-    if found.space_trouble.is_some() != trouble.is_some() {
-        match &trouble {
-            Some(trouble) => tracing::warn!("{trouble}"),
-            None => tracing::info!("the disk has enough free space again"),
-        }
-        shared.report_now.notify_one();
-    }
-    found.space_trouble = trouble;
 }
 
 /// Reminds of the files that going back has set aside. Blocks.
@@ -249,7 +236,7 @@ impl Worker for EngineDiskMonitor {
 
     async fn work(&mut self) -> anyhow::Result<()> {
         // An engine keeps its folders until it is restarted.
-        if self.containers.shared.lock().engine_trouble.is_some() {
+        if self.containers.shared.lock().is_engine_down() {
             self.folders.clear();
         } else if self.folders.is_empty() {
             let asked = self.containers.engine.image_folders().await;

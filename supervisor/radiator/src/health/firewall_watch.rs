@@ -68,7 +68,7 @@ impl Worker for FirewallMonitor {
         if found != self.reported && found == self.last_found {
             found.iter().for_each(|problem| warn!("{problem}"));
             self.containers.shared.lock().set_problems(ProblemCode::Firewall, found.clone());
-            self.containers.shared.report_now.notify_one();
+            self.containers.shared.request_report();
             self.reported.clone_from(&found);
         }
         self.last_found = found;

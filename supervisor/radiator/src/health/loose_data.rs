@@ -30,14 +30,14 @@ impl MemberCall for CheckLayers {
 
 impl CheckLayers {
     pub async fn answer(self, containers: &Containers) -> Result<Option<LayerTie>, EngineError> {
-        let found = containers.shared.lock().containers.get(&self.0).map(|seen| seen.found.clone());
+        let found = containers.shared.lock().container(&self.0).map(|seen| seen.found.clone());
         let Some(found) = found else { return Ok(None) };
         let findings = containers.engine.check_layers(&found).await?;
 
         let state = containers.node.state().borrow();
         let mut observed = containers.shared.lock();
-        observed.services.edit(&self.0).layers = Some(findings);
-        containers.shared.report_now.notify_one();
+        observed.record_layers(&self.0, Some(findings));
+        containers.shared.request_report();
         Ok(tie(&observed, &state, containers.node.id(), &found))
     }
 }
@@ -47,7 +47,7 @@ pub(crate) fn ties(observed: &Observed, state: &State, node: NodeId) -> BTreeMap
     let tied = |(name, seen): (&ServiceName, &ObservedContainer)| {
         Some((name.clone(), tie(observed, state, node, &seen.found)?))
     };
-    observed.containers.iter().filter_map(tied).collect()
+    observed.containers().iter().filter_map(tied).collect()
 }
 
 fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus) -> Option<LayerTie> {
@@ -61,7 +61,7 @@ fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus
     }
 
     // Its new container may have a volume that is to get this data.
-    let mut waiting = observed.set_aside.iter().filter(|aside| {
+    let mut waiting = observed.data_set_aside().iter().filter(|aside| {
         aside.service == *service
             && aside.awaits_start
             && aside.epoch >= rules.outdated_before
@@ -71,7 +71,7 @@ fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus
         return Some(LayerTie::Data(file.clone()));
     }
 
-    match &observed.services.of(service).layers {
+    match observed.service(service).layers() {
         Some(findings) => findings.tie(),
         None => found.started_at.is_some().then_some(LayerTie::Unchecked),
     }
@@ -117,14 +117,14 @@ pub async fn left_by_move(
 /// The warnings about data in the containers that run here, and about data that was set aside here.
 pub(crate) fn problems(observed: &Observed, state: &State, node: NodeId) -> Vec<Problem> {
     let mut all = Vec::new();
-    for service in observed.containers.keys().filter(|it| observed.is_running(it)) {
-        let findings = observed.services.of(service).layers.as_ref();
+    for service in observed.containers().keys().filter(|it| observed.is_running(it)) {
+        let findings = observed.service(service).layers();
         let data = findings.map(|findings| findings.data.as_slice()).unwrap_or_default();
         all.extend(data.iter().map(|one| in_layer(service, &state.name_of(node), one, data.len() > 1)));
     }
     // Whether a new volume takes the data is decided within moments, when the service starts.
     let is_decided = |aside: &&SetAside| !aside.awaits_start || !state.is_active_on(&aside.service, node);
-    let set_aside = observed.set_aside.iter().filter(is_decided);
+    let set_aside = observed.data_set_aside().iter().filter(is_decided);
     all.extend(set_aside.filter_map(|aside| left_behind(aside, &state.name_of(node))));
     all
 }
@@ -206,8 +206,10 @@ mod tests {
         let found =
             ContainerStatus { started_at: Some("08:00".into()), ..ContainerStatus::new(mail(), "1".into()) };
         let mut observed = Observed::default();
-        observed.containers.insert(mail(), ObservedContainer { found, current: true, awaits_image: false });
-        observed.services.edit(&mail()).layers = Some(LayerFindings::default());
+        observed.assume_containers(
+            [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into(),
+        );
+        observed.record_layers(&mail(), Some(LayerFindings::default()));
         (observed, state)
     }
 
@@ -217,7 +219,7 @@ mod tests {
 
     fn own_volume(observed: &mut Observed, path: &str) {
         let own = OwnVolume { name: "f00d".into(), path: path.into() };
-        observed.containers.get_mut(&mail()).unwrap().found.unkept.push(own);
+        observed.edit_container(&mail()).found.unkept.push(own);
     }
 
     fn loose(part: Option<&str>, file: &str, folder: Option<&str>) -> LooseData {
@@ -236,11 +238,11 @@ mod tests {
         type Case = (&'static str, fn(&mut Observed, &mut State), Option<LayerTie>);
         let cases: [Case; 9] = [
             ("nothing", |_, _| {}, None),
-            ("no check yet", |it, _| it.services.edit(&mail()).layers = None, Some(LayerTie::Unchecked)),
+            ("no check yet", |it, _| it.record_layers(&mail(), None), Some(LayerTie::Unchecked)),
             (
                 "a recipe",
                 |it, state| {
-                    it.services.edit(&mail()).layers = None;
+                    it.record_layers(&mail(), None);
                     *spec(state) = mail_on(box_volume());
                 },
                 None,
@@ -255,18 +257,12 @@ mod tests {
                 },
                 None,
             ),
-            (
-                "a late file",
-                |it, _| {
-                    it.services.edit(&mail()).layers.as_mut().unwrap().data.push(loose(None, "/db", None))
-                },
-                data(),
-            ),
-            ("data that waits for a new volume", |it, _| it.set_aside.push(set_aside()), data()),
+            ("a late file", |it, _| it.edit_layers(&mail()).data.push(loose(None, "/db", None)), data()),
+            ("data that waits for a new volume", |it, _| it.record_data_set_aside(vec![set_aside()]), data()),
             (
                 "outdated data that was set aside",
                 |it, state| {
-                    it.set_aside.push(set_aside());
+                    it.record_data_set_aside(vec![set_aside()]);
                     state.last_runs.insert(mail(), LastRun { radiator: 2, since_epoch: 2, former_epoch: 1 });
                 },
                 None,
@@ -298,7 +294,7 @@ mod tests {
     #[test]
     fn data_that_was_set_aside_is_named_unless_a_new_volume_is_about_to_get_it() {
         let (mut observed, state) = home();
-        observed.set_aside.push(set_aside());
+        observed.record_data_set_aside(vec![set_aside()]);
         assert!(problems(&observed, &state, 1).is_empty());
 
         let problem = problems(&observed, &serving_home(3, 2), 1).remove(0);

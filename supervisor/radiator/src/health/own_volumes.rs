@@ -11,7 +11,7 @@ const IDLE: &str = "entrypoint: sh -c \"sleep infinity\"";
 
 /// The services that have left the home and whose containers can be removed without a loss.
 pub(crate) fn strays_without_data(observed: &Observed, state: &State) -> Vec<ServiceName> {
-    let all = observed.containers.values().map(|container| &container.found);
+    let all = observed.containers().values().map(|container| &container.found);
     let unused = all.filter(|found| is_stray(found, state) && found.unkept.is_empty());
     unused.map(|found| found.service.clone()).collect()
 }
@@ -23,7 +23,7 @@ fn is_stray(found: &ContainerStatus, state: &State) -> bool {
 /// What `status` says about such data.
 pub(crate) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
     let mut lines = Vec::new();
-    for found in observed.containers.values().map(|container| &container.found) {
+    for found in observed.containers().values().map(|container| &container.found) {
         if is_stray(found, state) {
             lines.extend(left_behind(found));
         } else {
@@ -115,7 +115,9 @@ mod tests {
             ..ContainerStatus::new(mail(), "0123456789abcdef".into())
         };
         let mut observed = Observed::default();
-        observed.containers.insert(mail(), ObservedContainer { found, current: true, awaits_image: false });
+        observed.assume_containers(
+            [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into(),
+        );
         observed
     }
 

@@ -38,7 +38,7 @@ pub struct SilenceMonitor {
 impl SilenceMonitor {
     pub fn new(node: Node, shared: SharedObserved) -> Self {
         Self {
-            changes: shared.containers_changed.subscribe(),
+            changes: shared.watch_containers(),
             watches: Watches::default(),
             is_any_silent: false,
             node,
@@ -67,13 +67,7 @@ impl Worker for SilenceMonitor {
 
         let PortFindings { silences, closed } = findings;
         self.is_any_silent = !silences.is_empty();
-        {
-            let mut found = self.shared.lock();
-            found.set_problems(ProblemCode::PortClosed, closed);
-            if found.services.replace(|it| &mut it.silence, silences) {
-                self.shared.report_now.notify_one();
-            }
-        }
+        self.shared.record_port_findings(silences, closed);
 
         for (service, silent_for) in self.watches.overdue(&served, Instant::now()) {
             let cause = RestartCause::Silent { silent_ms: silent_for.as_millis() as u64 };
@@ -91,17 +85,17 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
     let mut all = Vec::new();
     for (service, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
         let is_here = state.is_active_on(service, me);
-        let record = found.services.of(service);
+        let record = found.service(service);
         // A vault listens only once the home has a friend, and its probe is frequent.
         if !is_here || record.is_held() || matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
             continue;
         }
         let is_told =
             state.is_reported(&thermidor_model::problem::ProblemId::new(ProblemCode::PortClosed, service));
-        let health = record.probe.as_ref();
+        let health = record.probe();
         // A service may open its port long before it answers, and an app's parts start in turn.
         let is_starting = health.is_some_and(|health| !health.has_answered())
-            || found.apps.decisions().get(service).is_some_and(|app| app.healthy().is_none());
+            || found.apps().decisions().get(service).is_some_and(|app| app.healthy().is_none());
         let mut ports = BTreeMap::<Option<&PartName>, BTreeSet<u16>>::new();
         let (udp, tcp): (Vec<_>, Vec<_>) =
             publications(spec).into_iter().partition(|it| it.kind == PortKind::Udp);
@@ -133,7 +127,7 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
 
 /// A part that has published ports, and has ended as if it were a job.
 fn add_ended_parts(findings: &mut PortFindings, served: &[Served], found: &Observed, state: &State) {
-    for (app, decided) in found.apps.decisions().iter().filter(|(_, decided)| !decided.has_ended()) {
+    for (app, decided) in found.apps().decisions().iter().filter(|(_, decided)| !decided.has_ended()) {
         let ports = state.declared_service(app).map(publications).unwrap_or_default();
         let has_ended =
             |part: &&PartName| decided.parts.get(*part).is_some_and(|it| it.state == PartState::Completed);
@@ -158,7 +152,7 @@ pub(crate) async fn restart(
     service: ServiceName,
     cause: RestartCause,
 ) {
-    if !may_restart(state, &service, unix_ms()) || shared.lock().services.of(&service).needs_restart {
+    if !may_restart(state, &service, unix_ms()) || shared.lock().service(&service).needs_restart() {
         return;
     }
 
@@ -166,7 +160,6 @@ pub(crate) async fn restart(
     let fact = Fact::from(RadiatorEvent::Restarted { service: service.clone(), radiator, cause });
     warn!("{}", Wording::of(&fact));
     if record_event(node, fact).await {
-        shared.lock().services.edit(&service).needs_restart = true;
-        shared.wake.notify_one();
+        shared.request_restart(&service);
     }
 }

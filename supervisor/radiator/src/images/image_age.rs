@@ -24,7 +24,7 @@ pub struct ImageAgeReader {
 
 impl ImageAgeReader {
     pub fn new(containers: Containers) -> Self {
-        Self { changes: containers.shared.containers_changed.subscribe(), containers }
+        Self { changes: containers.shared.watch_containers(), containers }
     }
 }
 
@@ -40,7 +40,7 @@ impl Worker for ImageAgeReader {
     async fn work(&mut self) -> anyhow::Result<()> {
         self.changes.borrow_and_update();
         let images = running_recipe_images(&self.containers);
-        let mut known = self.containers.shared.lock().packages_installed_ms.clone();
+        let mut known = self.containers.shared.lock().packages_installed_ms().clone();
         known.retain(|image, _| images.contains(image));
 
         for image in images {
@@ -54,7 +54,7 @@ impl Worker for ImageAgeReader {
             }
         }
 
-        self.containers.shared.lock().packages_installed_ms = known;
+        self.containers.shared.lock().record_package_times(known);
         Ok(())
     }
 
@@ -69,7 +69,7 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
     let state = containers.node.state().borrow();
     let found = containers.shared.lock();
     let mut images = Vec::new();
-    for (service, container) in &found.containers {
+    for (service, container) in found.containers() {
         let declared = state.declared_service(service);
         let is_recipe = declared.is_some_and(|declared| declared.recipe.is_some());
         let Some(Ok(plan)) = plans.get(service) else { continue };
@@ -83,9 +83,9 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
 
 /// The ages for a report. They are computed each time, so a wrong clock has no effect once it is corrected.
 pub(crate) fn days(found: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
-    let running = found.containers.iter().filter(|(_, container)| container.found.running);
+    let running = found.containers().iter().filter(|(_, container)| container.found.running);
     let ages = running.filter_map(|(service, container)| {
-        let installed_ms = found.packages_installed_ms.get(&container.found.image)?;
+        let installed_ms = found.packages_installed_ms().get(&container.found.image)?;
         Some((service.clone(), now_ms.saturating_sub(*installed_ms) / DAY_MS))
     });
     ages.collect()
@@ -109,8 +109,8 @@ mod tests {
             };
             let container = ObservedContainer { found, current: true, awaits_image: false };
             let mut observed = Observed::default();
-            observed.containers.insert(mail(), container);
-            observed.packages_installed_ms.insert("sha256:old".into(), 100 * DAY_MS);
+            observed.assume_containers([(mail(), container)].into());
+            observed.record_package_times([("sha256:old".into(), 100 * DAY_MS)].into());
             days(&observed, today * DAY_MS).get(&mail()).copied()
         };
         assert_eq!(age("sha256:old", 195), Some(95));

@@ -47,11 +47,7 @@ pub struct ImageVersionRecorder {
 
 impl ImageVersionRecorder {
     pub fn new(containers: Containers) -> Self {
-        Self {
-            changes: containers.shared.containers_changed.subscribe(),
-            unknown: BTreeMap::new(),
-            containers,
-        }
+        Self { changes: containers.shared.watch_containers(), unknown: BTreeMap::new(), containers }
     }
 
     fn is_due(&self, image: &UnagreedImage) -> bool {
@@ -175,15 +171,15 @@ pub(crate) async fn ensure_not_outdated(
     if state.has_restored_images(service) {
         containers.refresh().await;
         let found = containers.shared.lock();
-        let fits = found.containers.get(service).is_some_and(|seen| seen.current && !seen.awaits_image);
+        let fits = found.container(service).is_some_and(|seen| seen.current && !seen.awaits_image);
         anyhow::ensure!(
-            fits && found.engine_trouble.is_none(),
+            fits && !found.is_engine_down(),
             "its container lacks the image that belongs to its files, and is replaced first"
         );
     }
 
     let Some(update) = state.updates.get(service) else { return Ok(()) };
-    let is_current = containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+    let is_current = containers.shared.lock().container(service).is_some_and(|seen| seen.current);
     anyhow::ensure!(
         !(state.awaits_snapshot(service) && is_current),
         "it waits for the snapshot before its update"
@@ -199,16 +195,16 @@ pub(crate) async fn ensure_not_outdated(
             container_of(&seen.found, part).is_some_and(|found| found.image_version != agreed)
         })
     };
-    if !containers.shared.lock().containers.get(service).is_some_and(has_other_version) {
+    if !containers.shared.lock().container(service).is_some_and(has_other_version) {
         return Ok(());
     }
     containers.refresh().await;
     let found = containers.shared.lock();
     let fits =
         |seen: &ObservedContainer| seen.current && !(seen.awaits_image && is_rejected(update, &seen.found));
-    let is_known = found.engine_trouble.is_none();
+    let is_known = !found.is_engine_down();
     anyhow::ensure!(
-        is_known && found.containers.get(service).is_some_and(fits),
+        is_known && found.container(service).is_some_and(fits),
         "its container has another version than the home runs, and is replaced first"
     );
     Ok(())
@@ -228,7 +224,7 @@ fn unagreed_here(containers: &Containers) -> Vec<UnagreedImage> {
     // What can't be planned does not start either.
     let images =
         active.filter_map(|(name, _)| Some((name.clone(), images_of(containers, name).ok()?))).collect();
-    unagreed(&state, containers.node.id(), &containers.shared.lock().containers, images)
+    unagreed(&state, containers.node.id(), containers.shared.lock().containers(), images)
 }
 
 /// The images of the services that are active here, unless a version is agreed, or home.yaml names one. Those of an app

@@ -24,7 +24,7 @@ pub struct RunningPart {
 impl RunningPart {
     /// A part of an app, or without one a service's container.
     pub fn of(observed: &Observed, service: &ServiceName, part: Option<&PartName>) -> Option<Self> {
-        let whole = &observed.containers.get(service)?.found;
+        let whole = &observed.container(service)?.found;
         Some(match part {
             Some(part) => {
                 Self { pid: whole.parts.get(part)?.pid, addresses: observed.part_addresses(service, part) }

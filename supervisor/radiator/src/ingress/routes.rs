@@ -88,8 +88,8 @@ impl RouteWriter {
     ) -> Self {
         Self {
             states: node.state(),
-            container_changes: shared.containers_changed.subscribe(),
-            leaving: shared.leaving_address.subscribe(),
+            container_changes: shared.watch_containers(),
+            leaving: shared.watch_leaving_address(),
             home: Arc::default(),
             written: None,
             table_state: TableState::Settled,
@@ -117,7 +117,7 @@ impl RouteWriter {
         let is_missed = lacks_ingress && table.has_ports();
         self.report_problems(is_missed);
 
-        let mut is_troubled = lacks_ingress || self.shared.lock().engine_trouble.is_some();
+        let mut is_troubled = lacks_ingress || self.shared.lock().is_engine_down();
         if self.written.as_ref() != Some(&table) {
             match table.save(&self.paths.run) {
                 Ok(()) => self.written = Some(table),
@@ -150,8 +150,7 @@ impl RouteWriter {
         let mut table = draw(home, node, |service| self.shared.lock().backend(service));
         self.parts.add_to(&mut table, home, node, |service, part| {
             let found = self.shared.lock();
-            let is_closed =
-                part.is_some_and(|part| found.services.of(service).closed_gates.contains_key(part));
+            let is_closed = part.is_some_and(|part| found.service(service).is_gate_closed(part));
             RunningPart::of(&found, service, part).filter(|_| !is_closed && !home.holds_clients(service))
         });
 
@@ -171,7 +170,7 @@ impl RouteWriter {
         self.shared
             .lock()
             .set_problems(thermidor_model::ProblemCode::ClientsUnseen, Vec::from_iter(self.parts.trouble()));
-        self.shared.lock().ingress_trouble = trouble;
+        self.shared.lock().record_ingress_problem(trouble);
     }
 }
 

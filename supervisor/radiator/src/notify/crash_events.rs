@@ -96,7 +96,7 @@ pub struct CrashRecorder {
 
 impl CrashRecorder {
     pub fn new(containers: Containers) -> Self {
-        let crashes = containers.shared.lock().crashes.listen();
+        let crashes = containers.shared.lock().listen_for_crashes();
         Self { crashes, received: None, ledger: CrashLedger::default(), containers }
     }
 

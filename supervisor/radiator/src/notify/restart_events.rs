@@ -21,7 +21,7 @@ pub struct NetworkLossRecorder {
 
 impl NetworkLossRecorder {
     pub fn new(node: Node, shared: SharedObserved) -> Self {
-        Self { changes: shared.containers_changed.subscribe(), was_cut_off: BTreeMap::new(), node, shared }
+        Self { changes: shared.watch_containers(), was_cut_off: BTreeMap::new(), node, shared }
     }
 }
 
@@ -39,7 +39,7 @@ impl Worker for NetworkLossRecorder {
     async fn work(&mut self) -> anyhow::Result<()> {
         let here = self.node.state().borrow().name_of(self.node.id());
         let mut events = Vec::new();
-        for (service, seen) in &self.shared.lock().containers {
+        for (service, seen) in self.shared.lock().containers() {
             let found = &seen.found;
             let was_cut_off = self.was_cut_off.insert(service.clone(), found.is_cut_off).unwrap_or_default();
             if found.is_cut_off && !was_cut_off {

@@ -172,6 +172,15 @@ pub fn seen_parts(app: Option<&ContainerStatus>) -> BTreeMap<PartName, SeenPart>
 }
 
 impl Observed {
+    pub fn apps(&self) -> &AppRuns {
+        &self.apps
+    }
+
+    /// Records something in an app's run, if it has one. The decision follows with [`Self::follow_apps`].
+    pub fn note_in_app_run(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
+        self.apps.note(app, change);
+    }
+
     /// Brings the runs up to date with the containers, and decides for each. Returns whether a part's state is new.
     pub fn follow_apps(&mut self, state: &State, node: NodeId, now_ms: u64) -> bool {
         // A daemon that has just started may not know its home yet.

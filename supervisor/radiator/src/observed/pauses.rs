@@ -1,7 +1,7 @@
 //! Keeps the time in which a service's lease is paused from counting against the service.
 
 use super::{Observed, ObservedContainer, ServiceRecord};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::{PageLease, Standing};
 use thermidor_model::ServiceName;
@@ -71,7 +71,11 @@ impl Observed {
 
     /// Whether any service waits for the renewal of its lease.
     pub fn has_paused_lease(&self) -> bool {
-        !self.services.names_where(|it| it.paused_lease.is_some()).is_empty()
+        !self.services_with_paused_lease().is_empty()
+    }
+
+    pub fn services_with_paused_lease(&self) -> BTreeSet<ServiceName> {
+        self.services.names_where(|it| it.paused_lease.is_some())
     }
 
     /// Corrects a list in which containers are unhealthy because the engine has checked them while they were frozen.

@@ -95,50 +95,50 @@ pub struct FailedPreparation {
 #[derive(Debug, Default)]
 pub struct ServiceRecord {
     /// Whether the service could start here, as last checked.
-    pub readiness: Option<Readiness>,
-    pub failed_preparation: Option<FailedPreparation>,
+    pub(super) readiness: Option<Readiness>,
+    pub(super) failed_preparation: Option<FailedPreparation>,
     /// Why this radiator does not get the service's build context.
-    pub missing_context: Option<Failure>,
+    pub(super) missing_context: Option<Failure>,
     /// What is in those folders of an app that the home does not know yet.
-    pub host_folders: Option<BTreeMap<String, Option<FolderLook>>>,
+    pub(super) host_folders: Option<BTreeMap<String, Option<FolderLook>>>,
     /// An older container may start until the new image has arrived.
-    pub has_stand_in: bool,
+    pub(super) has_stand_in: bool,
     /// These parts get a new container while their app keeps running, and counts as current.
-    pub parts_to_replace: Option<BTreeSet<PartName>>,
+    pub(super) parts_to_replace: Option<BTreeSet<PartName>>,
     /// The revision of home.yaml that the containers matched in the last list.
-    pub matched_revision: Option<u64>,
+    pub(super) matched_revision: Option<u64>,
     /// What its containers have outside their volumes; `None`: unknown.
-    pub layers: Option<thermidor_services::docker::LayerFindings>,
+    pub(super) layers: Option<thermidor_services::docker::LayerFindings>,
 
-    pub start: StartState,
+    pub(super) start: StartState,
     /// When the engine's answer to a start was last stored.
     pub(super) seen_started: Option<Instant>,
     /// When the container was first seen, or seen to start or stop.
     pub(super) changed_at: Option<Instant>,
     /// The clients of these parts have to wait. A random number identifies each part's start.
-    pub closed_gates: BTreeMap<PartName, u64>,
+    pub(super) closed_gates: BTreeMap<PartName, u64>,
     /// Why the reconciler's last step has failed.
-    pub step_error: Option<Failure>,
+    pub(super) step_error: Option<Failure>,
 
-    pub probe: Option<Health>,
-    pub silence: Option<NoAnswer>,
-    pub crawler: Option<CrawlerReport>,
+    pub(super) probe: Option<Health>,
+    pub(super) silence: Option<NoAnswer>,
+    pub(super) crawler: Option<CrawlerReport>,
 
-    pub backup_hold: Option<BackupHold>,
+    pub(super) backup_hold: Option<BackupHold>,
     /// Its lease has run out and may still be renewed, so the guard keeps it frozen.
-    pub paused_lease: Option<PageLease>,
+    pub(super) paused_lease: Option<PageLease>,
     /// The sum of such pauses that are over.
     pub(super) past_pauses: Duration,
     /// When it last went on after one.
     pub(super) resumed_at: Option<Instant>,
     /// The epoch that the guard has fenced.
-    pub fenced: Option<u64>,
+    pub(super) fenced: Option<u64>,
     /// The service is to be stopped and started again. This holds until its present run ends.
-    pub needs_restart: bool,
+    pub(super) needs_restart: bool,
     /// The daemon has begun to stop or kill the service. This holds until it starts the service again.
-    pub is_stopping: bool,
+    pub(super) is_stopping: bool,
     /// How often an app was stopped or killed here.
-    pub stop_count: u64,
+    pub(super) stop_count: u64,
     /// The start time of a container whose end the engine has not listed yet.
     pub(super) early_end: Option<Option<String>>,
     /// The container has ended by itself, and was not started or replaced since.
@@ -151,6 +151,66 @@ pub struct ServiceRecord {
 }
 
 impl ServiceRecord {
+    /// Whether the service could start here, as last checked.
+    pub fn readiness(&self) -> Option<&Readiness> {
+        self.readiness.as_ref()
+    }
+
+    /// Whether the last attempt to prepare the service has failed.
+    pub fn has_failed_preparation(&self) -> bool {
+        self.failed_preparation.is_some()
+    }
+
+    /// Whether an older container may start until the new image has arrived.
+    pub fn has_stand_in(&self) -> bool {
+        self.has_stand_in
+    }
+
+    /// What its containers have outside their volumes, or `None` if that is unknown.
+    pub fn layers(&self) -> Option<&thermidor_services::docker::LayerFindings> {
+        self.layers.as_ref()
+    }
+
+    /// Whether the engine has yet to answer a request to start it.
+    pub fn is_start_request_open(&self) -> bool {
+        self.start.is_request_open()
+    }
+
+    /// Whether the clients of this part have to wait.
+    pub fn is_gate_closed(&self, part: &PartName) -> bool {
+        self.closed_gates.contains_key(part)
+    }
+
+    /// Why the reconciler's last step has failed.
+    pub fn step_error(&self) -> Option<&Failure> {
+        self.step_error.as_ref()
+    }
+
+    /// What its probes have found.
+    pub fn probe(&self) -> Option<&Health> {
+        self.probe.as_ref()
+    }
+
+    /// Its lease, if that has run out and may still be renewed.
+    pub fn paused_lease(&self) -> Option<PageLease> {
+        self.paused_lease
+    }
+
+    /// Whether it is to be stopped and started again.
+    pub fn needs_restart(&self) -> bool {
+        self.needs_restart
+    }
+
+    /// Whether the daemon has begun to stop or kill it, and has not started it since.
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    /// How often an app was stopped or killed here.
+    pub fn stop_count(&self) -> u64 {
+        self.stop_count
+    }
+
     /// Whether it is frozen, for a backup or for its lease.
     pub fn is_paused(&self) -> bool {
         self.backup_hold == Some(BackupHold::Paused) || self.paused_lease.is_some()
@@ -237,29 +297,29 @@ pub struct ServiceRecords {
 
 impl ServiceRecords {
     /// A service of which nothing is known has a blank record.
-    pub fn of(&self, name: &ServiceName) -> &ServiceRecord {
+    pub(super) fn of(&self, name: &ServiceName) -> &ServiceRecord {
         self.by_name.get(name).unwrap_or(&self.blank)
     }
 
-    pub fn edit(&mut self, name: &ServiceName) -> &mut ServiceRecord {
+    pub(super) fn edit(&mut self, name: &ServiceName) -> &mut ServiceRecord {
         self.by_name.entry(name.clone()).or_default()
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&ServiceName, &mut ServiceRecord)> {
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (&ServiceName, &mut ServiceRecord)> {
         self.by_name.iter_mut()
     }
 
-    pub fn names_where(&self, holds: impl Fn(&ServiceRecord) -> bool) -> BTreeSet<ServiceName> {
+    pub(super) fn names_where(&self, holds: impl Fn(&ServiceRecord) -> bool) -> BTreeSet<ServiceName> {
         self.by_name.iter().filter(|(_, record)| holds(record)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns a value of each service that has one.
-    pub fn select<T>(&self, value: impl Fn(&ServiceRecord) -> Option<T>) -> BTreeMap<ServiceName, T> {
+    pub(super) fn select<T>(&self, value: impl Fn(&ServiceRecord) -> Option<T>) -> BTreeMap<ServiceName, T> {
         self.by_name.iter().filter_map(|(name, record)| value(record).map(|it| (name.clone(), it))).collect()
     }
 
     /// Sets a field of the given services, and clears it for all others. Returns whether anything has changed.
-    pub fn replace<T: PartialEq>(
+    pub(super) fn replace<T: PartialEq>(
         &mut self,
         field: fn(&mut ServiceRecord) -> &mut Option<T>,
         values: BTreeMap<ServiceName, T>,

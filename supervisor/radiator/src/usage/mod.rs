@@ -124,7 +124,7 @@ impl UsageMeter {
 
         let first_processes = {
             let observed = self.containers.shared.lock();
-            let running = observed.containers.iter().filter(|(_, seen)| seen.found.running);
+            let running = observed.containers().iter().filter(|(_, seen)| seen.found.running);
             Vec::from_iter(running.filter_map(|(service, seen)| Some((service.clone(), seen.found.pid?))))
         };
         let here = Some(self.containers.node.id());

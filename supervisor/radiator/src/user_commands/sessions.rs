@@ -190,7 +190,7 @@ impl CommandSessions {
     }
 
     fn stops(&self, app: &ServiceName) -> u64 {
-        self.containers.shared.lock().services.of(app).stop_count
+        self.containers.shared.lock().service(app).stop_count()
     }
 
     /// Queues the output, and returns the last message.

@@ -8,7 +8,6 @@ use anyhow::{Context as _, anyhow, bail};
 use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, CommandPlace};
 use thermidor_model::app_start::PartState;
-use thermidor_model::reconcile::Device;
 use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::attached::AttachedCommand;
@@ -24,7 +23,7 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
     let placed = state.services.get(service);
     let here = placed.filter(|it| it.active == Some(containers.node.id()) && it.phase == Phase::Run);
     let Some(epoch) = here.map(|it| it.epoch).filter(|epoch| containers.has_lease(service, *epoch)) else {
-        let is_paused = containers.shared.lock().services.of(service).is_paused();
+        let is_paused = containers.shared.lock().service(service).is_paused();
         return Ok(CommandStart::Waits(format!(
             "{service} is {}",
             if is_paused { "paused" } else { "starting" }
@@ -104,21 +103,21 @@ fn awaited(
     containers.follow_apps();
     let may_run = may_run(containers, app, epoch) && state.is_held(app);
     let found = containers.shared.lock();
-    let is_ready = found.devices.get(app.as_str()) == Some(&Device::Attached(volume.epoch))
-        && found.containers.get(app).is_some_and(|seen| seen.current)
-        && !found.services.of(app).is_paused()
+    let is_ready = found.is_attached(app.as_str(), volume.epoch)
+        && found.container(app).is_some_and(|seen| seen.current)
+        && !found.service(app).is_paused()
         && !volume.stops_its_service()
         && !state.awaits_snapshot(app);
     if !may_run || !is_ready {
         return Ok(Some(format!("the volume or the containers of {app} are not ready")));
     }
     if let Some((part, declared)) = part.zip(state.declared_app(app)) {
-        let reports = found.apps.decisions().get(app).map(|it| it.parts.clone()).unwrap_or_default();
+        let reports = found.apps().decisions().get(app).map(|it| it.parts.clone()).unwrap_or_default();
         if let Some(other) = declared.unmet_dependency(part, &reports) {
             return Ok(Some(format!("{part} waits for {other}; `--no-deps` runs the command anyway")));
         }
     }
-    match part.and_then(|part| found.apps.decisions().get(app)?.parts.get_key_value(part)) {
+    match part.and_then(|part| found.apps().decisions().get(app)?.parts.get_key_value(part)) {
         Some((part, report)) if report.state == PartState::Waits => Ok(Some(format!("{part} {report}"))),
         Some((part, report)) if report.state == PartState::Blocked => {
             bail!(
@@ -134,7 +133,7 @@ fn awaited(
 fn may_run(containers: &Containers, app: &ServiceName, epoch: u64) -> bool {
     app_steps::is_wanted(containers, app, epoch)
         && app_steps::shared_folders_are_open(containers, app)
-        && containers.shared.lock().apps.run(app).is_some_and(|run| !run.is_stopping())
+        && containers.shared.lock().apps().run(app).is_some_and(|run| !run.is_stopping())
 }
 
 /// The same steps as for a part.
@@ -159,11 +158,11 @@ async fn one_off(
     app_steps::prepare_shared_folders(containers, app).await?;
     networks::before_start(containers, app).await?;
     containers.register_container(app, epoch).await.context("registering the app with the guard")?;
-    containers.shared.lock().services.edit(app).start.note_request();
+    containers.shared.lock().note_start_request(app);
     let may_run = || may_run(containers, app, epoch);
     let started = containers.engine.start_one_off(plan, part, &order.command, epoch, may_run).await;
     containers.refresh().await;
-    containers.shared.lock().services.edit(app).start.note_return();
+    containers.shared.lock().note_start_return(app);
     let registered = app_steps::register_group(containers, app, epoch).await;
     let attached = started?;
     if registered.is_err() {

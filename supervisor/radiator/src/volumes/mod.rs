@@ -261,7 +261,7 @@ impl Volumes {
             Ok(()) => ReplicaState::Following,
             Err(e) => ReplicaState::Failed(e.to_string()),
         };
-        self.record_device(
+        self.shared.record_device(
             volume,
             device,
             Some(ReplicaReport {
@@ -287,13 +287,7 @@ impl Volumes {
             if self.check_folder(&volume, &folder).await {
                 well_at = Instant::now();
             } else if well_at.elapsed() > FOLDER_BROKEN {
-                let mut found = self.shared.lock();
-                // This stops the service that uses it, and the home looks for another place.
-                if let Some(Device::Attached(epoch)) = found.devices.get(&volume).copied() {
-                    warn!(%volume, "its folder has been unusable for too long: it counts as broken on this radiator");
-                    found.devices.insert(volume.clone(), Device::Broken(epoch));
-                    self.shared.wake.notify_one();
-                }
+                self.shared.mark_folder_broken(&volume);
             }
             tick(FOLDER_EVERY).await;
         }
@@ -306,31 +300,9 @@ impl Volumes {
         let device = known.as_ref().map_or(Device::Absent, device_of);
         let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.short.clone()));
         let report = known.as_ref().map(Status::report);
-        {
-            let mut found = self.shared.lock();
-            found.file_systems.insert(volume.clone(), known.map(|s| s.health).unwrap_or_default());
-            match short {
-                Some(why) => found.short.insert(volume.clone(), why),
-                None => found.short.remove(volume),
-            };
-        }
-        self.record_device(volume, device, report);
-    }
-
-    fn record_device(&self, volume: &VolumeName, device: Device, report: Option<ReplicaReport>) {
-        let mut found = self.shared.lock();
-        let before = found.devices.insert(volume.clone(), device);
-        let told = match report.clone() {
-            Some(report) => found.replicas.insert(volume.clone(), report),
-            None => found.replicas.remove(volume),
-        };
-        drop(found);
-        if before != Some(device) {
-            self.shared.wake.notify_one();
-        }
-        if told.map(|t| t.state) != report.map(|r| r.state) {
-            self.shared.report_now.notify_one();
-        }
+        let health = known.map(|s| s.health).unwrap_or_default();
+        self.shared.lock().record_volume_health(volume, health, short);
+        self.shared.record_device(volume, device, report);
     }
 
     /// Returns once the state of each volume that is active here is known, or its process counts as gone.
@@ -339,7 +311,7 @@ impl Volumes {
             let state = self.state.borrow();
             let found = self.shared.lock();
             let mut active = state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node));
-            active.any(|(name, _)| !found.devices.contains_key(name))
+            active.any(|(name, _)| !found.devices().contains_key(name))
         };
         let began = Instant::now();
         while is_one_unknown() && began.elapsed() < slowness::stretched(START_MAX + SILENT_MAX) {
@@ -377,11 +349,7 @@ impl Volumes {
             warn!(%volume, "can't remove the control group of its volume process: {e}");
         }
         self.started.lock().remove(volume);
-        let mut found = self.shared.lock();
-        found.devices.remove(volume);
-        found.replicas.remove(volume);
-        found.file_systems.remove(volume);
-        found.short.remove(volume);
+        self.shared.lock().forget_volume(volume);
     }
 
     fn is_starting(&self, volume: &VolumeName) -> bool {

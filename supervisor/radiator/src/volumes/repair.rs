@@ -286,7 +286,7 @@ impl Worker for RepairMonitor {
         let state = self.node.state().borrow();
         let (healths, devices) = {
             let found = self.shared.lock();
-            (found.file_systems.clone(), found.devices.clone())
+            (found.file_systems().clone(), found.devices().clone())
         };
 
         let mut problems = Vec::new();

@@ -65,7 +65,7 @@ async fn record_findings(node: &Node, shared: &SharedObserved, recorded: &mut Ve
     let state = node.state().borrow();
     let found: Vec<(VolumeName, ScrubRecord)> = {
         let found = shared.lock();
-        let here = found.replicas.iter().filter(|(_, r)| r.state == ReplicaState::Active);
+        let here = found.replicas().iter().filter(|(_, r)| r.state == ReplicaState::Active);
         here.filter_map(|(volume, r)| Some((volume.clone(), r.scrub.clone()?))).collect()
     };
     for (volume, record) in found {

@@ -46,8 +46,8 @@ async fn a_process_that_does_not_answer_is_left_as_it_was_and_one_that_is_gone_i
     let deaf = tokio::net::UnixListener::bind(&path).unwrap();
     let (_keep, state) = tokio::sync::watch::channel(Arc::new(serving_home(3, 1)));
     let volumes = Volumes::new(1, paths, SharedObserved::default(), state.into());
-    let device = || volumes.shared.lock().devices.get(&box_volume()).copied();
-    volumes.shared.lock().devices.insert(box_volume(), Device::Attached(4));
+    let device = || volumes.shared.lock().device(box_volume().as_str());
+    volumes.shared.record_device(&box_volume(), Device::Attached(4), None);
     assert!(matches!(volumes.check(&box_volume()).await, ProcessAnswer::Silent));
     assert_eq!(device(), Some(Device::Attached(4)), "what it serves is not ended for its silence");
     drop(deaf);

@@ -72,7 +72,7 @@ pub async fn skip_completed_jobs(
         // A part with an outdated container would be due again at once.
         containers.engine.renew_part(plan, &job).await?;
         containers.refresh().await;
-        containers.shared.lock().apps.note(app, |run| {
+        containers.shared.lock().note_in_app_run(app, |run| {
             if run.epoch() == epoch {
                 run.note_skipped(&job, held_until_ms(declared, &job));
             }
@@ -156,7 +156,7 @@ async fn write_inputs(
 /// Whether the last run of a part's container here has ended with code 0.
 fn has_exited_well(containers: &Containers, app: &ServiceName, part: &str) -> bool {
     let found = containers.shared.lock();
-    found.containers.get(app).and_then(|seen| seen.found.parts.get(part)?.exit_code) == Some(0)
+    found.container(app).and_then(|seen| seen.found.parts.get(part)?.exit_code) == Some(0)
 }
 
 /// Watches the jobs among the parts that have just `started`, and records those that complete.
@@ -187,7 +187,7 @@ pub fn watch_adopted_jobs(containers: &Containers, state: &State) {
 }
 
 fn run_is(containers: &Containers, app: &ServiceName, test: impl FnOnce(&AppRun) -> bool) -> bool {
-    containers.shared.lock().apps.run(app).is_some_and(test)
+    containers.shared.lock().apps().run(app).is_some_and(test)
 }
 
 async fn record_completion(containers: &Containers, app: &ServiceName, job: &str) -> anyhow::Result<()> {

@@ -9,7 +9,6 @@ use thermidor_app_data::protocol::CopyAnswer;
 use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::mountinfo;
 use thermidor_host::paths::Paths;
-use thermidor_model::reconcile::Device;
 use thermidor_model::state::Phase;
 use thermidor_model::{NodeId, ServiceName, State};
 
@@ -73,7 +72,7 @@ pub(super) fn attached_epoch(
         return Err(VolumeClosed::Updating(app.clone()));
     }
     let found = shared.lock();
-    if found.devices.get(app.as_str()) != Some(&Device::Attached(volume.epoch)) {
+    if !found.is_attached(app.as_str(), volume.epoch) {
         return Err(VolumeClosed::Attaching(app.clone()));
     }
     Ok(volume.epoch)

@@ -245,12 +245,12 @@ mod tests {
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err(VolumeClosed::Moving(wiki.clone())));
         state.services.get_mut("wiki").unwrap().active = Some(1);
         state.volumes.get_mut("wiki").unwrap().epoch = 2;
-        shared.lock().devices.insert("wiki".parse().unwrap(), Device::Attached(1));
+        shared.record_device(&"wiki".parse().unwrap(), Device::Attached(1), None);
         assert!(
             open_epoch(&state, 1, &shared, &wiki).is_err(),
             "that is the mount of an epoch that has ended"
         );
-        shared.lock().devices.insert("wiki".parse().unwrap(), Device::Attached(2));
+        shared.record_device(&"wiki".parse().unwrap(), Device::Attached(2), None);
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Ok(2));
         assert!(open_epoch(&state, 2, &shared, &wiki).is_err());
         let wish = UpdateWish { changes: Default::default(), wait_s: 1, timeout_s: 1 };

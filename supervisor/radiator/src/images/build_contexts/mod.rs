@@ -253,7 +253,7 @@ impl Worker for BuildContextKeeper {
         self.used = self.states.borrow_and_update().used_context_files();
         let missing = self.contexts.get_all(&self.used).await;
         self.is_any_missing = !missing.is_empty();
-        self.shared.lock().services.replace(|it| &mut it.missing_context, missing);
+        self.shared.lock().record_missing_contexts(missing);
         Ok(())
     }
 
