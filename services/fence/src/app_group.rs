@@ -1,4 +1,4 @@
-//! Tends the control group of an app, which is still there when its parts have ended.
+//! Resets and removes the control group of an app, which is still there when its parts have ended.
 
 use super::freezer::thaw;
 use super::{FenceTarget, is_empty};
@@ -11,10 +11,10 @@ use thermidor_host::threads::blocking;
 use tokio::process::Command;
 
 /// How long Podman's monitors, or systemd, may take to leave a group.
-const REMOVE_MAX: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(20);
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The app's group, if there is one and nothing runs in it. Blocks.
+/// Returns the app's group, if there is one and nothing runs in it. This blocks.
 fn empty_group(id: String) -> io::Result<Option<PathBuf>> {
     let Some(group) = FenceTarget::Container(id).cgroups().map_err(io::Error::other)?.pop() else {
         return Ok(None);
@@ -35,34 +35,36 @@ pub async fn reset_app_group(id: String) -> io::Result<()> {
 /// Removes the group of an app whose containers are gone.
 pub async fn remove_app_group(id: String) -> io::Result<()> {
     let Some(group) = blocking(move || empty_group(id)).await? else { return Ok(()) };
+
     let removed = async {
         match group.file_name().and_then(|name| name.to_str()).filter(|name| name.ends_with(".slice")) {
             Some(slice) => stop_slice(slice).await,
             None => remove_everywhere(&group).await,
         }
     };
-    tokio::time::timeout(REMOVE_MAX, removed).await?
+    tokio::time::timeout(REMOVE_TIMEOUT, removed).await?
 }
 
-/// systemd would not set up a slice again whose folder somebody else has removed.
+/// Has systemd remove a slice. It would not set up a slice again whose folder somebody else has removed.
 async fn stop_slice(slice: &str) -> io::Result<()> {
-    let said = Command::new("systemctl").args(["stop", slice]).kill_on_drop(true).output().await?;
-    if said.status.success() {
+    let output = Command::new("systemctl").args(["stop", slice]).kill_on_drop(true).output().await?;
+    if output.status.success() {
         Ok(())
     } else {
-        Err(io::Error::other(String::from_utf8_lossy(&said.stderr).trim().to_owned()))
+        Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
     }
 }
 
-/// In version 1 the group has the same path in each hierarchy.
+/// Removes a group from all hierarchies. In version 1 it has the same path in each of them.
 async fn remove_everywhere(group: &Path) -> io::Result<()> {
     let roots: Vec<PathBuf> = Hierarchy::all()?.into_iter().map(|hierarchy| hierarchy.root).collect();
-    let below = roots.iter().find_map(|root| group.strip_prefix(root).ok());
-    let below = below.ok_or_else(|| io::Error::other("it is in no mounted hierarchy"))?;
+    let relative = roots.iter().find_map(|root| group.strip_prefix(root).ok());
+    let relative = relative.ok_or_else(|| io::Error::other("it is in no mounted hierarchy"))?;
+
     for root in &roots {
         loop {
-            match remove_tree(&root.join(below)) {
-                Err(e) if e.kind() == io::ErrorKind::ResourceBusy => tokio::time::sleep(POLL).await,
+            match remove_tree(&root.join(relative)) {
+                Err(e) if e.kind() == io::ErrorKind::ResourceBusy => tokio::time::sleep(POLL_INTERVAL).await,
                 Err(e) if !is_gone(&e) => return Err(e),
                 _ => break,
             }

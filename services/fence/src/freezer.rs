@@ -6,25 +6,26 @@ use std::io::{self, Write};
 use std::path::Path;
 use thermidor_host::cgroup::is_gone;
 
-fn write(cgroup: &Path, version_1: &str, version_2: &str) -> io::Result<()> {
+/// Writes the value for the cgroup's version to its freezer.
+fn write_state(cgroup: &Path, version_1: &str, version_2: &str) -> io::Result<()> {
     let state = cgroup.join("freezer.state");
     let (file, value) =
         if state.exists() { (state, version_1) } else { (cgroup.join("cgroup.freeze"), version_2) };
     OpenOptions::new().write(true).open(file)?.write_all(value.as_bytes())
 }
 
-/// Returns without waiting: a process that waits for a disk stands still only afterwards, but before it runs its own code.
-/// A cgroup that is gone or empty is no error.
+/// Freezes a cgroup without waiting: a process that waits for a disk stands still only afterwards, but before it runs
+/// its own code. A cgroup that is gone or empty is no error.
 pub(crate) fn freeze(cgroup: &Path) -> io::Result<()> {
-    match write(cgroup, "FROZEN", "1") {
+    match write_state(cgroup, "FROZEN", "1") {
         Err(_) if is_empty(cgroup).unwrap_or(false) => Ok(()),
         written => written,
     }
 }
 
-/// A cgroup that is gone, or has no freezer, is no error.
+/// Thaws a cgroup. One that is gone, or has no freezer, is no error.
 pub(crate) fn thaw(cgroup: &Path) -> io::Result<()> {
-    match write(cgroup, "THAWED", "0") {
+    match write_state(cgroup, "THAWED", "0") {
         Err(e) if is_gone(&e) => Ok(()),
         written => written,
     }
@@ -39,7 +40,7 @@ pub fn is_frozen(cgroup: &Path) -> bool {
     has_line(cgroup, "freezer.self_freezing", "1") || has_line(cgroup, "cgroup.freeze", "1")
 }
 
-/// Whether each of its processes has also finished what it was doing in the kernel.
+/// Whether each process of a frozen cgroup has also finished what it was doing in the kernel.
 pub(crate) fn stands_still(cgroup: &Path) -> bool {
     has_line(cgroup, "freezer.state", "FROZEN") || has_line(cgroup, "cgroup.events", "frozen 1")
 }

@@ -1,5 +1,5 @@
-//! The guard's thread that freezes and thaws. A cgroup has one freezer but may have several reasons to stand still, such
-//! as a backup and a paused lease, and is thawed when the last of them has ended.
+//! The guard's thread that freezes and thaws. A cgroup has one freezer but may have several reasons to stand still,
+//! such as a backup and a paused lease, and is thawed when the last of them has ended.
 //!
 //! It is a thread because a write to a cgroup may wait for the kernel, and the guard has leases to renew.
 
@@ -21,10 +21,11 @@ use tokio::sync::{mpsc, watch};
 /// Lists the frozen cgroups in the run folder, one a line, so that the next guard can thaw them.
 const FROZEN_FILE: &str = "frozen";
 
-/// How often a paused service is frozen again. The engine may create its cgroup late, or thaw it for reasons of its own.
+/// How often a paused service is frozen again. The engine may create its cgroup late, or thaw it for reasons of its
+/// own.
 const REFREEZE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Failures that are queued for the guard.
+/// How many failures may be queued for the guard.
 const FAILURES_MAX: usize = 64;
 
 /// Why a service must not run.
@@ -36,7 +37,7 @@ pub enum Halt {
     Dying,
 }
 
-/// The services that must not run, each with its place.
+/// The services that must not run, each with its container and the reason.
 pub type Halts = BTreeMap<ServiceName, (FenceTarget, Halt)>;
 
 /// The guard's handle to the thread. The thread ends when this is dropped, and leaves every freezer as it is.
@@ -46,8 +47,8 @@ pub struct FreezerKeeper {
 }
 
 impl FreezerKeeper {
-    /// Starts the thread, which also serves [`crate::PausedCgroup`]. It does nothing before the first [`Self::set`], and
-    /// then thaws what an earlier guard has frozen for a reason that is over.
+    /// Starts the thread, which also serves [`crate::PausedCgroup`]. It does nothing before the first [`Self::set`],
+    /// and then thaws what an earlier guard has frozen for a reason that is over.
     pub fn start(run_dir: &Path) -> io::Result<Self> {
         let reasons = FreezeReasons::load(run_dir.join(FROZEN_FILE))?;
 
@@ -57,15 +58,16 @@ impl FreezerKeeper {
         listener.set_nonblocking(true)?;
         fs::set_permissions(&socket, fs::Permissions::from_mode(0o600))?;
 
-        let (halts, followed) = watch::channel(None);
+        let (halts, halts_receiver) = watch::channel(None);
         let (report, failures) = mpsc::channel(FAILURES_MAX);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let keeping =
-            move || runtime.block_on(run(Arc::new(Mutex::new(reasons)), listener, followed, report));
+            move || runtime.block_on(run(Arc::new(Mutex::new(reasons)), listener, halts_receiver, report));
         std::thread::Builder::new().name("freezer".into()).spawn(keeping)?;
         Ok(Self { halts, failures })
     }
 
+    /// Replaces the set of services that must not run.
     pub fn set(&self, halts: Halts) {
         self.halts.send_if_modified(|known| {
             let has_changed = known.as_ref() != Some(&halts);
@@ -74,7 +76,7 @@ impl FreezerKeeper {
         });
     }
 
-    /// Waits for a paused service that can't be frozen. It has to be killed.
+    /// Waits for a paused service that can't be frozen. The caller has to kill it.
     pub async fn next_failure(&mut self) -> Option<ServiceName> {
         self.failures.recv().await
     }
@@ -83,19 +85,20 @@ impl FreezerKeeper {
 async fn run(
     reasons: SharedReasons,
     listener: UnixListener,
-    mut followed: watch::Receiver<Option<Halts>>,
+    mut halts_receiver: watch::Receiver<Option<Halts>>,
     report: mpsc::Sender<ServiceName>,
 ) {
-    if followed.wait_for(Option::is_some).await.is_err() {
+    if halts_receiver.wait_for(Option::is_some).await.is_err() {
         return;
     }
+
     match tokio::net::UnixListener::from_std(listener) {
         Ok(listener) => drop(tokio::spawn(pause::accept(listener, reasons.clone()))),
         Err(e) => tracing::error!("can't listen for backups that pause a service: {e}"),
     }
 
     loop {
-        let halts = followed.borrow_and_update().clone().unwrap_or_default();
+        let halts = halts_receiver.borrow_and_update().clone().unwrap_or_default();
         let failed = reasons.lock().follow(&halts);
         for service in failed {
             if report.send(service).await.is_err() {
@@ -105,7 +108,7 @@ async fn run(
 
         let has_paused = halts.values().any(|(_, halt)| *halt == Halt::Paused);
         tokio::select! {
-            changed = followed.changed() => if changed.is_err() { return },
+            changed = halts_receiver.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(REFREEZE_INTERVAL), if has_paused => {}
         }
     }
@@ -139,13 +142,13 @@ impl FreezeReasons {
     }
 
     pub fn release(&mut self, cgroup: &Path) {
-        if let Some(at) = self.held.iter().position(|held| held == cgroup) {
-            self.held.swap_remove(at);
+        if let Some(index) = self.held.iter().position(|held| held == cgroup) {
+            self.held.swap_remove(index);
         }
         self.thaw_unwanted();
     }
 
-    /// Returns the paused services that may still run.
+    /// Freezes the paused services, and thaws what has no reason left. Returns the paused services that may still run.
     fn follow(&mut self, halts: &Halts) -> Vec<ServiceName> {
         self.halted.retain(|service, _| halts.contains_key(service));
 

@@ -18,17 +18,20 @@ use thermidor_host::clock::boottime_ns;
 use thermidor_model::Backoff;
 use thermidor_model::lease::PAUSE_MAX;
 
-const SLOT: usize = 80;
-const NAME: usize = 48;
+/// A slot has the name, padded with zeros, then the epoch, the deadline and a checksum.
+const SLOT_BYTES: usize = 80;
+const NAME_BYTES: usize = 48;
 /// A slot that was never used.
-const EMPTY: [u8; SLOT] = [0; SLOT];
+const EMPTY_SLOT: [u8; SLOT_BYTES] = [0; SLOT_BYTES];
+
 /// The slots of a new page. It gets more only when all are in use.
 const FIRST_SLOTS: usize = 64;
-const FIRST_BYTES: u64 = (SLOT * FIRST_SLOTS) as u64;
+const FIRST_BYTES: u64 = (SLOT_BYTES * FIRST_SLOTS) as u64;
 const SLOTS_MAX: usize = 2048;
-/// Attempts to read a torn slot before it is an error.
-const TRIES: u32 = 11;
-/// The pauses between them take 20 ms in all: the guard may have lost its processor in the middle of a write.
+
+/// How many times a torn slot is read before it is an error.
+const READ_ATTEMPTS: u32 = 11;
+/// The delays between those reads take 20 ms in all: the guard may have lost its processor in the middle of a write.
 const TORN_BACKOFF: Backoff = Backoff { first: Duration::from_micros(20), max: Duration::MAX };
 
 /// The page's name in the guard's run folder.
@@ -41,16 +44,16 @@ pub const ADDRESS: &str = "@address";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PageLease {
     pub epoch: u64,
-    /// When it ends, CLOCK_BOOTTIME ns.
+    /// When the lease runs out, in nanoseconds of CLOCK_BOOTTIME.
     pub until_ns: u64,
 }
 
 /// What a process may do for one epoch of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It may serve until then, CLOCK_BOOTTIME ns.
+    /// The process may serve until this time, in nanoseconds of CLOCK_BOOTTIME.
     Held { until_ns: u64 },
-    /// The lease ran out then, and may still be renewed. Requests and clients wait.
+    /// The lease ran out at this time, and may still be renewed. Requests and clients wait.
     Paused { since_ns: u64 },
     /// The epoch is over on this radiator. Requests fail, and clients are reset.
     Ended,
@@ -72,11 +75,11 @@ impl PageLease {
 #[derive(Clone, Copy, Debug)]
 struct KnownSlot {
     slot: usize,
-    /// Bytes whose checksum was right, or [`EMPTY`]. A slot is read far more often than it changes.
-    verified: [u8; SLOT],
+    /// Bytes whose checksum was right, or [`EMPTY_SLOT`]. A slot is read far more often than it changes.
+    verified: [u8; SLOT_BYTES],
 }
 
-/// The lease page. Cheap to clone.
+/// An open lease page. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct LeasePage {
     file: Arc<File>,
@@ -84,41 +87,44 @@ pub struct LeasePage {
 }
 
 impl LeasePage {
-    fn of(file: File) -> Self {
+    fn from_file(file: File) -> Self {
         Self { file: Arc::new(file), known_slots: Arc::default() }
     }
 
-    /// Opens the page for writing and empties it: a new guard holds no lease. Only for the guard.
+    /// Opens the page for writing and empties it, because a new guard holds no lease. Only the guard may call this.
     pub fn create(path: &Path) -> io::Result<Self> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
-        file.write_all_at(&[0; SLOT * FIRST_SLOTS], 0)?;
+        file.write_all_at(&[0; SLOT_BYTES * FIRST_SLOTS], 0)?;
         file.set_len(FIRST_BYTES)?;
-        Ok(Self::of(file))
+        Ok(Self::from_file(file))
     }
 
-    /// Opens the page for writing as an earlier guard of this radiator left it, and returns its leases (`until_ns` 0:
-    /// ended). A missing, short or torn page is emptied. Only for the guard.
+    /// Opens the page for writing as an earlier guard of this radiator left it, and returns its leases. An ended lease
+    /// has `until_ns` 0. A missing, short or torn page is emptied. Only the guard may call this.
     pub fn resume(path: &Path) -> io::Result<(Self, Vec<(String, PageLease)>)> {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
         let bytes = file.metadata()?.len() as usize;
-        let count = bytes / SLOT;
-        let whole = count * SLOT == bytes && (FIRST_SLOTS..=SLOTS_MAX).contains(&count);
-        let page = Self::of(file);
-        let slots = whole.then(|| (0..count).map(|slot| page.read(slot)).collect::<io::Result<Vec<_>>>());
-        let Some(Ok(slots)) = slots else { return Ok((Self::create(path)?, Vec::new())) };
-        Ok((page, slots.into_iter().map_while(|slot| slot).collect()))
+        let count = bytes / SLOT_BYTES;
+        let is_whole = count * SLOT_BYTES == bytes && (FIRST_SLOTS..=SLOTS_MAX).contains(&count);
+        let page = Self::from_file(file);
+
+        if is_whole && let Ok(slots) = (0..count).map(|slot| page.read(slot)).collect::<io::Result<Vec<_>>>()
+        {
+            return Ok((page, slots.into_iter().map_while(|slot| slot).collect()));
+        }
+        Ok((Self::create(path)?, Vec::new()))
     }
 
     /// Opens the page for reading.
     pub fn open(path: &Path) -> io::Result<Self> {
-        Ok(Self::of(File::open(path)?))
+        Ok(Self::from_file(File::open(path)?))
     }
 
     /// Opens the page for ending leases in place of a guard that does not run.
     pub fn open_unguarded(path: &Path) -> io::Result<Self> {
-        Ok(Self::of(OpenOptions::new().read(true).write(true).open(path)?))
+        Ok(Self::from_file(OpenOptions::new().read(true).write(true).open(path)?))
     }
 
     /// Writes a lease; `until_ns` 0 ends it.
@@ -126,12 +132,13 @@ impl LeasePage {
         if let Some((slot, _)) = self.in_known_slot(name) {
             return self.write(slot, name, held);
         }
+
         let slot = self.slot_for(name)?;
-        self.known_slots.lock().insert(name.to_owned(), KnownSlot { slot, verified: EMPTY });
+        self.known_slots.lock().insert(name.to_owned(), KnownSlot { slot, verified: EMPTY_SLOT });
         self.write(slot, name, held)
     }
 
-    /// The lease of that name at `now_ns`; `None`: none, or it has ended.
+    /// Returns the lease of that name, or `None` if there is none or it is not held at `now_ns`.
     pub fn held(&self, name: &str, now_ns: u64) -> Option<PageLease> {
         let found = self.in_known_slot(name).map(|(_, held)| held).or_else(|| self.search(name));
         found.filter(|held| held.until_ns > now_ns)
@@ -139,8 +146,8 @@ impl LeasePage {
 
     /// All leases at `now_ns`, by name.
     pub fn all_held(&self, now_ns: u64) -> BTreeMap<String, PageLease> {
-        let whole = self.used_slots().filter_map(|(_, read)| read.ok());
-        whole.filter(|(_, held)| held.until_ns > now_ns).collect()
+        let intact = self.used_slots().filter_map(|(_, read)| read.ok());
+        intact.filter(|(_, held)| held.until_ns > now_ns).collect()
     }
 
     /// All leases that are paused at `now_ns`, by name.
@@ -155,7 +162,7 @@ impl LeasePage {
         self.held_until(name, epoch).is_some()
     }
 
-    /// The same, with the lease's end, CLOCK_BOOTTIME ns.
+    /// Like [`holds`](Self::holds), but returns when the lease runs out, in nanoseconds of CLOCK_BOOTTIME.
     pub fn held_until(&self, name: &str, epoch: u64) -> Option<u64> {
         // The clock is read last, since reading the page may wait.
         let held = self.held(name, 0).filter(|held| held.epoch == epoch && held.until_ns > boottime_ns());
@@ -169,7 +176,7 @@ impl LeasePage {
         lease.map_or(Standing::Ended, |lease| lease.standing(boottime_ns()))
     }
 
-    /// The slots in use with their numbers, the damaged ones as errors.
+    /// Iterates over the slots in use, with their numbers. A damaged slot is an error.
     fn used_slots(&self) -> impl Iterator<Item = (usize, io::Result<(String, PageLease)>)> {
         (0..SLOTS_MAX).map_while(move |slot| Some((slot, self.read(slot).transpose()?)))
     }
@@ -183,14 +190,15 @@ impl LeasePage {
         {
             known.verified = bytes;
         }
+
         let (found, held) = decode(&bytes);
         (found == name.as_bytes()).then_some((slot, held))
     }
 
     fn search(&self, name: &str) -> Option<PageLease> {
-        let mut whole = self.used_slots().filter_map(|(slot, read)| Some((slot, read.ok()?)));
-        let (slot, (known, held)) = whole.find(|(_, (known, _))| known == name)?;
-        self.known_slots.lock().insert(known, KnownSlot { slot, verified: EMPTY });
+        let mut intact = self.used_slots().filter_map(|(slot, read)| Some((slot, read.ok()?)));
+        let (slot, (known, held)) = intact.find(|(_, (known, _))| known == name)?;
+        self.known_slots.lock().insert(known, KnownSlot { slot, verified: EMPTY_SLOT });
         Some(held)
     }
 
@@ -208,52 +216,61 @@ impl LeasePage {
             }
             free = slot + 1;
         }
-        let slot = ended.filter(|_| free >= FIRST_SLOTS).unwrap_or(free);
+
+        // The slot of an ended lease is reused only if the page would have to grow.
+        let slot = match ended {
+            Some(ended) if free >= FIRST_SLOTS => ended,
+            _ => free,
+        };
         if slot == SLOTS_MAX {
-            let why = format!("no free slot for the lease of {name}: all {SLOTS_MAX} are in use");
-            return Err(io::Error::other(why));
+            let message = format!("no free slot for the lease of {name}: all {SLOTS_MAX} are in use");
+            return Err(io::Error::other(message));
         }
         Ok(slot)
     }
 
     fn write(&self, slot: usize, name: &str, held: PageLease) -> io::Result<()> {
-        let mut bytes = [0; SLOT];
+        let mut bytes = [0; SLOT_BYTES];
         let name = name.as_bytes();
-        if name.len() > NAME {
+        if name.len() > NAME_BYTES {
             return Err(io::Error::other("the name of the lease is too long"));
         }
+
         bytes[..name.len()].copy_from_slice(name);
-        bytes[NAME..NAME + 8].copy_from_slice(&held.epoch.to_le_bytes());
-        bytes[NAME + 8..NAME + 16].copy_from_slice(&held.until_ns.to_le_bytes());
-        let sum = blake3::hash(&bytes[..NAME + 16]);
-        bytes[NAME + 16..].copy_from_slice(&sum.as_bytes()[..SLOT - NAME - 16]);
-        self.file.write_all_at(&bytes, (slot * SLOT) as u64)
+        bytes[NAME_BYTES..NAME_BYTES + 8].copy_from_slice(&held.epoch.to_le_bytes());
+        bytes[NAME_BYTES + 8..NAME_BYTES + 16].copy_from_slice(&held.until_ns.to_le_bytes());
+
+        let sum = blake3::hash(&bytes[..NAME_BYTES + 16]);
+        bytes[NAME_BYTES + 16..].copy_from_slice(&sum.as_bytes()[..SLOT_BYTES - NAME_BYTES - 16]);
+        self.file.write_all_at(&bytes, (slot * SLOT_BYTES) as u64)
     }
 
     fn read(&self, slot: usize) -> io::Result<Option<(String, PageLease)>> {
-        let Some(bytes) = self.read_verified(slot, &EMPTY, std::thread::sleep)? else { return Ok(None) };
+        let Some(bytes) = self.read_verified(slot, &EMPTY_SLOT, std::thread::sleep)? else { return Ok(None) };
         let (name, held) = decode(&bytes);
         Ok(Some((String::from_utf8_lossy(name).into_owned(), held)))
     }
 
-    /// The bytes of a slot in use, once their checksum is right. It is not computed again if they equal `verified`.
+    /// Returns the bytes of a slot in use, once their checksum is right. The checksum is not computed again if they
+    /// equal `verified`.
     fn read_verified(
         &self,
         slot: usize,
-        verified: &[u8; SLOT],
-        mut pause: impl FnMut(Duration),
-    ) -> io::Result<Option<[u8; SLOT]>> {
-        let mut bytes = [0; SLOT];
-        for attempt in 0..TRIES {
+        verified: &[u8; SLOT_BYTES],
+        mut sleep_for: impl FnMut(Duration),
+    ) -> io::Result<Option<[u8; SLOT_BYTES]>> {
+        let mut bytes = [0; SLOT_BYTES];
+        for attempt in 0..READ_ATTEMPTS {
             if attempt > 0 {
                 // The guard is in the middle of writing.
-                pause(TORN_BACKOFF.delay(attempt));
+                sleep_for(TORN_BACKOFF.delay(attempt));
             }
-            match self.file.read_exact_at(&mut bytes, (slot * SLOT) as u64) {
+
+            match self.file.read_exact_at(&mut bytes, (slot * SLOT_BYTES) as u64) {
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof && slot >= FIRST_SLOTS => return Ok(None),
                 read => read?,
             }
-            if bytes == EMPTY {
+            if bytes == EMPTY_SLOT {
                 return Ok(None);
             }
             if bytes == *verified || has_right_checksum(&bytes) {
@@ -264,16 +281,16 @@ impl LeasePage {
     }
 }
 
-fn has_right_checksum(bytes: &[u8; SLOT]) -> bool {
-    let sum = blake3::hash(&bytes[..NAME + 16]);
-    bytes[NAME + 16..] == sum.as_bytes()[..SLOT - NAME - 16]
+fn has_right_checksum(bytes: &[u8; SLOT_BYTES]) -> bool {
+    let sum = blake3::hash(&bytes[..NAME_BYTES + 16]);
+    bytes[NAME_BYTES + 16..] == sum.as_bytes()[..SLOT_BYTES - NAME_BYTES - 16]
 }
 
 /// The name and the lease in a slot.
-fn decode(bytes: &[u8; SLOT]) -> (&[u8], PageLease) {
+fn decode(bytes: &[u8; SLOT_BYTES]) -> (&[u8], PageLease) {
     let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap_or_default());
-    let end = bytes[..NAME].iter().position(|b| *b == 0).unwrap_or(NAME);
-    (&bytes[..end], PageLease { epoch: number(NAME), until_ns: number(NAME + 8) })
+    let end = bytes[..NAME_BYTES].iter().position(|b| *b == 0).unwrap_or(NAME_BYTES);
+    (&bytes[..end], PageLease { epoch: number(NAME_BYTES), until_ns: number(NAME_BYTES + 8) })
 }
 
 #[cfg(test)]
@@ -287,14 +304,17 @@ mod tests {
         let guard = LeasePage::create(&path).unwrap();
         let reader = LeasePage::open(&path).unwrap();
         assert_eq!(reader.held("mail", 0), None);
+
         guard.set("mail", PageLease { epoch: 3, until_ns: 100 }).unwrap();
         guard.set("notes", PageLease { epoch: 1, until_ns: 200 }).unwrap();
         assert_eq!(reader.held("mail", 99), Some(PageLease { epoch: 3, until_ns: 100 }));
         assert_eq!(reader.held("mail", 100), None);
+
         guard.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
         assert!(reader.holds("mail", 4) && !reader.holds("mail", 3));
         guard.set("mail", PageLease { epoch: 4, until_ns: 0 }).unwrap();
         assert!(!reader.holds("mail", 4));
+
         LeasePage::create(&path).unwrap();
         assert_eq!(reader.held("notes", 0), None, "a new guard holds nothing");
     }
@@ -316,16 +336,18 @@ mod tests {
         let path = dir.path().join("leases");
         let (guard, none) = LeasePage::resume(&path).unwrap();
         assert_eq!(none, []);
+
         let ended = PageLease { epoch: 2, until_ns: 0 };
         let held = PageLease { epoch: 3, until_ns: u64::MAX };
         guard.set("notes", ended).unwrap();
         guard.set("mail", held).unwrap();
-        let (again, left) = LeasePage::resume(&path).unwrap();
-        assert_eq!(left, [("notes".to_string(), ended), ("mail".to_string(), held)]);
+        let (again, resumed) = LeasePage::resume(&path).unwrap();
+        assert_eq!(resumed, [("notes".to_string(), ended), ("mail".to_string(), held)]);
         assert!(again.holds("mail", 3));
+
         again.file.write_all_at(&[9], 2).unwrap();
-        let (torn, left) = LeasePage::resume(&path).unwrap();
-        assert!(left.is_empty() && !torn.holds("mail", 3), "nothing on a torn page is trusted");
+        let (torn, resumed) = LeasePage::resume(&path).unwrap();
+        assert!(resumed.is_empty() && !torn.holds("mail", 3), "nothing on a torn page is trusted");
         again.file.set_len(100).unwrap();
         assert_eq!(LeasePage::resume(&path).unwrap().1, []);
     }
@@ -339,9 +361,11 @@ mod tests {
         for number in 0..FIRST_SLOTS {
             guard.set(&format!("service-{number}"), held).unwrap();
         }
+
         guard.set("service-7", PageLease { epoch: 1, until_ns: 0 }).unwrap();
         guard.set("one-more", held).unwrap();
         assert_eq!(guard.file.metadata().unwrap().len(), FIRST_BYTES, "the page has not grown");
+
         guard.file.write_all_at(&[9], 2).unwrap();
         let reader = LeasePage::open(&path).unwrap();
         assert!(reader.holds("one-more", 1) && reader.holds("service-9", 1) && !reader.holds("service-7", 1));
@@ -365,13 +389,15 @@ mod tests {
         let path = dir.path().join("leases");
         page_of_a_hundred(&path);
         let reader = LeasePage::open(&path).unwrap();
-        let (guard, left) = LeasePage::resume(&path).unwrap();
-        assert_eq!((left.len(), reader.all_held(0).len()), (100, 100));
+        let (guard, resumed) = LeasePage::resume(&path).unwrap();
+        assert_eq!((resumed.len(), reader.all_held(0).len()), (100, 100));
+
         for number in 0..99 {
             guard.set(&format!("service-{number}"), PageLease { epoch: 1, until_ns: 5 }).unwrap();
         }
         assert_eq!(reader.all_held(5), BTreeMap::from([("service-99".to_string(), LASTING)]));
         assert!(reader.holds("service-99", 1) && !reader.holds("service-98", 1));
+
         LeasePage::create(&path).unwrap();
         assert!(!reader.holds("service-99", 1), "a new guard holds nothing");
     }
@@ -383,8 +409,9 @@ mod tests {
         let guard = page_of_a_hundred(&path);
         let reader = LeasePage::open(&path).unwrap();
         assert!(reader.holds("service-99", 1));
+
         // A search would end at the first slot now.
-        guard.file.write_all_at(&[0; SLOT], 0).unwrap();
+        guard.file.write_all_at(&[0; SLOT_BYTES], 0).unwrap();
         guard.set("service-99", PageLease { epoch: 2, ..LASTING }).unwrap();
         assert!(reader.holds("service-99", 2) && !reader.holds("service-98", 1));
     }
@@ -405,10 +432,11 @@ mod tests {
         let guard = LeasePage::create(&dir.path().join("leases")).unwrap();
         let held = PageLease { epoch: 3, until_ns: u64::MAX };
         guard.set("mail", held).unwrap();
-        guard.file.write_all_at(&[9], (NAME + 8) as u64).unwrap();
+        guard.file.write_all_at(&[9], (NAME_BYTES + 8) as u64).unwrap();
+
         let mut waited = Duration::ZERO;
-        let read = guard.read_verified(0, &EMPTY, |pause: Duration| {
-            waited += pause;
+        let read = guard.read_verified(0, &EMPTY_SLOT, |delay: Duration| {
+            waited += delay;
             if waited >= Duration::from_millis(15) {
                 guard.write(0, "mail", held).unwrap();
             }
@@ -423,8 +451,9 @@ mod tests {
         let guard = LeasePage::create(&path).unwrap();
         guard.set("mail", PageLease { epoch: 3, until_ns: u64::MAX }).unwrap();
         assert!(guard.holds("mail", 3));
-        // In the lease's end, which would still be far away.
-        guard.file.write_all_at(&[9], (NAME + 8) as u64).unwrap();
+
+        // The damage is in the lease's deadline, which would still be far away.
+        guard.file.write_all_at(&[9], (NAME_BYTES + 8) as u64).unwrap();
         assert!(!guard.holds("mail", 3));
         assert!(!guard.holds("mail", 3), "damaged bytes are not remembered as verified");
     }

@@ -1,8 +1,24 @@
 //! The right to serve, which processes read from the [`lease_page`], and what happens to a service that has lost it.
 //!
-//! [`kill`] ends a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists (version 2),
-//! else with SIGKILL to every listed process until none is left (version 1). [`FreezerKeeper`] freezes one whose lease may
-//! still be renewed.
+//! [`kill`] ends a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists
+//! (version 2), else with SIGKILL to every listed process until none is left (version 1). A [`FenceTarget`] names the
+//! container. [`FreezerKeeper`] freezes a container whose lease may still be renewed, and [`PausedCgroup`] pauses one
+//! for a backup.
+//!
+//! ```no_run
+//! use std::path::Path;
+//! use std::time::Duration;
+//! use thermidor_fence::FenceTarget;
+//! use thermidor_fence::lease_page::{LeasePage, Standing};
+//!
+//! # fn example(container: FenceTarget, epoch: u64) -> Result<(), Box<dyn std::error::Error>> {
+//! let page = LeasePage::open(Path::new("/run/thermidor/leases"))?;
+//! if page.standing("mail", epoch) == Standing::Ended {
+//!     container.kill(Duration::from_secs(2))?;
+//! }
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -33,14 +49,14 @@ use thermidor_host::cgroup::{children, is_app, processes};
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_host::threads::blocking;
 
-/// Pause between two checks of a cgroup that is being emptied.
-const PAUSE: Duration = Duration::from_millis(2);
+/// How often a cgroup that is being emptied is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The same while a container has time to end by itself.
-const GRACE_PAUSE: Duration = Duration::from_millis(20);
+/// How often a cgroup is checked while its container has time to end by itself.
+const GRACE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long the kernel may take to end what was killed after a grace period.
-const KILL_MAX: Duration = Duration::from_secs(2);
+const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a cgroup is not known to be empty.
 #[derive(Debug, thiserror::Error)]
@@ -64,11 +80,13 @@ pub enum FenceError {
 /// Refuses paths that would kill more than a container: a relative path, one with `..`, the root of a cgroup file
 /// system.
 pub fn check_path(cgroup: &Path) -> Result<(), FenceError> {
-    let plain = cgroup.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
-    let parent = cgroup.parent().is_some_and(|parent| parent.join("cgroup.procs").exists());
+    let is_plain = cgroup.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
+    let has_cgroup_parent = cgroup.parent().is_some_and(|parent| parent.join("cgroup.procs").exists());
     // A container that has not started yet has no cgroup, and before the first one even the parent may be missing.
-    let absent = !cgroup.exists() && cgroup.starts_with("/sys/fs/cgroup") && cgroup.components().count() > 4;
-    if cgroup.is_absolute() && plain && (parent || absent) && !holds_self(cgroup) {
+    let is_not_started =
+        !cgroup.exists() && cgroup.starts_with("/sys/fs/cgroup") && cgroup.components().count() > 4;
+
+    if cgroup.is_absolute() && is_plain && (has_cgroup_parent || is_not_started) && !holds_self(cgroup) {
         Ok(())
     } else {
         Err(FenceError::NoContainer(cgroup.to_path_buf()))
@@ -87,8 +105,7 @@ pub fn is_empty(cgroup: &Path) -> Result<bool, FenceError> {
         .map_err(|source| FenceError::Kernel { path: cgroup.into(), source })
 }
 
-/// Kills everything in the cgroup and below, and returns once nothing is left. After `within` it returns an error.
-/// Blocks.
+/// Kills everything in the cgroup and below, and blocks until nothing is left. After `within` it returns an error.
 pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
     let kernel = |source| FenceError::Kernel { path: cgroup.to_path_buf(), source };
     let deadline = Instant::now() + within;
@@ -100,34 +117,44 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
         for part in &parts {
             kill_all(part);
         }
-        let at_once = !is_app(cgroup) && kill_all(cgroup);
+        let killed_at_once = !is_app(cgroup) && kill_all(cgroup);
+
         let pids = processes(cgroup).map_err(kernel)?;
         if pids.is_empty() {
             return Ok(());
         }
-        if !at_once {
-            for pid in &pids {
-                match kill_process(*pid, Signal::KILL) {
-                    Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-                    Err(e) => return Err(kernel(e.into())),
-                }
-            }
-            // In version 1 a frozen process dies only once it is thawed. One that was forked meanwhile would run then.
-            if processes(cgroup).map_err(kernel)?.iter().all(|pid| pids.contains(pid)) {
-                // If this fails, the time limit reports it.
-                let _ = thaw(cgroup);
-                for part in &parts {
-                    let _ = thaw(part);
-                }
-            }
+        if !killed_at_once {
+            kill_each(cgroup, &parts, &pids).map_err(kernel)?;
         }
+
         // Dying takes processor time, which filler's quota would withhold. If this fails, the time limit reports it.
         let _ = CpuGroup::of_container(cgroup).release(None);
+
         if Instant::now() >= deadline {
             return Err(FenceError::Alive { path: cgroup.to_path_buf(), left: pids.len() });
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Sends SIGKILL to each process, and then thaws the cgroup and its parts unless new processes have appeared.
+fn kill_each(cgroup: &Path, parts: &[PathBuf], pids: &[Pid]) -> io::Result<()> {
+    for pid in pids {
+        match kill_process(*pid, Signal::KILL) {
+            Ok(()) | Err(rustix::io::Errno::SRCH) => {}
+            Err(e) => return Err(e.into()),
+        }
+    }
+
+    // In version 1 a frozen process dies only once it is thawed. One that was forked meanwhile would run then.
+    if processes(cgroup)?.iter().all(|pid| pids.contains(pid)) {
+        // If this fails, the time limit reports it.
+        let _ = thaw(cgroup);
+        for part in parts {
+            let _ = thaw(part);
+        }
+    }
+    Ok(())
 }
 
 /// Stops a container as its engine would: SIGTERM to its first process, in an app to that of each part, and when
@@ -141,6 +168,7 @@ pub async fn stop(
     if let Err(e) = CpuGroup::of_container(cgroup).release(None) {
         tracing::warn!("can't lift the quota of a container that stops: {e}");
     }
+
     let mut first = processes(cgroup).map_err(|source| FenceError::Kernel { path: cgroup.into(), source })?;
     if is_app(cgroup) {
         let all = first.clone();
@@ -149,14 +177,17 @@ pub async fn stop(
         // The number may belong to another process by now.
         first.retain(|pid| u32::try_from(pid.as_raw_nonzero().get()) == Ok(first_process));
     }
-    // An error means that it has just ended.
+
+    // An error means that the process has just ended.
     first.retain(|pid| kill_process(*pid, Signal::TERM).is_ok());
     if !first.is_empty() {
         let mut grace = std::pin::pin!(grace);
-        while !is_empty(cgroup)? && tokio::time::timeout(GRACE_PAUSE, grace.as_mut()).await.is_err() {}
+        while !is_empty(cgroup)? && tokio::time::timeout(GRACE_POLL_INTERVAL, grace.as_mut()).await.is_err() {
+        }
     }
+
     let cgroup = cgroup.to_path_buf();
-    blocking(move || kill(&cgroup, KILL_MAX)).await
+    blocking(move || kill(&cgroup, KILL_TIMEOUT)).await
 }
 
 fn parent_of(pid: Pid) -> Option<Pid> {

@@ -1,8 +1,8 @@
-//! A short pause of a container, for a backup for example. The guard freezes it for as long as a connection to its socket
-//! stays open, and until a time limit at most: a daemon that dies must not leave a service paused.
+//! A short pause of a container, for a backup for example. The guard freezes it for as long as a connection to its
+//! socket stays open, and until a time limit at most: a daemon that dies must not leave a service paused.
 //!
-//! The client sends one line with the limit in ms and the cgroup. The guard answers [`DONE`] or an error, and [`DONE`] again
-//! if the client ends its side of the connection in time.
+//! The client sends one line with the limit in ms and the cgroup. The guard answers [`DONE`] or an error, and [`DONE`]
+//! again if the client ends its side of the connection in time.
 
 use super::check_path;
 use super::freezer::stands_still;
@@ -20,7 +20,7 @@ pub(crate) const SOCKET_FILE: &str = "pause.sock";
 
 const DONE: &str = "done\n";
 const LINE_MAX: u64 = 8 << 10;
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the processes may take to stand still: each first finishes what it does in the kernel.
 const STILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,8 +36,8 @@ pub struct PausedCgroup {
 impl PausedCgroup {
     /// Returns once every process in the cgroup stands still. They go on after `limit` at the latest.
     ///
-    /// `guard_dir` is the guard's run folder. It is `None` for containers that no guard watches, which this process then
-    /// freezes itself.
+    /// `guard_dir` is the guard's run folder. It is `None` for containers that no guard watches, which this process
+    /// then freezes itself.
     pub async fn begin(guard_dir: Option<&Path>, cgroup: &Path, limit: Duration) -> io::Result<Self> {
         let mut pause = Self { cgroup: cgroup.to_owned(), line: BufReader::new(connect(guard_dir).await?) };
         let request = format!("{} {}\n", limit.as_millis(), cgroup.display());
@@ -45,7 +45,7 @@ impl PausedCgroup {
         match read_line(&mut pause.line).await?.as_str() {
             DONE => {}
             "" => return Err(io::Error::other("the guard has ended")),
-            why => return Err(io::Error::other(why.trim_end())),
+            message => return Err(io::Error::other(message.trim_end())),
         }
 
         let still = async {
@@ -86,11 +86,11 @@ async fn connect(guard_dir: Option<&Path>) -> io::Result<UnixStream> {
 /// Returns an empty text if the other side has closed the connection.
 async fn read_line(stream: &mut BufReader<UnixStream>) -> io::Result<String> {
     let mut line = String::new();
-    timeout(stretched(ANSWER_TIMEOUT), stream.take(LINE_MAX).read_line(&mut line)).await??;
+    timeout(stretched(RESPONSE_TIMEOUT), stream.take(LINE_MAX).read_line(&mut line)).await??;
     Ok(line)
 }
 
-/// The guard's side.
+/// Serves requests for pauses. This is the guard's side.
 pub(crate) async fn accept(listener: UnixListener, reasons: SharedReasons) {
     loop {
         match listener.accept().await {
@@ -105,15 +105,16 @@ pub(crate) async fn accept(listener: UnixListener, reasons: SharedReasons) {
 
 async fn serve(stream: UnixStream, reasons: SharedReasons) {
     let mut stream = BufReader::new(stream);
-    let answer = match hold(&mut stream, &reasons).await {
+    let response = match hold(&mut stream, &reasons).await {
         Ok(()) => DONE.to_owned(),
         Err(e) => format!("{e}\n"),
     };
-    if let Err(e) = stream.write_all(answer.as_bytes()).await {
+    if let Err(e) = stream.write_all(response.as_bytes()).await {
         tracing::debug!("nobody waits for the end of a pause: {e}");
     }
 }
 
+/// Reads a request, and keeps its cgroup frozen until the client closes its side or the limit is reached.
 async fn hold(stream: &mut BufReader<UnixStream>, reasons: &SharedReasons) -> io::Result<()> {
     let request = read_line(stream).await?;
     let (limit_ms, cgroup) = request.trim_end().split_once(' ').ok_or(io::ErrorKind::InvalidInput)?;

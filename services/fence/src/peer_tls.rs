@@ -17,22 +17,23 @@ pub type UntilRefused = Arc<dyn Fn(CertificateDer<'static>) -> BoxFuture<'static
 #[derive(Clone)]
 pub struct PeerTls {
     pub node: NodeId,
-    /// For accepting: requires a certificate of the home.
+    /// The configuration for accepting, which requires a certificate of the home.
     pub server: Arc<rustls::ServerConfig>,
-    /// For connecting: presents our certificate, trusts only the home's authority.
+    /// The configuration for connecting, which presents this member's certificate and trusts only the home's
+    /// authority.
     pub client: Arc<rustls::ClientConfig>,
     /// The name that every member's certificate contains beside its own.
     pub server_name: ServerName<'static>,
     /// Returns the member that a certificate belongs to.
     pub peer_of: PeerOf,
-    /// Used to end connections of members that are refused by now.
+    /// Ends the connections of members that are refused by now.
     pub until_refused: UntilRefused,
 }
 
 impl PeerTls {
     /// Waits until the peer of an accepted connection would be refused.
-    pub async fn wait_until_refused(&self, shown: Option<&[CertificateDer<'_>]>) {
-        if let Some(certificate) = shown.and_then(<[_]>::first) {
+    pub async fn wait_until_refused(&self, certificates: Option<&[CertificateDer<'_>]>) {
+        if let Some(certificate) = certificates.and_then(<[_]>::first) {
             (self.until_refused)(certificate.clone().into_owned()).await;
         }
     }

@@ -23,12 +23,12 @@ impl ServiceClock {
 
     /// Returns once the service has had this much time, and never during a pause.
     pub async fn sleep(&self, duration: Duration) {
-        let mut left = duration;
-        while !left.is_zero() {
-            let step = left.min(CHECK_INTERVAL);
+        let mut remaining = duration;
+        while !remaining.is_zero() {
+            let step = remaining.min(CHECK_INTERVAL);
             tokio::time::sleep(step).await;
             self.wait_while_paused().await;
-            left -= step;
+            remaining -= step;
         }
         self.wait_while_paused().await;
     }

@@ -16,8 +16,8 @@ const ROOT: &str = "/sys/fs/cgroup";
 #[serde(rename_all = "kebab-case")]
 pub enum FenceTarget {
     Cgroup(PathBuf),
-    /// A container or an app by its id, 64 hexadecimal digits, wherever its engine puts it. Finding it walks all cgroups of one
-    /// hierarchy, so this is only for the moment between creation and start.
+    /// A container or an app by its id, 64 hexadecimal digits, wherever its engine puts it. Finding it walks all
+    /// cgroups of one hierarchy, so this is only for the moment between creation and start.
     Container(String),
 }
 
@@ -59,7 +59,7 @@ impl FenceTarget {
         occupied(targets, |ids| search_this_machine(&hierarchy(Path::new(ROOT)), ids))
     }
 
-    /// Kills everything there and returns once nothing is left. After `within` it returns an error. Blocks.
+    /// Kills everything in the target, and blocks until nothing is left. After `within` it returns an error.
     pub fn kill(&self, within: Duration) -> Result<(), FenceError> {
         self.check()?;
         let deadline = Instant::now() + within;
@@ -106,7 +106,7 @@ fn all_empty<'a>(cgroups: impl IntoIterator<Item = &'a PathBuf>) -> Result<bool,
     Ok(true)
 }
 
-/// What can't be read counts as occupied: the attempt to kill it reports why.
+/// A target that can't be read counts as occupied, because the attempt to kill it reports why.
 fn occupied(targets: &[&FenceTarget], search: impl FnOnce(&[&str]) -> io::Result<Vec<PathBuf>>) -> Vec<bool> {
     let ids: Vec<&str> = targets
         .iter()
@@ -116,6 +116,7 @@ fn occupied(targets: &[&FenceTarget], search: impl FnOnce(&[&str]) -> io::Result
         })
         .collect();
     let found = if ids.is_empty() { Ok(Vec::new()) } else { search(&ids) };
+
     let is_empty = |target: &FenceTarget| match (target, &found) {
         (FenceTarget::Cgroup(path), _) => all_empty([path]).unwrap_or(false),
         (FenceTarget::Container(id), Ok(found)) => {
@@ -128,16 +129,16 @@ fn occupied(targets: &[&FenceTarget], search: impl FnOnce(&[&str]) -> io::Result
 
 /// Whether a cgroup is a container's, or below it.
 fn is_in(cgroup: &Path, id: &str) -> bool {
-    cgroup.iter().any(|part| part.to_str().is_some_and(|part| names(part, id)))
+    cgroup.iter().any(|part| part.to_str().is_some_and(|part| names_container(part, id)))
 }
 
 fn is_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// Whether a cgroup of that name is the container's: `ID`, `docker-ID.scope`, `libpod-ID`, or an app's slice. Not that of
-/// its monitor (`libpod-conmon-ID.scope`).
-fn names(part: &str, id: &str) -> bool {
+/// Whether a cgroup of that name is the container's: `ID`, `docker-ID.scope`, `libpod-ID`, or an app's slice. The
+/// cgroup of its monitor (`libpod-conmon-ID.scope`) does not count.
+fn names_container(part: &str, id: &str) -> bool {
     let unit = part.strip_suffix(".scope").or_else(|| part.strip_suffix(".slice"));
     unit.unwrap_or(part).ends_with(id) && !is_monitor(part)
 }
@@ -171,6 +172,7 @@ fn search(root: &Path, ids: &[&str]) -> io::Result<Vec<PathBuf>> {
             Err(e) if is_gone(&e) => continue,
             Err(e) => return Err(e),
         };
+
         for entry in entries {
             let entry = match entry {
                 Ok(entry) => entry,
@@ -180,7 +182,8 @@ fn search(root: &Path, ids: &[&str]) -> io::Result<Vec<PathBuf>> {
             if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 continue;
             }
-            if entry.file_name().to_str().is_some_and(|name| ids.iter().any(|id| names(name, id))) {
+
+            if entry.file_name().to_str().is_some_and(|name| ids.iter().any(|id| names_container(name, id))) {
                 found.push(entry.path());
             } else {
                 folders.push(entry.path());
@@ -218,9 +221,11 @@ mod tests {
                 std::fs::create_dir_all(root.join("docker").join("f".repeat(64))).unwrap();
                 std::fs::create_dir_all(root.join(format!("machine.slice/libpod-conmon-{ID}.scope")))
                     .unwrap();
+
                 let top = root.join(place.trim_end_matches("/container"));
                 let hierarchy = hierarchy(dir.path());
                 assert_eq!(search(&hierarchy, &[ID]).unwrap(), std::slice::from_ref(&top));
+
                 let known = FenceTarget::Cgroup(root.join(&place));
                 let described = FenceTarget::Container(ID.into());
                 assert!(
@@ -250,9 +255,11 @@ mod tests {
             std::fs::create_dir_all(dir.path().join("docker").join(id)).unwrap();
             std::fs::write(dir.path().join("docker").join(id).join("cgroup.procs"), processes).unwrap();
         }
+
         let known = FenceTarget::Cgroup(dir.path().join("docker").join(&ids[1]));
         let [empty, running, missing] = ids.map(FenceTarget::Container);
         let all = [&empty, &running, &missing, &known];
+
         assert_eq!(occupied(&all, |ids| search(dir.path(), ids)), [false, true, false, true]);
         assert_eq!(occupied(&[&missing], |_| Err(io::ErrorKind::PermissionDenied.into())), [true]);
         assert_eq!(occupied(&[&known], |_| panic!("a known cgroup needs no walk")), [true]);
@@ -261,10 +268,11 @@ mod tests {
     #[test]
     fn an_invalid_container_id_is_refused_and_an_unknown_one_is_empty() {
         for bad in ["", "mail", "..", &ID[1..], &format!("{ID}0"), &ID.replace('0', "/")] {
-            let place = FenceTarget::Container(bad.into());
-            assert!(matches!(place.check(), Err(FenceError::NoId(_))), "{bad}");
-            assert!(place.kill(Duration::ZERO).is_err(), "{bad}");
+            let target = FenceTarget::Container(bad.into());
+            assert!(matches!(target.check(), Err(FenceError::NoId(_))), "{bad}");
+            assert!(target.kill(Duration::ZERO).is_err(), "{bad}");
         }
+
         let nowhere = FenceTarget::Container("0".repeat(64));
         assert!(nowhere.is_empty().unwrap());
         nowhere.kill(Duration::ZERO).unwrap();

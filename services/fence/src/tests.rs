@@ -48,13 +48,14 @@ fn roots(version_1: &'static str) -> Vec<&'static str> {
     roots
 }
 
-fn everything_dies(under: &str, name: &str) {
+fn assert_everything_dies(under: &str, name: &str) {
     let mut group = Group::new(under, name);
     group.spawn("");
     group.spawn("");
     group.spawn("below");
     assert!(!is_empty(&group.path).unwrap());
     check_path(&group.path).unwrap();
+
     // The test must reap the children itself, and version 1 still lists a zombie.
     let path = group.path.clone();
     let killer = std::thread::spawn(move || kill(&path, Duration::from_secs(20)));
@@ -62,13 +63,14 @@ fn everything_dies(under: &str, name: &str) {
         assert_eq!(child.wait().unwrap().signal(), Some(9));
     }
     killer.join().unwrap().unwrap();
+
     assert!(is_empty(&group.path).unwrap());
     kill(&group.path, Duration::ZERO).unwrap();
 }
 
 #[test]
 fn a_cgroup_is_emptied_with_all_below_it() {
-    roots("/sys/fs/cgroup/pids").into_iter().for_each(|root| everything_dies(root, "fence-all"));
+    roots("/sys/fs/cgroup/pids").into_iter().for_each(|root| assert_everything_dies(root, "fence-all"));
 }
 
 #[test]
@@ -100,17 +102,20 @@ async fn the_first_process_gets_sigterm_and_all_others_are_killed_after_the_grac
     let mut group = Group::new(root, "fence-stop");
     group.spawn("");
     group.spawn("");
+
     let mut children = std::mem::take(&mut group.children);
     let first = children[0].id();
     let reaper = std::thread::spawn(move || {
         children.iter_mut().map(|child| child.wait().unwrap().signal()).collect::<Vec<_>>()
     });
+
     let grace = Duration::from_millis(300);
     let began = Instant::now();
     stop(&group.path, first, tokio::time::sleep(grace)).await.unwrap();
     assert!(began.elapsed() >= grace);
     assert_eq!(reaper.join().unwrap(), [Some(15), Some(9)]);
     assert!(is_empty(&group.path).unwrap());
+
     let began = Instant::now();
     stop(&group.path, first, tokio::time::sleep(Duration::from_secs(600))).await.unwrap();
     assert!(began.elapsed() < Duration::from_secs(60), "nothing is left to wait for");
@@ -129,10 +134,12 @@ async fn every_part_of_an_app_is_stopped_or_killed_but_not_podmans_monitor() {
             let reaper = std::thread::spawn(move || {
                 parts.iter_mut().map(|part| part.wait().unwrap().signal()).collect::<Vec<_>>()
             });
+
             match signal {
                 15 => stop(&group.path, first, tokio::time::sleep(Duration::from_secs(60))).await.unwrap(),
                 _ => kill(&group.path, Duration::from_secs(20)).unwrap(),
             }
+
             assert_eq!(reaper.join().unwrap(), [Some(signal); 2]);
             assert!(is_empty(&group.path).unwrap());
             assert!(group.children[0].try_wait().unwrap().is_none(), "the monitor lives");
@@ -142,22 +149,23 @@ async fn every_part_of_an_app_is_stopped_or_killed_but_not_podmans_monitor() {
 
 #[test]
 fn processes_that_survive_a_kill_are_reported() {
-    // Its list of processes stays as it is, like that of a group whose process waits for a disk.
+    // The list of processes stays as it is, like that of a group whose process waits for a disk.
     let group = tempfile::tempdir().unwrap();
     let mut survivor = Command::new("sleep").arg("600").spawn().unwrap();
     std::fs::write(group.path().join("cgroup.procs"), survivor.id().to_string()).unwrap();
-    let told = kill(group.path(), Duration::ZERO);
+
+    let result = kill(group.path(), Duration::ZERO);
     survivor.kill().unwrap();
     survivor.wait().unwrap();
-    assert!(matches!(told, Err(FenceError::Alive { left: 1, .. })), "{told:?}");
+    assert!(matches!(result, Err(FenceError::Alive { left: 1, .. })), "{result:?}");
 }
 
 const LONG: Duration = Duration::from_secs(600);
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
+async fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let wait = async {
         while !holds() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(30), wait).await.unwrap_or_else(|_| panic!("{what}: never"));
@@ -196,10 +204,10 @@ async fn a_pause_ends_with_its_owner_or_its_limit_and_does_not_keep_a_container_
         assert!(pause.end().await.unwrap() && !is_frozen(&path));
 
         drop(PausedCgroup::begin(guard, &path, LONG).await.unwrap());
-        until("the thaw without an owner", || !is_frozen(&path)).await;
+        wait_until("the thaw without an owner", || !is_frozen(&path)).await;
 
         let pause = PausedCgroup::begin(guard, &path, Duration::from_secs(1)).await.unwrap();
-        until("the thaw at the limit", || !is_frozen(&path)).await;
+        wait_until("the thaw at the limit", || !is_frozen(&path)).await;
         assert!(!pause.end().await.unwrap());
 
         let pause = PausedCgroup::begin(guard, &path, LONG).await.unwrap();
@@ -222,20 +230,20 @@ async fn a_cgroup_is_thawed_only_when_its_last_reason_has_ended() {
         let backup = async || PausedCgroup::begin(Some(dir.path()), &group.path, LONG).await.unwrap();
 
         let keeper = keeper(dir.path(), halts(&group.path, Halt::Paused));
-        until("the freeze", || freezer::stands_still(&group.path.join("below"))).await;
+        wait_until("the freeze", || freezer::stands_still(&group.path.join("below"))).await;
         assert!(backup().await.end().await.unwrap());
         assert!(is_frozen(&group.path), "the end of a backup has thawed a paused service");
 
         let first = backup().await;
         let second = backup().await;
         keeper.set(halts(&other.path, Halt::Paused));
-        until("the keeper's next round", || is_frozen(&other.path)).await;
+        wait_until("the keeper's next round", || is_frozen(&other.path)).await;
         assert!(first.end().await.unwrap(), "the renewal of a lease has thawed a service in its backup");
         assert!(second.end().await.unwrap());
         assert!(!is_frozen(&group.path));
 
         keeper.set(Halts::new());
-        until("the thaw", || !is_frozen(&other.path)).await;
+        wait_until("the thaw", || !is_frozen(&other.path)).await;
     }
 }
 
@@ -243,7 +251,8 @@ async fn a_cgroup_is_thawed_only_when_its_last_reason_has_ended() {
 async fn the_next_guard_keeps_a_paused_service_frozen_and_thaws_what_a_backup_held() {
     for root in roots("/sys/fs/cgroup/freezer") {
         let dir = tempfile::tempdir().unwrap();
-        let [mut paused, mut held] = ["fence-paused", "fence-held"].map(|name| Group::new(root, name));
+        let mut paused = Group::new(root, "fence-paused");
+        let mut held = Group::new(root, "fence-held");
         paused.spawn("");
         held.spawn("");
         let first = keeper(dir.path(), halts(&paused.path, Halt::Paused));
@@ -251,12 +260,12 @@ async fn the_next_guard_keeps_a_paused_service_frozen_and_thaws_what_a_backup_he
         drop(first);
 
         let second = keeper(dir.path(), halts(&paused.path, Halt::Dying));
-        until("the thaw of what the backup held", || !is_frozen(&held.path)).await;
+        wait_until("the thaw of what the backup held", || !is_frozen(&held.path)).await;
         assert!(!backup.end().await.unwrap());
         assert!(is_frozen(&paused.path));
 
         second.set(Halts::new());
-        until("the thaw", || !is_frozen(&paused.path)).await;
+        wait_until("the thaw", || !is_frozen(&paused.path)).await;
     }
 }
 
@@ -271,15 +280,16 @@ async fn a_frozen_container_or_app_is_killed_without_running_again() {
         let log = dir.path().join("log");
         let part = group.path.join("below");
         let written = || std::fs::metadata(&log).map_or(0, |it| it.len());
+
         std::fs::create_dir(&part).unwrap();
         let script = r#"echo $$ >"$1/cgroup.procs"; while :; do echo >>"$2"; done"#;
         group
             .children
             .push(Command::new("sh").args(["-c", script, "sh"]).arg(&part).arg(&log).spawn().unwrap());
-        until("its first line", || written() > 0).await;
+        wait_until("its first line", || written() > 0).await;
 
         let keeper = keeper(dir.path(), halts(&group.path, Halt::Paused));
-        until("the freeze", || freezer::stands_still(&part)).await;
+        wait_until("the freeze", || freezer::stands_still(&part)).await;
         let before = written();
         keeper.set(halts(&group.path, Halt::Dying));
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -287,6 +297,6 @@ async fn a_frozen_container_or_app_is_killed_without_running_again() {
         assert_eq!(written(), before);
 
         keeper.set(Halts::new());
-        until("the thaw for its next start", || !is_frozen(&group.path)).await;
+        wait_until("the thaw for its next start", || !is_frozen(&group.path)).await;
     }
 }

@@ -1,8 +1,8 @@
-//! Keeps clients from a service whose volume has failed. A program may confirm what it could not store: Dovecot does so
-//! with flags. The daemon ends such a container, but only a moment later.
+//! Keeps clients from a service whose volume has failed. A program may confirm what it could not store: Dovecot does
+//! so with flags. The daemon ends such a container, but only a moment later.
 //!
 //! A volume's process holds a lock in the run folder for as long as it serves. It lets go before the first request
-//! fails, and the kernel does so if the process is killed. The ingress looks at the locks before each chunk of data.
+//! fails, and the kernel does so if the process is killed. The ingress checks the locks before each chunk of data.
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -40,12 +40,13 @@ impl VolumeLock {
         for earlier in files(run_dir, |name| name.rsplit('.').next() == Some(volume))? {
             remove_if_there(&earlier)?;
         }
+
         let file = File::create(folder(run_dir).join(format!("{service}.{epoch}.{volume}")))?;
         flock(&file, FlockOperation::LockExclusive)?;
         Ok(Self(file))
     }
 
-    /// From now on nothing that the service says in this epoch reaches a client.
+    /// Releases the lock. From now on no output of the service in this epoch reaches a client.
     pub fn release(&self) {
         if let Err(e) = flock(&self.0, FlockOperation::Unlock) {
             tracing::error!(error = %e, "can't keep clients from the service of a failed volume");
@@ -58,13 +59,14 @@ impl VolumeLock {
 pub struct ServiceVolumes(Vec<File>);
 
 impl ServiceVolumes {
-    /// For a service that runs: its volumes are attached by then.
+    /// Opens the locks of a service, which must be running: only then are its volumes attached.
     pub fn open(run_dir: &Path, service: &str, epoch: u64) -> io::Result<Self> {
         let prefix = format!("{service}.{epoch}.");
         let paths = files(run_dir, |name| name.starts_with(&prefix))?;
         paths.iter().map(File::open).collect::<io::Result<_>>().map(Self)
     }
 
+    /// Whether the process of every volume still holds its lock.
     pub fn are_served(&self) -> bool {
         self.0.iter().all(|file| flock(file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK))
     }
@@ -80,19 +82,23 @@ mod tests {
         let take = |epoch, volume| VolumeLock::take(dir.path(), "mail", epoch, volume).unwrap();
         let open = |service, epoch| ServiceVolumes::open(dir.path(), service, epoch).unwrap();
         assert!(open("mail", 4).are_served(), "it has no volumes");
+
         let boxes = take(4, "boxes");
         let queue = take(4, "queue");
         let before = open("mail", 4);
         assert!(before.are_served());
+
         queue.release();
         assert!(!before.are_served() && !open("mail", 4).are_served());
         assert!(open("web", 4).are_served());
+
         drop(boxes);
         let boxes = take(5, "boxes");
         let _queue = take(5, "queue");
         assert!(open("mail", 5).are_served());
         drop(boxes);
         assert!(!open("mail", 5).are_served(), "its process has ended");
+
         clear(dir.path()).unwrap();
         assert!(open("mail", 5).are_served());
     }

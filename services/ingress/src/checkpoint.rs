@@ -12,7 +12,7 @@ pub const CUT: io::ErrorKind = io::ErrorKind::PermissionDenied;
 /// The checks of one direction of a session.
 #[derive(Clone, Copy)]
 pub struct Checkpoint<'a> {
-    seat: &'a SessionGuard,
+    session: &'a SessionGuard,
     leases: &'a Leases,
     role: Role<'a>,
 }
@@ -25,29 +25,34 @@ enum Role<'a> {
 }
 
 impl<'a> Checkpoint<'a> {
-    /// For the bytes of the client, and for those of the service.
+    /// Returns the checkpoint for the client's bytes, and the checkpoint for the service's bytes.
     pub fn both_ways(
-        seat: &'a SessionGuard,
+        session: &'a SessionGuard,
         leases: &'a Leases,
         hold: Option<&'a ReplyHold<'a>>,
     ) -> [Self; 2] {
-        let roles = hold.map_or([Role::Unheld; 2], |hold| [Role::Requests(hold), Role::Replies(hold)]);
-        roles.map(|role| Self { seat, leases, role })
+        let roles = match hold {
+            Some(hold) => [Role::Requests(hold), Role::Replies(hold)],
+            None => [Role::Unheld; 2],
+        };
+        roles.map(|role| Self { session, leases, role })
     }
 
-    /// Returns once a chunk that has just been read from `source` waits for nothing but the lease. An empty one is the
-    /// end of the stream.
+    /// Returns once a chunk that has just been read from `source` waits for nothing but the lease. An empty chunk is
+    /// the end of the stream.
     pub async fn admit(self, chunk: &[u8], source: Option<&TcpStream>) -> io::Result<()> {
-        if let (Role::Requests(hold), false) = (self.role, chunk.is_empty()) {
-            hold.note_request(Some(chunk));
+        if let Role::Requests(hold) = self.role
+            && !chunk.is_empty()
+        {
+            hold.record_request(Some(chunk));
         }
         self.hold_reply(chunk.len(), source).await
     }
 
-    /// The same for a chunk in a pipe.
+    /// Like [`admit`](Self::admit), for a chunk that is in a pipe.
     pub async fn admit_spliced(self, length: usize, source: &TcpStream) -> io::Result<()> {
         if let Role::Requests(hold) = self.role {
-            hold.note_request(None);
+            hold.record_request(None);
         }
         self.hold_reply(length, Some(source)).await
     }
@@ -63,9 +68,9 @@ impl<'a> Checkpoint<'a> {
         }
     }
 
-    /// Whether bytes may be sent at this moment; `false`: the session is paused.
+    /// Whether bytes may be sent at this moment. Returns `false` if the session is paused, and fails if it has ended.
     pub fn is_open(self) -> io::Result<bool> {
-        match self.seat.standing(self.leases) {
+        match self.session.standing(self.leases) {
             Standing::Held { .. } => Ok(true),
             Standing::Paused { .. } => Ok(false),
             Standing::Ended => Err(CUT.into()),
@@ -74,13 +79,13 @@ impl<'a> Checkpoint<'a> {
 
     pub async fn wait_until_open(self) -> io::Result<()> {
         while !self.is_open()? {
-            // Boxed, so that the tasks of all sessions need no room for it.
-            Box::pin(self.seat.wait_while_paused(self.leases)).await;
+            // The future is boxed, so that the tasks of all sessions need no room for it.
+            Box::pin(self.session.wait_while_paused(self.leases)).await;
         }
         Ok(())
     }
 
-    /// This direction has passed its end on.
+    /// Records that this direction has passed the end of its stream on.
     pub fn finish(self) {
         if let Role::Replies(hold) = self.role {
             hold.finish();

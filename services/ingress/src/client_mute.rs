@@ -1,5 +1,5 @@
-//! Keeps the kernel from sending a session's backlog while its lease is paused: another radiator may serve by then. The
-//! client's socket gets a mark, and the firewall drops the data of marked sockets.
+//! Keeps the kernel from sending a session's backlog while its lease is paused: another radiator may serve by then.
+//! The client's socket gets a mark, and the firewall drops the data of marked sockets.
 
 use super::copy::SessionEnd;
 use super::rare_event::rare_event;
@@ -11,8 +11,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use thermidor_network::MUTE_MARK;
 use tokio::net::TcpStream;
 
-/// It must not outlive its socket. It can't borrow that, because TLS and the halves of a stream borrow it exclusively, and
-/// a duplicate would double the descriptors of all clients.
+/// Mutes a client's socket, and must not outlive it. It can't borrow the socket, because TLS and the halves of a
+/// stream borrow it exclusively, and a duplicate would double the descriptors of all clients.
 pub(super) struct ClientMute {
     socket: RawFd,
     is_muted: bool,
@@ -26,13 +26,13 @@ impl ClientMute {
     /// Mutes the client during each pause, until `passing` ends.
     pub async fn during(
         mut self,
-        seat: &SessionGuard,
+        session: &SessionGuard,
         leases: &Leases,
         passing: impl Future<Output = SessionEnd>,
     ) -> SessionEnd {
         let end = tokio::select! {
             biased;
-            failed = rare_event(self.follow(seat)) => {
+            failed = rare_event(self.follow_pauses(session)) => {
                 let Err(e) = failed;
                 tracing::warn!(error = %e, "cut a session, because its socket can't be paused or resumed");
                 SessionEnd::Cut
@@ -41,15 +41,15 @@ impl ClientMute {
         };
 
         // Nobody could change the mark after the socket is closed.
-        let may_close = end == SessionEnd::Closed && (!self.is_muted || seat.open(leases));
-        if may_close && self.set(false).is_ok() { SessionEnd::Closed } else { SessionEnd::Cut }
+        let may_close = end == SessionEnd::Closed && (!self.is_muted || session.is_open(leases));
+        if may_close && self.set_muted(false).is_ok() { SessionEnd::Closed } else { SessionEnd::Cut }
     }
 
-    async fn follow(&mut self, seat: &SessionGuard) -> io::Result<Infallible> {
-        let mut pauses = seat.pauses();
+    async fn follow_pauses(&mut self, session: &SessionGuard) -> io::Result<Infallible> {
+        let mut pauses = session.pauses();
         loop {
             let is_paused = *pauses.borrow_and_update();
-            self.set(is_paused)?;
+            self.set_muted(is_paused)?;
             if pauses.changed().await.is_err() {
                 // The session is being cut.
                 return std::future::pending().await;
@@ -57,10 +57,11 @@ impl ClientMute {
         }
     }
 
-    fn set(&mut self, is_muted: bool) -> io::Result<()> {
+    fn set_muted(&mut self, is_muted: bool) -> io::Result<()> {
         if is_muted == self.is_muted {
             return Ok(());
         }
+
         // SAFETY: the functions that make a `ClientMute` borrow its socket for longer than it lives.
         #[allow(unsafe_code)]
         let descriptor = unsafe { BorrowedFd::borrow_raw(self.socket) };
@@ -68,6 +69,7 @@ impl ClientMute {
 
         socket.set_mark(if is_muted { MUTE_MARK } else { 0 })?;
         self.is_muted = is_muted;
+
         // This sends the backlog at once. TCP's own timer has backed off, to as much as two minutes.
         if is_muted { Ok(()) } else { socket.set_tcp_nodelay(true) }
     }

@@ -2,7 +2,7 @@
 
 use super::checkpoint::Checkpoint;
 use super::copy::{SessionEnd, copy_both_ways, read_chunk, splice_both_ways};
-use super::dial::{ConnectError, DIAL_MAX, dial};
+use super::dial::{ConnectError, DIAL_TIMEOUT, dial};
 use super::open_clients::{ClientStage, OpenClient};
 use super::rare_event::rare_event;
 use super::reply_hold::ReplyHold;
@@ -21,19 +21,21 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-/// Shortest and longest pause between attempts of the one parked connection that tries for its port.
+/// The delay between the attempts of the one parked connection that tries for its port.
 const BACKOFF: Backoff = Backoff::from_millis(10, 40);
 /// A service that has held a connection for this long counts as ready, even if it has sent nothing.
-const READY: Duration = Duration::from_millis(50);
-/// How long a waiting client outlasts the address that it reached: a radiator that loses the address's lease for a moment
-/// gets it back.
-const ADDRESS_AWAY_MAX: Duration = Duration::from_secs(2);
-/// Longest greeting in the first chunk, bytes.
+const READY_TIME: Duration = Duration::from_millis(50);
+/// How long a waiting client outlasts the address that it reached: a radiator that loses the address's lease for a
+/// moment gets it back.
+const ADDRESS_AWAY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest greeting in the first chunk, in bytes.
 const GREETING_MAX: usize = 4 << 10;
 
 /// A client of which nothing has been read yet.
 pub(super) trait WaitingClient: Sync {
-    /// Returns once it has sent something, or has ended. It is awaited only while the service holds a connection for it.
+    /// Returns once the client has sent something, or has ended. This is awaited only while the service holds a
+    /// connection for the client.
     fn until_spoken(&self) -> impl Future<Output = ()> + Send;
 }
 
@@ -43,8 +45,9 @@ impl WaitingClient for TcpStream {
     }
 }
 
+/// The connection towards a service: a container on this radiator, or a tunnel.
 pub(super) trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {
-    /// Says whether what is not sent yet is dropped when this is closed, also by the end of the process.
+    /// Sets whether unsent data is dropped when the stream is closed, also by the end of the process.
     fn drop_unsent_on_close(&self, _drop: bool) {}
 
     /// The socket, if bytes pass through it unchanged.
@@ -77,13 +80,18 @@ pub(super) async fn connect_to_container(
     server: SocketAddr,
 ) -> Result<TcpStream, ConnectError> {
     let unreached = |source| ConnectError::Unreached { address: backend, source };
-    if let Some(part) = route.seeing_clients(port) {
+    if let Some(part) = route.transparent_address(port) {
         let is_web_server = shared.routes().web_server == Some(part.plain.ip());
-        // Boxed, so that the task of a service's client does not grow.
-        let connecting =
-            Box::pin(shared.sources.connect(part, client.ip(), is_web_server, slowness::stretched(DIAL_MAX)));
+        // The future is boxed, so that the task of a service's client does not grow.
+        let connecting = Box::pin(shared.sources.connect(
+            part,
+            client.ip(),
+            is_web_server,
+            slowness::stretched(DIAL_TIMEOUT),
+        ));
         return connecting.await.map_err(unreached);
     }
+
     let mut stream = dial(backend).await?;
     if port.proxy_protocol {
         stream.write_all(&proxy_protocol::header(client, server)).await.map_err(unreached)?;
@@ -103,12 +111,13 @@ pub async fn serve(
     if tcp::set_options_unless_inherited(&client).is_err() {
         return; // The client has already gone.
     }
+
     let parked = tokio::select! {
         biased;
         () = wait_for_lost_address(shared, server.ip()) => ParkEnd::AddressLeft,
         end = park(shared, &client, from, server, &entry) => end,
     };
-    let Connected { mut upstream, greeting, seat } = match parked {
+    let Connected { mut upstream, greeting, session } = match parked {
         ParkEnd::Connected(connected) => connected,
         ParkEnd::TimedOut => return,
         ParkEnd::AddressLeft => {
@@ -116,27 +125,31 @@ pub async fn serve(
             return reset(&client);
         }
     };
+
     // The lease was checked just now. Another check could only reset a client that might have stayed parked.
     if client.write_all(&greeting).await.is_err() {
         return;
     }
     drop(greeting);
     entry.set_stage(ClientStage::Served(Instant::now().into_std()));
+
     // A command that hangs in a cut network must not arrive after its client has begun again elsewhere.
     upstream.drop_unsent_on_close(true);
     let passing = async {
         if let Some(container) = upstream.plain() {
-            return splice_both_ways(&mut client, container, &seat, shared).await;
+            return splice_both_ways(&mut client, container, &session, shared).await;
         }
-        copy_both_ways(&mut client, &mut *upstream, &seat, shared).await
+        copy_both_ways(&mut client, &mut *upstream, &session, shared).await
     };
+
     // Under the address's lease a session outlasts the removal, and is cut when that lease ends.
-    let is_unleased = seat.lease().address.is_none();
+    let is_unleased = session.lease().address.is_none();
     let end = tokio::select! {
         biased;
-        () = rare_event(shared.departures.clone().wait_for_removal(server.ip())), if is_unleased => SessionEnd::Cut,
+        () = rare_event(shared.removed_addresses.clone().wait_for_removal(server.ip())), if is_unleased => SessionEnd::Cut,
         end = passing => end,
     };
+
     match end {
         SessionEnd::Cut => reset(&client),
         SessionEnd::Closed => upstream.drop_unsent_on_close(false),
@@ -146,14 +159,14 @@ pub async fn serve(
 /// Returns once an address has been away for a while, and is not only paused.
 async fn wait_for_lost_address(shared: &Shared, ip: IpAddr) {
     loop {
-        shared.departures.clone().wait_for_absence(ip, ADDRESS_AWAY_MAX).await;
+        shared.removed_addresses.clone().wait_for_absence(ip, ADDRESS_AWAY_TIMEOUT).await;
         if shared.leases.of_address(&shared.routes(), ip).is_none() {
             return;
         }
     }
 }
 
-/// Queued data must not reach the client under a lease that has ended.
+/// Makes closing the socket reset it. Queued data must not reach the client under a lease that has ended.
 pub(super) fn reset(client: &TcpStream) {
     let reset = client.set_zero_linger();
     reset.unwrap_or_else(|e| tracing::debug!(error = %e, "a cut session was closed without reset"));
@@ -179,10 +192,12 @@ pub(super) async fn park(
     let gate = shared.gates.at(published);
     let mut opened = gate.opened.subscribe();
     let mut turn = None;
+
     let parked = Instant::now();
     let mut park_max = Duration::ZERO;
     let backoff = BACKOFF.up_to(slowness::stretched(BACKOFF.max));
-    let mut pause = backoff.first;
+    let mut delay = backoff.first;
+
     for attempt in 0.. {
         let routes = table.borrow_and_update().clone();
         let mut way_changed = table.clone();
@@ -193,14 +208,16 @@ pub(super) async fn park(
                 if attempt > 0 {
                     entry.set_stage(ClientStage::Reached(Instant::now().into_std()));
                 }
+
                 let mut connecting = std::pin::pin!(connect(shared, reached, client));
                 if turn.is_none() {
-                    // Nobody waits for this one, so it needs no timer.
+                    // No other client waits for this connection, so it needs no timer.
                     return connecting.await;
                 }
-                let connected = match tokio::time::timeout(READY, &mut connecting).await {
+
+                let connected = match tokio::time::timeout(READY_TIME, &mut connecting).await {
                     Ok(connected) => connected?,
-                    // It holds the connection and may wait for the client to send first.
+                    // The service holds the connection and may wait for the client to send first.
                     Err(_) => {
                         gate.open(turn.take());
                         return connecting.await;
@@ -212,36 +229,38 @@ pub(super) async fn park(
                 Ok(connected) => return ParkEnd::Connected(connected),
                 Err(refused) => Some(refused),
             },
-            // Drops an attempt to reach a radiator that has just lost power.
+            // This drops an attempt to reach a radiator that has just lost power.
             () = route_changed(&mut way_changed, &routes, published) => None,
         };
         entry.set_stage(ClientStage::Waiting);
+
         // Between its stop and its start a service has no radiator for a moment.
         park_max = park_max.max(routes.park_max(published));
         if matches!(refused, Some(ConnectError::Paused)) {
             *gate.last_pause.lock() = Some(Instant::now());
         }
         let counted_from = gate.last_pause.lock().map_or(parked, |paused| paused.max(parked));
-        let left = park_max.saturating_sub(counted_from.elapsed());
-        if let Some(refused) = refused {
-            if left.is_zero() {
-                tracing::info!(%from, published, why = %refused, "closed a parked connection: the service did not come back in time");
-                return ParkEnd::TimedOut;
-            }
-            tracing::debug!(%from, published, why = %refused, attempt, "parked");
-            // Only one of the connections parked at this port keeps trying; the others follow once it gets through.
-            match &turn {
-                Some(_) => tokio::select! {
-                    () = tokio::time::sleep(pause.min(left)) => pause = backoff.after(pause),
-                    () = route_changed(&mut table, &routes, published) => pause = backoff.first,
-                },
-                None => tokio::select! {
-                    biased;
-                    _ = opened.changed() => {}
-                    first = gate.front.acquire() => turn = first.ok(),
-                    () = tokio::time::sleep(left) => {}
-                },
-            }
+        let remaining = park_max.saturating_sub(counted_from.elapsed());
+
+        let Some(refused) = refused else { continue };
+        if remaining.is_zero() {
+            tracing::info!(%from, published, why = %refused, "closed a parked connection: the service did not come back in time");
+            return ParkEnd::TimedOut;
+        }
+        tracing::debug!(%from, published, why = %refused, attempt, "parked");
+
+        // Only one of the connections parked at this port keeps trying; the others follow once it gets through.
+        match &turn {
+            Some(_) => tokio::select! {
+                () = tokio::time::sleep(delay.min(remaining)) => delay = backoff.after(delay),
+                () = route_changed(&mut table, &routes, published) => delay = backoff.first,
+            },
+            None => tokio::select! {
+                biased;
+                _ = opened.changed() => {}
+                first = gate.front.acquire() => turn = first.ok(),
+                () = tokio::time::sleep(remaining) => {}
+            },
         }
     }
     ParkEnd::TimedOut
@@ -253,11 +272,12 @@ async fn route_changed(
     routes: &Routes,
     published: u16,
 ) {
-    fn of(routes: &Routes, published: u16) -> Option<(&Route, Option<&SocketAddr>)> {
+    fn way_to(routes: &Routes, published: u16) -> Option<(&Route, Option<&SocketAddr>)> {
         let (route, _) = routes.by_port(published)?;
         Some((route, route.active.and_then(|active| routes.members.get(&active))))
     }
-    if table.wait_for(|now| of(now, published) != of(routes, published)).await.is_err() {
+
+    if table.wait_for(|now| way_to(now, published) != way_to(routes, published)).await.is_err() {
         std::future::pending::<()>().await;
     }
 }
@@ -265,17 +285,17 @@ async fn route_changed(
 /// A service that has been reached; no data has passed yet.
 struct Reached {
     upstream: Box<dyn ByteStream>,
-    under: SessionLease,
+    lease: SessionLease,
 }
 
-/// The same after its greeting, or when it waits for the client to send first.
+/// A service that has sent its greeting, or waits for the client to send first.
 pub(super) struct Connected {
     pub upstream: Box<dyn ByteStream>,
     pub greeting: Vec<u8>,
-    pub seat: SessionGuard,
+    pub session: SessionGuard,
 }
 
-/// One attempt to reach the service.
+/// Makes one attempt to reach the service.
 async fn reach(
     shared: &Shared,
     routes: &Routes,
@@ -288,14 +308,16 @@ async fn reach(
         .by_port(published)
         .filter(|(route, _)| route.admits(published, from.ip()))
         .ok_or(ConnectError::Nowhere("no service publishes this port"))?;
+
     let address = shared.leases.of_address(routes, server.ip());
     let address_epoch = address.map(AddressLease::epoch);
     if address_epoch.is_some_and(|epoch| shared.leases.is_paused(ADDRESS, epoch)) {
         return Err(ConnectError::Paused);
     }
 
-    let holds = |name: &ServiceName, epoch| shared.leases.hold(name, epoch);
-    let mut under = SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true, address };
+    let holds = |name: &ServiceName, epoch| shared.leases.holds(name, epoch);
+    let mut lease =
+        SessionLease { service: route.name.clone(), epoch: route.epoch, needs_lease: true, address };
     let upstream: Box<dyn ByteStream> = match routes.destination(shared.link.node, published, attempt, holds)
     {
         Destination::Here(backend) => {
@@ -305,24 +327,25 @@ async fn reach(
             let service = route.name.clone();
             let opening =
                 TunnelRequest { service, published, epoch: route.epoch, client: from, server, address_epoch };
-            let _turn =
+            let _permit =
                 shared.dials.acquire().await.map_err(|_| ConnectError::Nowhere("the ingress is ending"))?;
-            // Boxed, or every client's task would have room for a handshake.
+            // The future is boxed, or every client's task would have room for a handshake.
             let (tls, epoch) = Box::pin(tunnel::open(&shared.link, node, address, &opening)).await?;
-            (under.epoch, under.leased) = (epoch, false);
+            lease.epoch = epoch;
+            lease.needs_lease = false;
             Box::new(tls)
         }
-        Destination::Nowhere(why) => return Err(refusal(shared, route, why)),
+        Destination::Nowhere(reason) => return Err(refusal(shared, route, reason)),
     };
-    Ok(Reached { upstream, under })
+    Ok(Reached { upstream, lease })
 }
 
 /// The error for a route that leads nowhere at the moment.
-pub(super) fn refusal(shared: &Shared, route: &Route, why: &'static str) -> ConnectError {
+pub(super) fn refusal(shared: &Shared, route: &Route, reason: &'static str) -> ConnectError {
     if shared.leases.is_paused(route.name.as_str(), route.epoch) {
         ConnectError::Paused
     } else {
-        ConnectError::Nowhere(why)
+        ConnectError::Nowhere(reason)
     }
 }
 
@@ -332,42 +355,44 @@ async fn connect(
     reached: Reached,
     client: &impl WaitingClient,
 ) -> Result<Connected, ConnectError> {
-    let Reached { mut upstream, under } = reached;
-    let seat = shared.cuts.enter(under).map_err(ConnectError::Unwatched)?;
-    let greeting = wait_for_greeting(client, &mut upstream, &seat).await?;
+    let Reached { mut upstream, lease } = reached;
+    let session = shared.registry.enter(lease).map_err(ConnectError::Unwatched)?;
+    let greeting = wait_for_greeting(client, &mut upstream, &session).await?;
+
     if !greeting.is_empty() {
-        // Boxed, because most clients speak first.
-        Box::pin(hold_greeting(shared, &seat, &greeting)).await?;
+        // The future is boxed, because most clients speak first.
+        Box::pin(hold_greeting(shared, &session, &greeting)).await?;
     }
-    if !seat.open(&shared.leases) {
+
+    if !session.is_open(&shared.leases) {
         return Err(ConnectError::Nowhere("the lease ended before the greeting"));
     }
-    Ok(Connected { upstream, greeting, seat })
+    Ok(Connected { upstream, greeting, session })
 }
 
 /// A greeting waits like a reply, since it may tell of what other clients have written.
-async fn hold_greeting(shared: &Shared, seat: &SessionGuard, greeting: &[u8]) -> Result<(), ConnectError> {
-    let hold = ReplyHold::of(shared, seat.lease());
-    let [_, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+async fn hold_greeting(shared: &Shared, session: &SessionGuard, greeting: &[u8]) -> Result<(), ConnectError> {
+    let hold = ReplyHold::of(shared, session.lease());
+    let [_, replies] = Checkpoint::both_ways(session, &shared.leases, hold.as_ref());
     tokio::select! {
         biased;
-        () = seat.wait_for_cut() => Err(ConnectError::Nowhere("the lease ended before the greeting")),
+        () = session.wait_for_cut() => Err(ConnectError::Nowhere("the lease ended before the greeting")),
         admitted = replies.admit(greeting, None) => {
             admitted.map_err(|_| ConnectError::Nowhere("the service's volumes could not be written back"))
         }
     }
 }
 
-/// Waits for the service's greeting, or until the client sends first (empty result). If the service closes or the lease
-/// ends before, another attempt is still possible.
+/// Waits for the service's greeting, or until the client sends first (empty result). If the service closes or the
+/// lease ends before, another attempt is still possible.
 async fn wait_for_greeting(
     client: &impl WaitingClient,
     upstream: &mut Box<dyn ByteStream>,
-    seat: &SessionGuard,
+    session: &SessionGuard,
 ) -> Result<Vec<u8>, ConnectError> {
     tokio::select! {
         biased;
-        () = seat.wait_for_cut() => Err(ConnectError::Nowhere("the lease ended before the greeting")),
+        () = session.wait_for_cut() => Err(ConnectError::Nowhere("the lease ended before the greeting")),
         read = read_chunk::<GREETING_MAX, _>(upstream) => match read {
             Ok(greeting) if !greeting.is_empty() => Ok(greeting),
             Ok(_) | Err(_) => Err(ConnectError::NoGreeting),

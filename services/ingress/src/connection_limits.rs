@@ -18,11 +18,11 @@ impl ClientOrigin {
     }
 }
 
-/// Counts by key; a key without connections is forgotten.
+/// Counts connections by key. A key without connections is forgotten.
 struct Tally<K>(BTreeMap<K, usize>);
 
 impl<K: Ord + Copy> Tally<K> {
-    fn of(&self, key: K) -> usize {
+    fn count_of(&self, key: K) -> usize {
         self.0.get(&key).copied().unwrap_or(0)
     }
 
@@ -31,7 +31,7 @@ impl<K: Ord + Copy> Tally<K> {
     }
 
     fn remove(&mut self, key: K) {
-        match self.of(key) {
+        match self.count_of(key) {
             0 | 1 => self.0.remove(&key),
             count => self.0.insert(key, count - 1),
         };
@@ -47,25 +47,25 @@ struct CountedClients {
 }
 
 impl CountedClients {
-    /// A port leaves as many places free as it has, so a second and a third busy port still leave some.
+    /// A port leaves as many connections free as it uses, so a second and a third busy port still leave some.
     fn has_room(&self, port: u16) -> bool {
-        self.ports.of(port) < self.max.saturating_sub(self.all)
+        self.ports.count_of(port) < self.max.saturating_sub(self.all)
     }
 
-    /// A source has a quarter of all places at one port, and half at all ports together. The first is the smaller one
-    /// because some routers give all clients their own address.
+    /// A source may have a quarter of all connections at one port, and half at all ports together. The share of one
+    /// port is smaller because some routers give all clients the router's own address.
     fn admits(&self, origin: ClientOrigin) -> bool {
-        self.origins.of(origin) < self.max.div_ceil(4)
-            && self.sources.of(origin.source) < self.max.div_ceil(2)
+        self.origins.count_of(origin) < self.max.div_ceil(4)
+            && self.sources.count_of(origin.source) < self.max.div_ceil(2)
     }
 }
 
-/// The open connections of clients. Clones are the same.
+/// The open connections of clients. Clones share their counts.
 #[derive(Clone)]
 pub struct ClientLimits(watch::Sender<CountedClients>);
 
 /// Counts a connection until it is dropped.
-pub struct ClientPlace(ClientLimits, ClientOrigin);
+pub struct ClientPermit(ClientLimits, ClientOrigin);
 
 impl ClientLimits {
     pub fn new(max: usize) -> Self {
@@ -82,7 +82,8 @@ impl ClientLimits {
         self.0.borrow().has_room(port)
     }
 
-    /// Returns when a port may accept another connection. Nothing is reserved: each listener may exceed the limit by one.
+    /// Returns when a port may accept another connection. Nothing is reserved: each listener may exceed the limit by
+    /// one.
     pub async fn wait_for_room(&self, port: u16) {
         if self.has_room(port) {
             return;
@@ -91,8 +92,8 @@ impl ClientLimits {
         drop(self.0.subscribe().wait_for(|open| open.has_room(port)).await);
     }
 
-    /// Counts an accepted connection; `None`: its source has its share already.
-    pub fn admit(&self, origin: ClientOrigin) -> Option<ClientPlace> {
+    /// Counts an accepted connection. Returns `None` if its source has its share already.
+    pub fn admit(&self, origin: ClientOrigin) -> Option<ClientPermit> {
         let mut is_admitted = false;
         self.0.send_if_modified(|open| {
             is_admitted = open.admits(origin);
@@ -102,22 +103,24 @@ impl ClientLimits {
                 open.sources.add(origin.source);
                 open.origins.add(origin);
             }
+
             // Nobody waits for less room.
             false
         });
-        is_admitted.then(|| ClientPlace(self.clone(), origin))
+        is_admitted.then(|| ClientPermit(self.clone(), origin))
     }
 }
 
-impl Drop for ClientPlace {
+impl Drop for ClientPermit {
     fn drop(&mut self) {
-        let ClientPlace(limits, origin) = &*self;
+        let ClientPermit(limits, origin) = &*self;
         limits.0.send_if_modified(|open| {
             open.all -= 1;
             open.ports.remove(origin.port);
             open.sources.remove(origin.source);
             open.origins.remove(*origin);
-            // Asked under the lock: a listener that subscribes later sees the new counts.
+
+            // This is checked under the lock, so a listener that subscribes later sees the new counts.
             limits.0.receiver_count() > 0
         });
     }
@@ -128,8 +131,8 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    /// As many connections to a port as it takes from these addresses.
-    fn fill(limits: &ClientLimits, port: u16, from: impl Fn(u16) -> String) -> Vec<ClientPlace> {
+    /// Opens as many connections to a port as it accepts from these addresses.
+    fn fill(limits: &ClientLimits, port: u16, from: impl Fn(u16) -> String) -> Vec<ClientPermit> {
         let with_room = (0..100).take_while(|_| limits.0.borrow().has_room(port));
         with_room.filter_map(|n| limits.admit(ClientOrigin::new(port, from(n).parse().unwrap()))).collect()
     }

@@ -19,9 +19,10 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 /// The most bytes that are copied at once between plain sockets; more are spliced.
-const CHUNK: usize = 16 << 10;
-/// The same with TLS. Each write passes the whole network stack, so it should fill the kernel's largest packet.
-const TLS_CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
+/// The most bytes that are copied at once with TLS. Each write passes the whole network stack, so it should fill the
+/// kernel's largest packet.
+const TLS_CHUNK_BYTES: usize = 64 << 10;
 
 /// How a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,36 +60,37 @@ impl ClientStream for tokio_rustls::client::TlsStream<TcpStream> {
 pub async fn copy_both_ways<C: ClientStream>(
     client: &mut C,
     upstream: &mut dyn ByteStream,
-    seat: &SessionGuard,
+    session: &SessionGuard,
     shared: &Shared,
 ) -> SessionEnd {
-    let hold = ReplyHold::of(shared, seat.lease());
-    let [requests, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+    let hold = ReplyHold::of(shared, session.lease());
+    let [requests, replies] = Checkpoint::both_ways(session, &shared.leases, hold.as_ref());
     let mute = ClientMute::of(client.tcp());
     let (client_read, client_write) = tokio::io::split(client);
 
     if let Some(container) = upstream.plain() {
         let (read, write) = container.split();
         let passing =
-            pin!(until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)));
-        return mute.during(seat, &shared.leases, passing).await;
+            pin!(until_cut(session, flow(client_read, write, requests), flow(read, client_write, replies)));
+        return mute.during(session, &shared.leases, passing).await;
     }
+
     let (read, write) = tokio::io::split(upstream);
     let passing =
-        pin!(until_cut(seat, flow(client_read, write, requests), flow(read, client_write, replies)));
-    mute.during(seat, &shared.leases, passing).await
+        pin!(until_cut(session, flow(client_read, write, requests), flow(read, client_write, replies)));
+    mute.during(session, &shared.leases, passing).await
 }
 
-/// The same between two sockets without TLS, where bulk data is spliced. The caller must close both afterwards: only
-/// that passes on the end of the direction that finishes last.
+/// Like [`copy_both_ways`], between two sockets without TLS, where bulk data is spliced. The caller must close both
+/// afterwards: only that passes on the end of the direction that finishes last.
 pub async fn splice_both_ways(
     client: &mut TcpStream,
     container: &mut TcpStream,
-    seat: &SessionGuard,
+    session: &SessionGuard,
     shared: &Shared,
 ) -> SessionEnd {
-    let hold = ReplyHold::of(shared, seat.lease());
-    let [requests, replies] = Checkpoint::both_ways(seat, &shared.leases, hold.as_ref());
+    let hold = ReplyHold::of(shared, session.lease());
+    let [requests, replies] = Checkpoint::both_ways(session, &shared.leases, hold.as_ref());
     let mute = ClientMute::of(client);
     let (client_read, client_write) = client.split();
     let (container_read, container_write) = container.split();
@@ -96,8 +98,8 @@ pub async fn splice_both_ways(
     let is_half_closed = AtomicBool::new(false);
     let forth = flow_with_pipes(client_read, container_write, &shared.pipes, &is_half_closed, requests);
     let back = flow_with_pipes(container_read, client_write, &shared.pipes, &is_half_closed, replies);
-    let passing = pin!(until_cut(seat, forth, back));
-    mute.during(seat, &shared.leases, passing).await
+    let passing = pin!(until_cut(session, forth, back));
+    mute.during(session, &shared.leases, passing).await
 }
 
 /// The reading half of a stream.
@@ -117,14 +119,14 @@ impl Source for ReadHalf<'_> {
 impl<T: AsyncRead> Source for tokio::io::ReadHalf<T> {}
 
 async fn until_cut(
-    seat: &SessionGuard,
+    session: &SessionGuard,
     forth: impl Future<Output = io::Result<()>>,
     back: impl Future<Output = io::Result<()>>,
 ) -> SessionEnd {
     let both = async { tokio::try_join!(forth, back) };
     tokio::select! {
         biased;
-        () = rare_event(seat.wait_for_cut()) => SessionEnd::Cut,
+        () = rare_event(session.wait_for_cut()) => SessionEnd::Cut,
         done = both => match done {
             Err(e) if e.kind() == CUT => SessionEnd::Cut,
             Ok(_) | Err(_) => SessionEnd::Closed,
@@ -137,7 +139,7 @@ where
     R: Source,
     W: AsyncWrite + Unpin,
 {
-    while copy_chunk::<TLS_CHUNK, _, _>(&mut from, &mut to, checkpoint).await? > 0 {}
+    while copy_chunk::<TLS_CHUNK_BYTES, _, _>(&mut from, &mut to, checkpoint).await? > 0 {}
     to.shutdown().await?;
     checkpoint.finish();
     Ok(())
@@ -152,13 +154,14 @@ async fn flow_with_pipes(
     checkpoint: Checkpoint<'_>,
 ) -> io::Result<()> {
     loop {
-        let mut length = copy_chunk::<CHUNK, _, _>(&mut from, &mut to, checkpoint).await?;
+        let mut length = copy_chunk::<CHUNK_BYTES, _, _>(&mut from, &mut to, checkpoint).await?;
         if length == 0 {
             checkpoint.finish();
             let is_last = is_half_closed.swap(true, Ordering::Relaxed);
             return if is_last { Ok(()) } else { to.shutdown().await };
         }
-        while length >= CHUNK {
+
+        while length >= CHUNK_BYTES {
             let Some(chunk) = pipes.receive(from.as_ref()).await? else { break };
             length = chunk.filled();
             checkpoint.admit_spliced(length, from.as_ref()).await?;
@@ -167,7 +170,7 @@ async fn flow_with_pipes(
     }
 }
 
-/// Passes one chunk on and returns its length; 0: the stream has ended, and that may be passed on.
+/// Passes one chunk on and returns its length. Returns 0 if the stream has ended and its end may be passed on.
 async fn copy_chunk<const MAX: usize, R, W>(
     from: &mut R,
     to: &mut W,
@@ -180,6 +183,7 @@ where
     let chunk = read_chunk::<MAX, R>(from).await?;
     let socket = from.socket();
     checkpoint.admit(&chunk, socket).await?;
+
     if chunk.is_empty() {
         checkpoint.wait_until_open().await?;
     } else {
@@ -210,9 +214,9 @@ async fn write_chunk<W: AsyncWrite + Unpin>(
     to.flush().await
 }
 
-/// Reads up to `MAX` bytes; none at the end of the stream.
+/// Reads up to `MAX` bytes. The result is empty at the end of the stream.
 pub async fn read_chunk<const MAX: usize, R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Vec<u8>> {
-    // Into the thread's stack, so that a silent session has no buffer.
+    // The read goes to the thread's stack, so that a silent session has no buffer.
     let read = poll_fn(|context| {
         let mut space = [const { MaybeUninit::<u8>::uninit() }; MAX];
         let mut buffer = ReadBuf::uninit(&mut space);
@@ -230,8 +234,8 @@ mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpSocket};
 
-    /// Two chunks and a little: it fits into a socket that nobody reads yet.
-    const SENT: usize = 2 * CHUNK + 100;
+    /// Two chunks and a little, which fits into a socket that nobody reads yet.
+    const SENT: usize = 2 * CHUNK_BYTES + 100;
 
     async fn connected() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -252,18 +256,19 @@ mod tests {
     }
 
     /// A session whose lease ends at that time.
-    fn session(dir: &tempfile::TempDir, until_ns: u64) -> (SessionGuard, Leases) {
+    fn open_session(dir: &tempfile::TempDir, until_ns: u64) -> (SessionGuard, Leases) {
         let path = dir.path().join("leases");
         LeasePage::create(&path).unwrap().set("mail", PageLease { epoch: 4, until_ns }).unwrap();
-        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true, address: None };
-        (SessionRegistry::new(dir.path()).enter(under).unwrap(), Leases::new(&path))
+        let lease =
+            SessionLease { service: "mail".parse().unwrap(), epoch: 4, needs_lease: true, address: None };
+        (SessionRegistry::new(dir.path()).enter(lease).unwrap(), Leases::new(&path))
     }
 
-    /// What comes out of a flow.
+    /// Returns the bytes that come out of a flow.
     async fn pass(mut from: TcpStream, pipes: &SplicePipes) -> Vec<u8> {
         let dir = tempfile::tempdir().unwrap();
-        let (seat, leases) = session(&dir, u64::MAX);
-        let [checkpoint, _] = Checkpoint::both_ways(&seat, &leases, None);
+        let (session, leases) = open_session(&dir, u64::MAX);
+        let [checkpoint, _] = Checkpoint::both_ways(&session, &leases, None);
         let (mut to, mut receiver) = connected().await;
 
         let flowing = async {
@@ -291,8 +296,8 @@ mod tests {
     #[tokio::test]
     async fn what_a_cut_session_leaves_in_a_pipe_reaches_nobody() {
         let dir = tempfile::tempdir().unwrap();
-        let (seat, leases) = session(&dir, 0);
-        let [ended, _] = Checkpoint::both_ways(&seat, &leases, None);
+        let (session, leases) = open_session(&dir, 0);
+        let [ended, _] = Checkpoint::both_ways(&session, &leases, None);
         let pipes = SplicePipes::new(1);
         let (from, _) = arrived(&[1; SENT]).await;
         let (to, mut receiver) = connected().await;
@@ -321,6 +326,7 @@ mod tests {
         let sent: Vec<u8> = (0..=250).collect::<Vec<u8>>().repeat(40_000);
         let (mut sender, from) = connected().await;
         let pipes = SplicePipes::new(1);
+
         let sending = async {
             sender.write_all(&sent).await.unwrap();
             sender.shutdown().await.unwrap();

@@ -11,10 +11,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// Limit for connecting to a container or peer before the next attempt.
-pub const DIAL_MAX: Duration = Duration::from_millis(400);
-/// Limit for a peer's answer. Without one it is dead or busy: the connection is parked and tries again.
-pub const ANSWER_MAX: Duration = Duration::from_millis(1500);
+/// How long connecting to a container or peer may take before the next attempt.
+pub const DIAL_TIMEOUT: Duration = Duration::from_millis(400);
+/// How long to wait for a peer's response. A silent peer is dead or busy, so the connection is parked and tries again.
+pub const PEER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Why an attempt to reach the service failed.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +34,7 @@ pub enum ConnectError {
     #[error("{} answered at the address of member {wanted}", .found.as_ref().map_or("a stranger".to_owned(), |it| format!("member {it}")))]
     Stranger {
         wanted: NodeId,
-        /// The member that the certificate belongs to; `None`: none of this home's.
+        /// The member that the certificate belongs to, or `None` if it belongs to no member of this home.
         found: Option<NodeId>,
     },
     #[error("the service closed the connection before its greeting")]
@@ -50,7 +50,7 @@ impl ConnectError {
 }
 
 pub async fn dial(address: SocketAddr) -> Result<TcpStream, ConnectError> {
-    let dialled = tcp::connect(address, slowness::stretched(DIAL_MAX)).await;
+    let dialled = tcp::connect(address, slowness::stretched(DIAL_TIMEOUT)).await;
     dialled.map_err(|source| ConnectError::Unreached { address, source })
 }
 
@@ -65,6 +65,7 @@ pub async fn dial_member(
         .connect(link.server_name.clone(), stream)
         .await
         .map_err(|e| ConnectError::tunnel(node, &e))?;
+
     let peer = tls.get_ref().1.peer_certificates().and_then(|c| c.first()).and_then(|c| (link.peer_of)(c));
     if peer != Some(node) {
         return Err(ConnectError::Stranger { wanted: node, found: peer });

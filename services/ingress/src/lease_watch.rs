@@ -13,44 +13,48 @@ use thermidor_host::slowness;
 use tokio::sync::watch;
 
 /// How often leases are checked if the page can't be watched.
-const LOOK_UNWATCHED: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Never returns.
-pub async fn run(cuts: SessionRegistry, leases: Leases, table: watch::Receiver<Arc<Routes>>) {
+/// Sweeps the sessions whenever a lease may have changed. Never returns.
+pub async fn run(registry: SessionRegistry, leases: Leases, table: watch::Receiver<Arc<Routes>>) {
     // The table stays borrowed: an older one would cut the sessions of a new service.
-    let sweep = || cuts.sweep(&table.borrow(), &leases);
+    let sweep = || registry.sweep(&table.borrow(), &leases);
+
     // The page exists once a session has a lease.
-    first_end(&cuts, &sweep).await;
-    let Err(e) = follow(&cuts, leases.path(), &sweep).await;
+    wait_for_deadline(&registry, &sweep).await;
+    let Err(e) = follow(&registry, leases.path(), &sweep).await;
+
     tracing::warn!(error = %e, "can't watch the lease page: polling it");
     loop {
-        first_end(&cuts, &sweep).await;
-        tokio::time::sleep(slowness::stretched(LOOK_UNWATCHED)).await;
+        wait_for_deadline(&registry, &sweep).await;
+        tokio::time::sleep(slowness::stretched(POLL_INTERVAL)).await;
     }
 }
 
-/// Sweeps, and waits while no session needs a lease. Returns when the first lease will pause or end, CLOCK_BOOTTIME ns.
-async fn first_end(cuts: &SessionRegistry, sweep: &impl Fn() -> Option<u64>) -> u64 {
+/// Sweeps, and waits while no session needs a lease. Returns the time at which the first lease will pause or end, in
+/// nanoseconds of CLOCK_BOOTTIME.
+async fn wait_for_deadline(registry: &SessionRegistry, sweep: &impl Fn() -> Option<u64>) -> u64 {
     loop {
         if let Some(until_ns) = sweep() {
             return until_ns;
         }
-        cuts.wait_for_first_session().await;
+        registry.wait_for_first_session().await;
     }
 }
 
-/// Without sessions nobody reads the events of the page. The kernel merges them then, and wakes nobody.
+/// Sweeps after each write of the page, and when a lease runs out. Without sessions nobody reads the events of the
+/// page. The kernel merges them then, and wakes nobody.
 async fn follow(
-    cuts: &SessionRegistry,
+    registry: &SessionRegistry,
     page: &Path,
     sweep: &impl Fn() -> Option<u64>,
 ) -> io::Result<Infallible> {
     let writes = KernelEvents::of_writes(page)?;
     let alarm = KernelEvents::of_alarm()?;
     loop {
-        alarm.set_alarm(first_end(cuts, sweep).await)?;
+        alarm.set_alarm(wait_for_deadline(registry, sweep).await)?;
         tokio::select! {
-            () = cuts.wait_for_first_session() => {}
+            () = registry.wait_for_first_session() => {}
             written = writes.wait() => written?,
             rung = alarm.wait() => rung?,
         }
@@ -67,15 +71,16 @@ mod tests {
     use thermidor_host::clock::boottime_ns;
     use tokio::time::{sleep, timeout};
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
     const A_WHILE: Duration = Duration::from_millis(100);
 
     #[tokio::test]
     async fn a_silent_session_is_cut_when_its_lease_is_ended_and_waits_when_it_runs_out() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("leases");
-        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true, address: None };
-        let name = under.service.clone();
+        let lease =
+            SessionLease { service: "mail".parse().unwrap(), epoch: 4, needs_lease: true, address: None };
+        let name = lease.service.clone();
         let route = Route {
             name,
             epoch: 4,
@@ -85,28 +90,30 @@ mod tests {
             park_max_ms: None,
             parts: vec![],
         };
+
         let (_publish, table) =
             watch::channel(Arc::new(Routes { services: vec![route], ..Routes::default() }));
-        let cuts = SessionRegistry::new(dir.path());
-        tokio::spawn(run(cuts.clone(), Leases::new(&path), table));
+        let registry = SessionRegistry::new(dir.path());
+        tokio::spawn(run(registry.clone(), Leases::new(&path), table));
+
         // The ingress may start before the guard.
         tokio::task::yield_now().await;
         let page = LeasePage::create(&path).unwrap();
         let leases = Leases::new(&path);
         let set = |until_ns| page.set("mail", PageLease { epoch: 4, until_ns }).unwrap();
         set(u64::MAX);
-        let session = cuts.enter(under).unwrap();
+        let session = registry.enter(lease).unwrap();
         assert!(timeout(A_WHILE, session.wait_for_cut()).await.is_err());
 
         set(boottime_ns());
         let mut pause = std::pin::pin!(session.wait_while_paused(&leases));
         assert!(timeout(A_WHILE, &mut pause).await.is_err());
         set(u64::MAX);
-        timeout(PATIENCE, pause).await.unwrap();
-        assert!(session.open(&leases));
+        timeout(TIMEOUT, pause).await.unwrap();
+        assert!(session.is_open(&leases));
 
         set(0);
-        timeout(PATIENCE, session.wait_for_cut()).await.unwrap();
+        timeout(TIMEOUT, session.wait_for_cut()).await.unwrap();
     }
 
     #[tokio::test]
@@ -114,7 +121,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("leases");
         let page = LeasePage::create(&path).unwrap();
-        let cuts = SessionRegistry::new(dir.path());
+        let registry = SessionRegistry::new(dir.path());
         for (needed_until_ns, wanted) in [(None, 1), (Some(u64::MAX), 2)] {
             let sweeps = Cell::new(0);
             let sweep = || {
@@ -128,10 +135,11 @@ mod tests {
                 }
                 sleep(A_WHILE).await;
             };
+
             tokio::select! {
                 biased;
-                failed = follow(&cuts, &path, &sweep) => panic!("{failed:?}"),
-                renewed = timeout(PATIENCE, renew_once) => renewed.unwrap(),
+                failed = follow(&registry, &path, &sweep) => panic!("{failed:?}"),
+                renewed = timeout(TIMEOUT, renew_once) => renewed.unwrap(),
             }
             assert_eq!(sweeps.get(), wanted);
         }

@@ -23,13 +23,14 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Pause before listening on an occupied port is tried again.
-const RETRY: Duration = Duration::from_millis(500);
-/// Connections that the kernel queues before they are accepted.
+/// The delay before listening on an occupied port is tried again.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// How many connections the kernel queues before they are accepted.
 const BACKLOG: i32 = 1024;
-/// Pause after a failed accept (no file descriptors left).
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// For how many ports at a time the program in the way is looked up: that reads every process, and a range has hundreds.
+/// The delay after a failed accept, as when no file descriptors are left.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// For how many ports at a time the program in the way is looked up: that reads every process, and a range has
+/// hundreds.
 const HOLDERS_MAX: usize = 16;
 
 /// A port to listen on.
@@ -61,7 +62,7 @@ impl ListenPort {
     }
 }
 
-/// Unlike tokio's, it leaves its connections free to go to another runtime.
+/// Unlike tokio's listener, this one leaves its connections free to go to another runtime.
 type TcpListener = AsyncFd<Socket>;
 
 #[derive(Clone)]
@@ -76,11 +77,12 @@ struct OpenPort {
     task: JoinHandle<()>,
 }
 
+/// All listening sockets of the ingress, and the ports that could not be opened.
 pub struct Listeners {
     open: BTreeMap<ListenPort, OpenPort>,
     failed: BTreeMap<ListenPort, String>,
     retry_at: Instant,
-    /// Limits of open clients and of open tunnels.
+    /// The limits of open clients. `tunnels` limits the open tunnels.
     clients: ClientLimits,
     tunnels: Arc<Semaphore>,
     /// For each listener that has a filter, the address at which new connections get no answer.
@@ -88,7 +90,7 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    /// No listeners yet; at most `connections_max` clients, and as many tunnels.
+    /// Starts without listeners, and allows at most `connections_max` clients and as many tunnels.
     pub fn new(connections_max: usize) -> Self {
         Self {
             open: BTreeMap::new(),
@@ -110,13 +112,15 @@ impl Listeners {
             keep
         });
         self.failed.retain(|port, _| wanted.contains(port));
-        let again = Instant::now() >= self.retry_at;
+
+        let is_retry_due = Instant::now() >= self.retry_at;
         let mut refusals = 0;
         for port in wanted {
-            let known = self.open.contains_key(port) || (self.failed.contains_key(port) && !again);
+            let known = self.open.contains_key(port) || (self.failed.contains_key(port) && !is_retry_due);
             if known {
                 continue;
             }
+
             match open_socket(*port) {
                 Ok(socket) => {
                     if self.failed.remove(port).is_some() {
@@ -131,15 +135,16 @@ impl Listeners {
                         if refusals > HOLDERS_MAX {
                             return e.to_string();
                         }
-                        let why = refusal(*port, &e);
+                        let why = describe_failure(*port, &e);
                         tracing::warn!(address = %port.address(), why, "can't listen on this address; trying again");
                         why
                     });
                 }
             }
         }
-        if again {
-            self.retry_at = Instant::now() + RETRY;
+
+        if is_retry_due {
+            self.retry_at = Instant::now() + RETRY_DELAY;
         }
     }
 
@@ -159,13 +164,18 @@ impl Listeners {
         let mut held_back = BTreeMap::new();
         for (at, listener) in self.published() {
             let wanted = address_for(at.port()).filter(|ip| ip.is_ipv4() == at.is_ipv4());
-            held_back.extend(wanted.map(|ip| (at, ip)));
+            if let Some(ip) = wanted {
+                held_back.insert(at, ip);
+            }
             if self.held_back.get(&at) == wanted.as_ref() {
                 continue;
             }
+
             let socket = SockRef::from(listener);
             let _it_may_have_none = socket.detach_filter();
-            if let Some(Err(e)) = wanted.map(|ip| socket.attach_filter(&syn_filter(ip))) {
+            if let Some(ip) = wanted
+                && let Err(e) = socket.attach_filter(&syn_filter(ip))
+            {
                 tracing::warn!(address = %at, error = %e, "can't hold new clients back: some may be reset when the floating address moves");
             }
         }
@@ -184,7 +194,7 @@ impl Listeners {
         !self.failed.is_empty() && Instant::now() >= self.retry_at
     }
 
-    /// Time until the next retry; `None`: all ports are open.
+    /// Returns the time until the next retry, or `None` if all ports are open.
     pub fn retry_in(&self) -> Option<Duration> {
         (!self.failed.is_empty()).then(|| self.retry_at.saturating_duration_since(Instant::now()))
     }
@@ -196,7 +206,7 @@ impl Listeners {
     /// The addresses that cannot be opened, and why.
     pub fn failed(&self, udp: bool) -> BTreeMap<SocketAddr, String> {
         let failed = self.failed.iter().filter(|(port, _)| port.is_udp() == udp);
-        failed.map(|(port, why)| (port.address(), why.clone())).collect()
+        failed.map(|(port, reason)| (port.address(), reason.clone())).collect()
     }
 
     fn spawn(&self, shared: Shared, port: ListenPort, socket: PortSocket) -> JoinHandle<()> {
@@ -220,6 +230,7 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
     if let Err(e) = tcp::set_options(&*listener) {
         tracing::debug!(address = %at, error = %e, "can't set the clients' options on their listener");
     }
+
     loop {
         limits.wait_for_room(at.port()).await;
         let (stream, from) = accept(&listener, at).await;
@@ -227,6 +238,7 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
             gateway::connect_outgoing(&shared, &limits, stream, from);
             continue;
         }
+
         let routes = shared.routes();
         if is_inner && routes.web_server != Some(from.ip()) {
             tracing::debug!(%from, address = %at, "closed a connection to a port that is the web server's alone");
@@ -237,6 +249,7 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
             tracing::debug!(%from, address = %at, "closed a connection to a port that is not open to its client");
             continue;
         }
+
         spawn_client(&shared, &limits, stream, from);
     }
 }
@@ -244,10 +257,11 @@ async fn accept_clients(shared: Shared, listener: Arc<TcpListener>, port: Listen
 /// Counts a client at once, and serves it in a task of its own.
 fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, from: SocketAddr) {
     let Ok(server) = stream.local_addr() else { return };
-    // It can't wait: those behind it in the backlog would wait too.
-    let Some(place) = limits.admit(ClientOrigin::new(server.port(), from.ip())) else {
+    // A client over its share can't wait, because the clients behind it in the backlog would wait too.
+    let Some(permit) = limits.admit(ClientOrigin::new(server.port(), from.ip())) else {
         return tracing::debug!(%from, address = %server, "closed a connection: its source has too many");
     };
+
     let entry = shared.clients.enter(ConnectionEnds { client: from, server });
     let threads = &shared.threads;
     let shared = shared.clone();
@@ -257,7 +271,7 @@ fn spawn_client(shared: &Arc<Shared>, limits: &ClientLimits, stream: TcpStream, 
             () = rare_event(shared.ending.cancelled()) => {}
             () = connection::serve(&shared, stream, from, server, entry) => {}
         }
-        drop(place);
+        drop(permit);
     });
 }
 
@@ -284,7 +298,7 @@ async fn accept(listener: &TcpListener, address: SocketAddr) -> (TcpStream, Sock
             Ok(accepted) => return accepted,
             Err(e) => {
                 tracing::warn!(%address, error = %e, "can't accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -306,7 +320,7 @@ fn open_socket(port: ListenPort) -> io::Result<PortSocket> {
 }
 
 /// Why a listener could not be opened, for people.
-fn refusal(port: ListenPort, error: &io::Error) -> String {
+fn describe_failure(port: ListenPort, error: &io::Error) -> String {
     let holder = match error.kind() {
         io::ErrorKind::AddrInUse => PortHolder::in_the_way_of(port.address(), port.is_udp()),
         _ => None,
@@ -321,7 +335,8 @@ fn listen(port: ListenPort) -> io::Result<TcpListener> {
         // A published port has a listener of its own for IPv4.
         socket.set_only_v6(matches!(port, ListenPort::Published(_)))?;
     }
-    // Lets the kernel send a reset from an address that has already left this machine; without this, clients would
+
+    // This lets the kernel send a reset from an address that has already left this machine. Otherwise clients would
     // never notice that their connection is dead.
     let set = if address.is_ipv6() {
         socket.set_ip_transparent_v6(true)
@@ -331,6 +346,7 @@ fn listen(port: ListenPort) -> io::Result<TcpListener> {
     set.unwrap_or_else(
         |e| tracing::debug!(%address, error = %e, "clients may keep waiting on dead connections when this address moves away"),
     );
+
     // After a kill, the ports still have connections in TIME_WAIT.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
@@ -352,6 +368,7 @@ mod tests {
         let tunnel = listen(ListenPort::Tunnel(all)).unwrap();
         TcpStream::connect((Ipv4Addr::LOCALHOST, port(&tunnel))).unwrap();
         TcpStream::connect((Ipv6Addr::LOCALHOST, port(&tunnel))).unwrap();
+
         let published = listen(ListenPort::Published(all)).unwrap();
         listen(ListenPort::Published((Ipv4Addr::UNSPECIFIED, port(&published)).into())).unwrap();
     }

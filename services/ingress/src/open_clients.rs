@@ -18,7 +18,7 @@ pub struct ConnectionEnds {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientStage {
     Waiting,
-    /// It was parked, has reached its service at that time, and neither has sent anything yet.
+    /// The client was parked and reached its service at this time. Neither side has sent anything yet.
     Reached(Instant),
     /// Data has passed since that time.
     Served(Instant),
@@ -38,14 +38,14 @@ impl KnownClient {
 }
 
 #[derive(Default)]
-struct Known {
+struct ClientTable {
     next_number: u64,
     clients: BTreeMap<u64, KnownClient>,
 }
 
 #[derive(Default)]
 pub struct OpenClients {
-    known: Mutex<Known>,
+    known: Mutex<ClientTable>,
     changed: Notify,
 }
 
@@ -57,9 +57,9 @@ impl OpenClients {
         let mut known = self.known.lock();
         let number = known.next_number;
         known.next_number += 1;
-        known
-            .clients
-            .insert(number, KnownClient { ends, accepted: Instant::now(), stage: ClientStage::Waiting });
+
+        let client = KnownClient { ends, accepted: Instant::now(), stage: ClientStage::Waiting };
+        known.clients.insert(number, client);
         self.changed.notify_one();
         OpenClient(self.clone(), number)
     }
@@ -73,7 +73,7 @@ impl OpenClients {
         self.at(ip).into_iter().map(|client| client.ends).collect()
     }
 
-    /// Returns once a client has come or gone since the last call. For one task only.
+    /// Returns once a client has come or gone since the last call. Only one task may wait.
     pub async fn wait_for_change(&self) {
         self.changed.notified().await;
     }

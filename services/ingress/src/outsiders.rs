@@ -1,8 +1,8 @@
 //! Keeps clients from outside the house away from what is not meant for them.
 //!
-//! Published ports refuse them over IPv6, and an app's name server also over IPv4. When the web server sees its gateway
-//! in place of such a client, the client comes from a port that no other connection has, and `web/lan_only.json` refuses
-//! those ports.
+//! Published ports refuse them over IPv6, and an app's name server also over IPv4. When the web server sees its
+//! gateway in place of such a client, the client comes from a port that no other connection has, and
+//! `web/lan_only.json` refuses those ports.
 
 use super::routes::Routes;
 use super::tcp;
@@ -18,13 +18,14 @@ use thermidor_model::lan::is_in_lan;
 use thermidor_network::{DNS_PORT, LanPrefix, lan_prefixes};
 use tokio::net::TcpStream;
 
-/// The kernel never chooses these ports, and a UDP client's own is not kept if it is so low.
+/// The first of the outsiders' ports. The kernel never chooses them, and a UDP client's own port is not kept if it is
+/// so low.
 const PORT_FIRST: u16 = 600;
-const PORTS: u16 = 400;
+const PORT_COUNT: u16 = 400;
 
-static TRIED: AtomicU16 = AtomicU16::new(0);
+static PORTS_TRIED: AtomicU16 = AtomicU16::new(0);
 
-/// Providers change the LAN's prefix, but reading it for each datagram would be slow.
+/// How long the LAN's prefixes are cached. Providers change them, but reading them for each datagram would be slow.
 const PREFIXES_MAX_AGE: Duration = Duration::from_millis(200);
 
 thread_local! {
@@ -44,8 +45,8 @@ pub fn is_outsider(client: IpAddr) -> bool {
     })
 }
 
-/// Whether a client that has reached this radiator at a port of `service` is turned away. Over IPv4 it has come through
-/// a forward that somebody has made, whereas IPv6 needs none.
+/// Whether a client that has reached this radiator at a port of `service` is turned away. Over IPv4 it has come
+/// through a forward that somebody has made, whereas IPv6 needs none.
 pub fn is_refused(routes: &Routes, service: &ServiceName, published: u16, client: IpAddr) -> bool {
     let is_closed = client.to_canonical().is_ipv6() && !routes.open_to_internet.contains(service);
     (is_closed && is_outsider(client)) || is_outsider_at_dns(routes, published, client)
@@ -60,15 +61,16 @@ pub fn is_outsider_at_dns(routes: &Routes, published: u16, client: IpAddr) -> bo
 pub async fn connect_outsider(
     gateway: IpAddr,
     backend: SocketAddr,
-    within: Duration,
+    timeout: Duration,
 ) -> io::Result<TcpStream> {
-    for _ in 0..PORTS {
-        let port = PORT_FIRST + TRIED.fetch_add(1, Ordering::Relaxed) % PORTS;
+    for _ in 0..PORT_COUNT {
+        let port = PORT_FIRST + PORTS_TRIED.fetch_add(1, Ordering::Relaxed) % PORT_COUNT;
         let socket = Socket::new(Domain::for_address(backend), Type::STREAM.nonblocking(), None)?;
         // Neither a closed connection nor this one may keep the port from being used.
         socket.set_reuse_address(true)?;
+
         let connected = match socket.bind(&SocketAddr::new(gateway, port).into()) {
-            Ok(()) => tcp::connect_socket(socket, backend, within).await,
+            Ok(()) => tcp::connect_socket(socket, backend, timeout).await,
             Err(e) => Err(e),
         };
         match connected {

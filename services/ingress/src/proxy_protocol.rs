@@ -1,5 +1,5 @@
-//! The header of the PROXY protocol, version 2 (haproxy.org, proxy-protocol.txt, section 2.2). It gives a container the
-//! client's real address.
+//! The header of the PROXY protocol, version 2 (haproxy.org, proxy-protocol.txt, section 2.2). It gives a container
+//! the client's real address.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,8 +14,10 @@ const TCP_OVER_IPV6: u8 = 0x21;
 pub fn header(client: SocketAddr, server: SocketAddr) -> Vec<u8> {
     let client_ip = client.ip().to_canonical();
     let server_ip = server.ip().to_canonical();
+
     let mut bytes = SIGNATURE.to_vec();
     bytes.push(PROXY);
+
     match (client_ip, server_ip) {
         (IpAddr::V4(client), IpAddr::V4(server)) => {
             bytes.extend([TCP_OVER_IPV4, 0, 12]);
@@ -32,6 +34,7 @@ pub fn header(client: SocketAddr, server: SocketAddr) -> Vec<u8> {
             }
         }
     }
+
     bytes.extend(client.port().to_be_bytes());
     bytes.extend(server.port().to_be_bytes());
     bytes
@@ -46,10 +49,12 @@ mod tests {
         let v4 = header("192.0.2.7:56324".parse().unwrap(), "198.51.100.1:25".parse().unwrap());
         assert_eq!(v4[..16], *b"\r\n\r\n\0\r\nQUIT\n\x21\x11\x00\x0c");
         assert_eq!(v4[16..], [192, 0, 2, 7, 198, 51, 100, 1, 0xdc, 0x04, 0, 25]);
+
         let v6 = header("[2001:db8::1]:1".parse().unwrap(), "[2001:db8::2]:256".parse().unwrap());
         assert_eq!((v6.len(), v6[13], v6[15]), (52, 0x21, 36));
         assert_eq!(v6[16..20], [0x20, 0x01, 0x0d, 0xb8]);
         assert_eq!(v6[48..], [0, 1, 1, 0]);
+
         let mapped = header("[::ffff:192.0.2.7]:1".parse().unwrap(), "198.51.100.1:2".parse().unwrap());
         assert_eq!(mapped.len(), 28);
         let mixed = header("192.0.2.7:1".parse().unwrap(), "[2001:db8::2]:2".parse().unwrap());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Wakes the task, and notes that the event did so.
+/// Wakes the task, and records that the event did so.
 struct EventWaker {
     is_woken: AtomicBool,
     task: Waker,
@@ -31,6 +31,7 @@ pub async fn rare_event<F: Future>(event: F) -> F::Output {
         let waker = known.get_or_insert_with(|| {
             Arc::new(EventWaker { is_woken: AtomicBool::new(true), task: context.waker().clone() })
         });
+
         if !waker.is_woken.swap(false, Ordering::Acquire) {
             return Poll::Pending;
         }
@@ -49,7 +50,7 @@ mod tests {
 
     #[tokio::test]
     async fn other_work_of_the_task_does_not_poll_the_event() {
-        // In a task, whose waker `will_wake` always recognises.
+        // This runs in a task, whose waker `will_wake` always recognises.
         let task = tokio::spawn(async {
             let (happen, happened) = oneshot::channel::<u8>();
             let mut happened = pin!(happened);
@@ -58,6 +59,7 @@ mod tests {
                 polls += 1;
                 happened.as_mut().poll(context)
             });
+
             let work = async {
                 for _ in 0..10 {
                     yield_now().await;
@@ -75,6 +77,7 @@ mod tests {
         let (happen, happened) = oneshot::channel::<u8>();
         let mut event = Box::pin(rare_event(happened));
         assert!(event.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+
         let waiting = tokio::spawn(event);
         yield_now().await;
         happen.send(7).unwrap();

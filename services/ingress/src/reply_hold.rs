@@ -1,5 +1,5 @@
-//! Holds what an app says until its earlier writes are on the replicas, so that a client is never told of something that
-//! a power cut could undo. A connection that has only asked for downloads is exempt.
+//! Holds an app's replies until its earlier writes are on the replicas, so that a client is never told of something
+//! that a power cut could undo. A connection that has only requested downloads is exempt.
 
 use super::reply_locks::ReplyLock;
 use super::routes::{HeldVolume, Routes};
@@ -25,7 +25,7 @@ enum Requests {
 #[derive(Default)]
 struct HoldState {
     requests: Requests,
-    /// So many of the app's next bytes had arrived before the last round began. The end of the stream counts as one.
+    /// How many of the app's next bytes had arrived before the last round began. The end of the stream counts as one.
     cleared: usize,
     locks: Vec<ReplyLock>,
 }
@@ -33,20 +33,20 @@ struct HoldState {
 /// The hold of one session with a container on this radiator.
 pub struct ReplyHold<'a> {
     shared: &'a Shared,
-    under: &'a SessionLease,
+    lease: &'a SessionLease,
     began: Instant,
     state: Mutex<HoldState>,
 }
 
 impl<'a> ReplyHold<'a> {
-    /// `None`: this radiator holds no replies of that session.
-    pub fn of(shared: &'a Shared, under: &'a SessionLease) -> Option<Self> {
-        let is_held = under.leased && shared.table.borrow().held_volumes.contains_key(&under.service);
-        is_held.then(|| Self { shared, under, began: Instant::now(), state: Mutex::default() })
+    /// Returns `None` if this radiator holds no replies of that session.
+    pub fn of(shared: &'a Shared, lease: &'a SessionLease) -> Option<Self> {
+        let is_held = lease.needs_lease && shared.table.borrow().held_volumes.contains_key(&lease.service);
+        is_held.then(|| Self { shared, lease, began: Instant::now(), state: Mutex::default() })
     }
 
-    /// Takes note of a client's chunk before the app gets it. `None`: it is spliced, and so can't be read.
-    pub fn note_request(&self, chunk: Option<&[u8]>) {
+    /// Records a client's chunk before the app gets it. `chunk` is `None` if it is spliced, and so can't be read.
+    pub fn record_request(&self, chunk: Option<&[u8]>) {
         let mut state = self.state.lock();
         if state.requests == Requests::Other {
             return;
@@ -58,7 +58,7 @@ impl<'a> ReplyHold<'a> {
 
         state.requests = Requests::Other;
         let routes = self.shared.routes();
-        let volumes = routes.held_volumes.get(&self.under.service).into_iter().flatten();
+        let volumes = routes.held_volumes.get(&self.lease.service).into_iter().flatten();
         for volume in volumes.filter(|volume| volume.is_required) {
             match ReplyLock::take(&self.shared.run_dir, volume.name.as_str()) {
                 Ok(lock) => state.locks.push(lock),
@@ -67,22 +67,26 @@ impl<'a> ReplyHold<'a> {
         }
     }
 
-    /// The app has said everything, and that has been passed on. Its volumes may be detached now.
+    /// Releases the locks once all of the app's output has been passed on. Its volumes may be detached now.
     pub fn finish(&self) {
         self.state.lock().locks.clear();
     }
 
-    /// Counts so many bytes of the app, or with 0 the end of its stream. Returns whether they must [`wait`](Self::wait).
+    /// Counts `length` bytes of the app, or with 0 the end of its stream. Returns whether they must
+    /// [`wait`](Self::wait).
     pub fn holds(&self, length: usize) -> bool {
         let mut state = self.state.lock();
-        let left = state.cleared.checked_sub(length.max(1));
-        state.cleared = left.unwrap_or(0);
-        left.is_none() && state.requests != Requests::OnlyDownloads
+        let still_cleared = state.cleared.checked_sub(length.max(1));
+        state.cleared = still_cleared.unwrap_or(0);
+        still_cleared.is_none() && state.requests != Requests::OnlyDownloads
     }
 
     /// Returns once the replicas have all that the app has written by now. That also clears what waits at its socket.
     pub async fn wait(&self, app: Option<&TcpStream>) -> io::Result<()> {
-        let arrived = app.map_or(Ok(0), arrived_bytes)?;
+        let arrived = match app {
+            Some(socket) => arrived_bytes(socket)?,
+            None => 0,
+        };
         let routes = self.shared.routes();
         let volumes = self.volumes(&routes)?;
 
@@ -106,9 +110,9 @@ impl<'a> ReplyHold<'a> {
         Ok(())
     }
 
-    /// They are looked up each time, because a proxy's session may outlast changes of the apps behind it.
+    /// The volumes are looked up each time, because a proxy's session may outlast changes of the apps behind it.
     fn volumes<'r>(&self, routes: &'r Routes) -> io::Result<&'r [HeldVolume]> {
-        let SessionLease { service, epoch, .. } = self.under;
+        let SessionLease { service, epoch, .. } = self.lease;
         if routes.service(service).is_none_or(|route| route.epoch != *epoch) {
             return Err(io::Error::other("the session's epoch is over"));
         }
@@ -116,7 +120,8 @@ impl<'a> ReplyHold<'a> {
     }
 }
 
-/// How many bytes wait at a socket; `usize::MAX`: all that will ever come, and the end of the stream.
+/// Returns how many bytes wait at a socket, or `usize::MAX` if everything has arrived, including the end of the
+/// stream.
 fn arrived_bytes(socket: &TcpStream) -> io::Result<usize> {
     let mut ended = [PollFd::new(socket, PollFlags::RDHUP)];
     rustix::io::retry_on_intr(|| poll(&mut ended, Some(&Timespec::default())))?;

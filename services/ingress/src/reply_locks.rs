@@ -28,6 +28,7 @@ impl ReplyLock {
             }
             file => file?,
         };
+
         flock(&file, FlockOperation::NonBlockingLockShared)?;
         Ok(Self { _locked: file })
     }
@@ -37,7 +38,7 @@ impl ReplyLock {
         folder(run_dir).join(volume).try_exists()
     }
 
-    /// Only for a volume without sessions, whose locks would no longer be seen.
+    /// Removes a volume's file. The volume must have no sessions, because their locks would no longer be seen.
     pub fn forget(run_dir: &Path, volume: &str) -> io::Result<()> {
         remove_if_there(&folder(run_dir).join(volume)).map(drop)
     }
@@ -48,6 +49,7 @@ impl ReplyLock {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
             file => file?,
         };
+
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(false),
             Err(Errno::WOULDBLOCK) => Ok(true),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// The parked connections of one published port.
 pub(super) struct Gate {
-    /// Its holder tries; when that connection is gone, the next one does.
+    /// The connection that has this permit keeps trying. When it is gone, the next one does.
     pub front: Semaphore,
     /// Counts how often a connection got through; all others then try at once.
     pub opened: watch::Sender<u64>,
@@ -18,8 +18,8 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// Called when a connection got through. All others may try, and those that have to wait again choose a new first
-    /// one.
+    /// Lets all other connections try, if the one that got through had the turn. Those that have to wait again choose
+    /// a new first one.
     pub fn open(&self, turn: Option<SemaphorePermit<'_>>) {
         if turn.is_some() {
             self.opened.send_modify(|times| *times += 1);
@@ -42,6 +42,7 @@ impl Gates {
                 last_pause: Mutex::default(),
             })
         };
+
         gates.entry(published).or_insert_with(new).clone()
     }
 }

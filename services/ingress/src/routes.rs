@@ -11,10 +11,10 @@ use thermidor_host::durable_file::write_volatile;
 use thermidor_model::{NodeId, ServiceName, VolumeName};
 use thermidor_network::{DNS_PORT, Ipv6Backend};
 
-/// Name of the table's file in the run folder.
+/// The name of the table's file in the run folder.
 pub const ROUTES_FILE: &str = "routes.json";
 
-/// Version of the table; other versions are rejected.
+/// The version of the table. Other versions are rejected.
 pub const ROUTES_VERSION: u32 = 1;
 
 /// Larger files are rejected.
@@ -25,12 +25,12 @@ const ROUTES_MAX_BYTES: u64 = 4 << 20;
 pub struct Routes {
     /// [`ROUTES_VERSION`].
     pub version: u32,
-    /// How long a connection is parked at most, ms.
+    /// How long a connection is parked at most.
     pub park_max_ms: u64,
     /// The address of every member's tunnel listener, including this radiator's.
     pub members: BTreeMap<NodeId, SocketAddr>,
     pub services: Vec<Route>,
-    /// Set from when the floating address is to leave this radiator until it has left.
+    /// The floating address, from when it is to leave this radiator until it has left.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaving_address: Option<LeavingAddress>,
     /// The container of the home's web server, if it runs on this radiator. Only it may use inner ports.
@@ -71,7 +71,7 @@ pub struct LeavingAddress {
 pub struct HeldVolume {
     pub name: VolumeName,
     pub mountpoint: PathBuf,
-    /// Whether the service itself uses it. Otherwise it is that of a neighbour, which may be stopped.
+    /// Whether the service itself uses the volume. Otherwise it belongs to a neighbour, which may be stopped.
     pub is_required: bool,
 }
 
@@ -80,16 +80,16 @@ pub struct HeldVolume {
 pub struct Route {
     pub name: ServiceName,
     pub epoch: u64,
-    /// The active radiator; `None`: there is none, so connections are parked.
+    /// The active radiator. While there is none, connections are parked.
     pub active: Option<NodeId>,
     /// The container's address, if it runs on this radiator.
     pub backend: Option<IpAddr>,
     /// The TCP ports that every radiator publishes.
     pub ports: Vec<PortRoute>,
-    /// How long a connection is parked, ms, if that is longer than for the other services.
+    /// How long a connection is parked, if that is longer than for the other services.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub park_max_ms: Option<u64>,
-    /// For the ports that these name, their backends count.
+    /// The containers that have ports of their own. For those ports, a part's backend replaces `backend`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<PartRoute>,
 }
@@ -107,16 +107,16 @@ pub struct PortRoute {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartRoute {
-    /// Its address, if it runs on this radiator.
+    /// The container's address, if it runs on this radiator.
     pub backend: Option<IpAddr>,
     pub backend_v6: Option<Ipv6Backend>,
-    /// Those of the route's published TCP ports at which it is to see the clients' addresses.
+    /// The route's published TCP ports at which the container is to see the clients' addresses.
     pub tcp: BTreeSet<u16>,
     /// The port in the container for each published UDP port.
     pub udp: BTreeMap<u16, u16>,
-    /// The same for the TCP ports that only the home's web server may use.
+    /// The port in the container for each TCP port that only the home's web server may use.
     pub inner: BTreeMap<u16, u16>,
-    /// The same for the TCP ports that are open on 127.0.0.1 only.
+    /// The port in the container for each TCP port that is open on 127.0.0.1 only.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub loopback: BTreeMap<u16, u16>,
 }
@@ -125,7 +125,7 @@ pub struct PartRoute {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartAddress {
     pub plain: SocketAddr,
-    /// For clients that have an IPv6 address.
+    /// The address for clients that use IPv6.
     pub ipv6: Option<SocketAddr>,
 }
 
@@ -154,7 +154,7 @@ pub enum Destination {
 
 /// From this attempt on, members other than the active one are also asked: this radiator's daemon may be dead and its
 /// table outdated.
-const ASK_OTHERS_FROM: u32 = 6;
+const TRY_OTHERS_FROM: u32 = 6;
 
 impl Default for Routes {
     fn default() -> Self {
@@ -177,12 +177,12 @@ impl Default for Routes {
 }
 
 impl Routes {
-    /// Writes the table atomically. For the daemon.
+    /// Writes the table atomically. The daemon calls this.
     pub fn save(&self, run_dir: &Path) -> io::Result<()> {
         write_volatile(&run_dir.join(ROUTES_FILE), &serde_json::to_vec(self)?)
     }
 
-    /// The table in a run folder; `None`: there is none yet.
+    /// Reads the table in a run folder. Returns `None` if there is none yet.
     pub fn read(run_dir: &Path) -> Option<Result<Self, RoutesError>> {
         RoutesFile::new(run_dir).read_if_changed()
     }
@@ -234,7 +234,8 @@ impl Routes {
         let Some((route, port)) = self.by_port(published) else {
             return Destination::Nowhere("no service publishes this port");
         };
-        let straight = match (route.active, route.backend_at(published)) {
+
+        let direct = match (route.active, route.backend_at(published)) {
             (None, _) => Destination::Nowhere("no radiator is active"),
             (Some(active), _) if active != me => match self.members.get(&active) {
                 Some(address) => Destination::Through(active, *address),
@@ -249,15 +250,17 @@ impl Routes {
             (Some(_), None) => Destination::Nowhere("the container has no address yet"),
             (Some(_), Some(ip)) => return Destination::Here(SocketAddr::new(ip, port.target)),
         };
+
         // Every second attempt goes to the other members in turn.
         let others = || self.members.iter().filter(|(node, _)| **node != me && Some(**node) != route.active);
         let count = others().count() as u32;
-        if attempt < ASK_OTHERS_FROM || attempt.is_multiple_of(2) || count == 0 {
-            return straight;
+        if attempt < TRY_OTHERS_FROM || attempt.is_multiple_of(2) || count == 0 {
+            return direct;
         }
-        others()
-            .nth((attempt / 2 % count) as usize)
-            .map_or(straight, |(node, address)| Destination::Through(*node, *address))
+        match others().nth((attempt / 2 % count) as usize) {
+            Some((node, address)) => Destination::Through(*node, *address),
+            None => direct,
+        }
     }
 }
 
@@ -269,21 +272,23 @@ impl Route {
 
     /// A published, inner or loopback TCP port.
     pub fn port(&self, published: u16) -> Option<PortRoute> {
-        self.ports.iter().find(|port| port.published == published).copied().or_else(|| {
-            let target = self.parts.iter().find_map(|part| part.private_target(published))?;
-            let proxy_protocol = self.ports.iter().any(|port| port.target == target && port.proxy_protocol);
-            Some(PortRoute { published, target, proxy_protocol })
-        })
+        if let Some(port) = self.ports.iter().find(|port| port.published == published) {
+            return Some(*port);
+        }
+
+        let target = self.parts.iter().find_map(|part| part.private_target(published))?;
+        let proxy_protocol = self.ports.iter().any(|port| port.target == target && port.proxy_protocol);
+        Some(PortRoute { published, target, proxy_protocol })
     }
 
     fn backend_at(&self, published: u16) -> Option<IpAddr> {
-        let has_it =
+        let has_port =
             |part: &&PartRoute| part.tcp.contains(&published) || part.private_target(published).is_some();
-        self.parts.iter().find(has_it).map_or(self.backend, |part| part.backend)
+        self.parts.iter().find(has_port).map_or(self.backend, |part| part.backend)
     }
 
     /// Where a TCP port leads if its container is to see the client's address.
-    pub(super) fn seeing_clients(&self, port: PortRoute) -> Option<PartAddress> {
+    pub(super) fn transparent_address(&self, port: PortRoute) -> Option<PartAddress> {
         self.parts.iter().find(|part| part.tcp.contains(&port.published))?.address(port.target)
     }
 }
@@ -299,10 +304,18 @@ pub enum RoutesError {
     Foreign { path: PathBuf, why: String },
 }
 
+/// The metadata by which a change of the file is noticed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct FileStamp {
+    modified: SystemTime,
+    inode: u64,
+    len: u64,
+}
+
 /// Checks for a new table. The file is on a memory file system, so a check costs one `stat`.
 pub struct RoutesFile {
     path: PathBuf,
-    seen: Option<(SystemTime, u64, u64)>,
+    seen: Option<FileStamp>,
 }
 
 impl RoutesFile {
@@ -315,11 +328,12 @@ impl RoutesFile {
     pub fn read_if_changed(&mut self) -> Option<Result<Routes, RoutesError>> {
         use std::os::unix::fs::MetadataExt;
         let meta = std::fs::metadata(&self.path).ok()?;
-        let now = (meta.modified().ok()?, meta.ino(), meta.len());
-        if self.seen == Some(now) {
+        let stamp = FileStamp { modified: meta.modified().ok()?, inode: meta.ino(), len: meta.len() };
+        if self.seen == Some(stamp) {
             return None;
         }
-        self.seen = Some(now);
+
+        self.seen = Some(stamp);
         Some(self.read(meta.len()))
     }
 
@@ -328,10 +342,12 @@ impl RoutesFile {
         if len > ROUTES_MAX_BYTES {
             return Err(RoutesError::Foreign { path, why: format!("it has {len} bytes") });
         }
+
         let text = match std::fs::read(&path) {
             Ok(text) => text,
             Err(source) => return Err(RoutesError::Read { path, source }),
         };
+
         match serde_json::from_slice::<Routes>(&text) {
             Ok(routes) if routes.version == ROUTES_VERSION => Ok(routes),
             Ok(routes) => {
@@ -379,8 +395,10 @@ mod tests {
         let there = Destination::Through(2, "127.0.0.2:7402".parse().unwrap());
         let holds = |_: &ServiceName, epoch| epoch == 4;
         let never = |_: &ServiceName, _| false;
+
         assert_eq!(routes(Some(1), true).destination(1, 25, 0, holds), here);
         assert_eq!(routes(Some(2), true).destination(1, 25, 0, never), there);
+
         for (routes, port, why) in [
             (routes(Some(1), true), 26, "no service publishes this port"),
             (routes(None, true), 25, "no radiator is active"),
@@ -389,6 +407,7 @@ mod tests {
         ] {
             assert_eq!(routes.destination(1, port, 0, never), Destination::Nowhere(why));
         }
+
         assert_eq!(
             routes(Some(1), false).destination(1, 25, 0, holds),
             Destination::Nowhere("the container has no address yet")
@@ -406,6 +425,7 @@ mod tests {
             PartRoute { inner: [(7700, 80)].into(), ..part("10.0.0.3") },
             PartRoute { inner: [(7701, 80)].into(), ..PartRoute::default() },
         ];
+
         let to = |published| table.destination(1, published, 0, |_, _| true);
         assert_eq!(to(25), Destination::Here("10.0.0.2:2525".parse().unwrap()));
         assert_eq!(to(7700), Destination::Here("10.0.0.3:80".parse().unwrap()));
@@ -422,6 +442,7 @@ mod tests {
         let to = |node: u64| Destination::Through(node, format!("127.0.0.{node}:7402").parse().unwrap());
         assert!(ways[..7].iter().all(|way| *way == to(2)));
         assert_eq!(ways[7..12], [to(3), to(2), to(3), to(2), to(3)]);
+
         let nobody: Vec<Destination> =
             (6..12).map(|n| routes(None, false).destination(1, 25, n, |_, _| false)).collect();
         assert!(nobody.contains(&to(2)) && nobody.contains(&to(3)));
@@ -432,17 +453,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut file = RoutesFile::new(dir.path());
         assert!(file.read_if_changed().is_none(), "no table yet");
+
         let table = routes(Some(1), true);
         table.save(dir.path()).unwrap();
         assert_eq!(file.read_if_changed().unwrap().unwrap(), table);
         assert!(file.read_if_changed().is_none());
+
         std::fs::write(dir.path().join(ROUTES_FILE), "{").unwrap();
         assert!(matches!(file.read_if_changed(), Some(Err(RoutesError::Parse { .. }))));
         assert!(file.read_if_changed().is_none());
+
         Routes { version: 9, ..table.clone() }.save(dir.path()).unwrap();
         assert!(matches!(file.read_if_changed(), Some(Err(RoutesError::Foreign { .. }))));
         std::fs::write(dir.path().join(ROUTES_FILE), vec![b' '; ROUTES_MAX_BYTES as usize + 1]).unwrap();
         assert!(matches!(file.read_if_changed(), Some(Err(RoutesError::Foreign { .. }))));
+
         table.save(dir.path()).unwrap();
         assert_eq!(file.read_if_changed().unwrap().unwrap(), table);
     }

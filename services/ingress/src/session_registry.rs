@@ -16,7 +16,7 @@ use thermidor_model::lease::PAUSE_MAX;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-/// The standing of what needs no lease of this radiator.
+/// The standing of a session that needs no lease of this radiator.
 const LASTING: Standing = Standing::Held { until_ns: u64::MAX };
 
 /// The guard's lease page, opened as soon as it exists.
@@ -37,7 +37,7 @@ impl Leases {
     }
 
     /// Whether this radiator holds that service's lease in that epoch now.
-    pub fn hold(&self, service: &ServiceName, epoch: u64) -> bool {
+    pub fn holds(&self, service: &ServiceName, epoch: u64) -> bool {
         matches!(self.standing(service.as_str(), epoch), Standing::Held { .. })
     }
 
@@ -45,8 +45,8 @@ impl Leases {
         matches!(self.standing(name, epoch), Standing::Paused { .. })
     }
 
-    /// The lease under which clients are at that address, if it is the floating one, and this radiator's in an epoch
-    /// that is held or paused.
+    /// Returns the lease under which clients are at `ip`, if that is the floating address and this radiator has it in
+    /// an epoch that is held or paused.
     pub fn of_address(&self, routes: &Routes, ip: IpAddr) -> Option<AddressLease> {
         if routes.floating_address != Some(ip) {
             return None;
@@ -61,11 +61,12 @@ impl Leases {
     }
 
     /// The standings of the two leases that a session may need of this radiator.
-    fn of_session(&self, under: &SessionLease) -> [Standing; 2] {
-        let service = if under.leased { self.standing(under.service.as_str(), under.epoch) } else { LASTING };
-        let address = match under.address {
+    fn of_session(&self, lease: &SessionLease) -> [Standing; 2] {
+        let service =
+            if lease.needs_lease { self.standing(lease.service.as_str(), lease.epoch) } else { LASTING };
+        let address = match lease.address {
             Some(AddressLease::Own { epoch, .. }) => self.standing(ADDRESS, epoch),
-            Some(AddressLease::OfCaller { .. }) | None => LASTING,
+            Some(AddressLease::OfPeer { .. }) | None => LASTING,
         };
         [service, address]
     }
@@ -86,10 +87,10 @@ pub struct SessionLease {
     pub service: ServiceName,
     /// The epoch in which the service was reached.
     pub epoch: u64,
-    /// Whether it needs this radiator's lease; otherwise it passes through another radiator's ingress, which checks its
-    /// own.
-    pub leased: bool,
-    /// Set if its client has connected to the floating address.
+    /// Whether the session needs this radiator's lease. Otherwise it passes through another radiator's ingress, which
+    /// checks its own.
+    pub needs_lease: bool,
+    /// The address's lease, if the client has connected to the floating address.
     pub address: Option<AddressLease>,
 }
 
@@ -100,9 +101,9 @@ pub enum AddressLease {
         ip: IpAddr,
         epoch: u64,
     },
-    /// It is that of the radiator at the other end of a tunnel. If that one is cut off and loses the address, its kernel
-    /// still sends old commands later, which could undo what the client has done since.
-    OfCaller {
+    /// The lease belongs to the radiator at the other end of a tunnel. If that radiator is cut off and loses the
+    /// address, its kernel still sends old commands later, which could undo what the client has done since.
+    OfPeer {
         epoch: u64,
     },
 }
@@ -110,7 +111,7 @@ pub enum AddressLease {
 impl AddressLease {
     pub fn epoch(self) -> u64 {
         match self {
-            Self::Own { epoch, .. } | Self::OfCaller { epoch } => epoch,
+            Self::Own { epoch, .. } | Self::OfPeer { epoch } => epoch,
         }
     }
 }
@@ -124,11 +125,11 @@ impl SessionLease {
     }
 
     fn needs_page(&self) -> bool {
-        self.leased || matches!(self.address, Some(AddressLease::Own { .. }))
+        self.needs_lease || matches!(self.address, Some(AddressLease::Own { .. }))
     }
 }
 
-/// When a standing changes unless the guard writes the page, CLOCK_BOOTTIME ns.
+/// When a standing changes unless the guard writes the page, in nanoseconds of CLOCK_BOOTTIME.
 fn next_change_ns(standing: Standing) -> Option<u64> {
     match standing {
         Standing::Held { until_ns } => Some(until_ns),
@@ -145,11 +146,12 @@ fn stricter(standings: [Standing; 2]) -> Standing {
     }
 }
 
-struct Cut {
+/// The sessions that have the same lease, and so are paused and cut together.
+struct SessionGroup {
     token: CancellationToken,
     /// Wakes the sessions that have found their lease paused.
     resumed: Arc<Notify>,
-    /// As of the last sweep.
+    /// Whether the lease was paused at the last sweep.
     is_paused: watch::Sender<bool>,
     sessions: usize,
     volumes: Arc<ServiceVolumes>,
@@ -159,7 +161,7 @@ struct Cut {
 #[derive(Clone)]
 pub struct SessionRegistry {
     run_dir: Arc<Path>,
-    open: Arc<Mutex<BTreeMap<SessionLease, Cut>>>,
+    open: Arc<Mutex<BTreeMap<SessionLease, SessionGroup>>>,
     entered: Arc<Notify>,
     /// Whether the last attempt to watch volumes failed: parked clients try many times a second.
     has_warned: Arc<AtomicBool>,
@@ -167,8 +169,8 @@ pub struct SessionRegistry {
 
 /// A session registered in [`SessionRegistry`]; dropping it removes the session.
 pub struct SessionGuard {
-    cuts: SessionRegistry,
-    under: SessionLease,
+    registry: SessionRegistry,
+    lease: SessionLease,
     token: CancellationToken,
     resumed: Arc<Notify>,
     is_paused: watch::Receiver<bool>,
@@ -186,82 +188,90 @@ impl SessionRegistry {
     }
 
     /// The locks that the other sessions of this lease watch, or else newly opened ones.
-    fn volumes_of(&self, under: &SessionLease) -> io::Result<Arc<ServiceVolumes>> {
-        if let Some(known) = self.with(|cuts| cuts.get(under).map(|cut| cut.volumes.clone())) {
+    fn volumes_of(&self, lease: &SessionLease) -> io::Result<Arc<ServiceVolumes>> {
+        if let Some(known) = self.with_groups(|groups| groups.get(lease).map(|group| group.volumes.clone())) {
             return Ok(known);
         }
-        if !under.leased {
+        if !lease.needs_lease {
             return Ok(Arc::default());
         }
-        let opened = ServiceVolumes::open(&self.run_dir, under.service.as_str(), under.epoch);
+
+        let opened = ServiceVolumes::open(&self.run_dir, lease.service.as_str(), lease.epoch);
         let has_warned = self.has_warned.swap(opened.is_err(), Ordering::Relaxed);
-        if let (Err(e), false) = (&opened, has_warned) {
-            tracing::warn!(service = %under.service, error = %e, "can't watch the service's volumes: its clients wait");
+        if let Err(e) = &opened
+            && !has_warned
+        {
+            tracing::warn!(service = %lease.service, error = %e, "can't watch the service's volumes: its clients wait");
         }
         opened.map(Arc::new)
     }
 
-    fn with<T>(&self, f: impl FnOnce(&mut BTreeMap<SessionLease, Cut>) -> T) -> T {
+    fn with_groups<T>(&self, f: impl FnOnce(&mut BTreeMap<SessionLease, SessionGroup>) -> T) -> T {
         f(&mut self.open.lock())
     }
 
-    /// Fails if the service's volumes can't be watched: nothing would end the session when one of them fails.
-    pub fn enter(&self, under: SessionLease) -> io::Result<SessionGuard> {
-        let volumes = self.volumes_of(&under)?;
-        let (token, resumed, is_paused, volumes, is_first) = self.with(|cuts| {
-            let cut = cuts.entry(under.clone()).or_insert_with(|| Cut {
+    /// Registers a session. Fails if the service's volumes can't be watched, because nothing would end the session
+    /// when one of them fails.
+    pub fn enter(&self, lease: SessionLease) -> io::Result<SessionGuard> {
+        let volumes = self.volumes_of(&lease)?;
+        let (guard, is_first) = self.with_groups(|groups| {
+            let group = groups.entry(lease.clone()).or_insert_with(|| SessionGroup {
                 token: CancellationToken::new(),
                 resumed: Arc::default(),
                 is_paused: watch::Sender::new(false),
                 sessions: 0,
                 volumes,
             });
-            cut.sessions += 1;
-            (
-                cut.token.clone(),
-                cut.resumed.clone(),
-                cut.is_paused.subscribe(),
-                cut.volumes.clone(),
-                cut.sessions == 1,
-            )
+            group.sessions += 1;
+
+            let guard = SessionGuard {
+                registry: self.clone(),
+                lease,
+                token: group.token.clone(),
+                resumed: group.resumed.clone(),
+                is_paused: group.is_paused.subscribe(),
+                volumes: group.volumes.clone(),
+            };
+            (guard, group.sessions == 1)
         });
+
         if is_first {
             self.entered.notify_one();
         }
-        Ok(SessionGuard { cuts: self.clone(), under, token, resumed, is_paused, volumes })
+        Ok(guard)
     }
 
-    /// Returns once a service and epoch without sessions got one since the last call. For one task only.
+    /// Returns once a service and epoch without sessions got one since the last call. Only one task may wait.
     pub async fn wait_for_first_session(&self) {
         self.entered.notified().await;
     }
 
     /// How many sessions are open.
     pub fn sessions(&self) -> usize {
-        self.with(|cuts| cuts.values().map(|cut| cut.sessions).sum())
+        self.with_groups(|groups| groups.values().map(|group| group.sessions).sum())
     }
 
-    /// Cuts sessions whose lease has ended, and those of an older epoch than the routing table's, and wakes those whose
-    /// pause is over. Returns when the first lease of the others will pause or end, CLOCK_BOOTTIME ns; `None`: they need
-    /// none.
+    /// Cuts the sessions whose lease has ended or whose epoch is older than the routing table's, and wakes those whose
+    /// pause is over. Returns when the first lease of the remaining sessions will pause or end, in nanoseconds of
+    /// CLOCK_BOOTTIME, or `None` if they need no lease.
     pub fn sweep(&self, routes: &Routes, leases: &Leases) -> Option<u64> {
         let mut first_change_ns: Option<u64> = None;
-        self.with(|cuts| {
-            cuts.retain(|under, cut| {
-                let standings = leases.of_session(under);
+        self.with_groups(|groups| {
+            groups.retain(|lease, group| {
+                let standings = leases.of_session(lease);
                 let standing = stricter(standings);
-                if standing == Standing::Ended || under.is_outdated(routes) || !cut.volumes.are_served() {
-                    tracing::info!(service = %under.service, epoch = under.epoch, sessions = cut.sessions, "cut all sessions: the lease ended, a volume failed, or a newer epoch began");
-                    cut.token.cancel();
+                if standing == Standing::Ended || lease.is_outdated(routes) || !group.volumes.are_served() {
+                    tracing::info!(service = %lease.service, epoch = lease.epoch, sessions = group.sessions, "cut all sessions: the lease ended, a volume failed, or a newer epoch began");
+                    group.token.cancel();
                     return false;
                 }
 
                 let is_paused = matches!(standing, Standing::Paused { .. });
-                cut.is_paused.send_if_modified(|known| std::mem::replace(known, is_paused) != is_paused);
+                group.is_paused.send_if_modified(|known| std::mem::replace(known, is_paused) != is_paused);
                 if !is_paused {
-                    cut.resumed.notify_waiters();
+                    group.resumed.notify_waiters();
                 }
-                if under.needs_page() {
+                if lease.needs_page() {
                     first_change_ns = standings.into_iter().filter_map(next_change_ns).chain(first_change_ns).min();
                 }
                 true
@@ -273,7 +283,7 @@ impl SessionRegistry {
 
 impl SessionGuard {
     pub fn lease(&self) -> &SessionLease {
-        &self.under
+        &self.lease
     }
 
     /// Returns when the session is to be cut.
@@ -286,11 +296,11 @@ impl SessionGuard {
         if self.token.is_cancelled() || !self.volumes.are_served() {
             return Standing::Ended;
         }
-        stricter(leases.of_session(&self.under))
+        stricter(leases.of_session(&self.lease))
     }
 
     /// Whether data may pass now.
-    pub fn open(&self, leases: &Leases) -> bool {
+    pub fn is_open(&self, leases: &Leases) -> bool {
         matches!(self.standing(leases), Standing::Held { .. })
     }
 
@@ -305,7 +315,7 @@ impl SessionGuard {
 
     /// Returns once the lease is held again, or has ended.
     pub async fn wait_while_paused(&self, leases: &Leases) {
-        // Before the check, so that no sweep is missed in between.
+        // This comes before the check, so that no sweep is missed in between.
         let resumed = self.resumed.notified();
         if self.is_paused(leases) {
             self.token.run_until_cancelled(resumed).await;
@@ -315,13 +325,13 @@ impl SessionGuard {
 
 impl Drop for SessionGuard {
     fn drop(&mut self) {
-        self.cuts.with(|cuts| {
-            if let Some(cut) = cuts.get_mut(&self.under)
+        self.registry.with_groups(|groups| {
+            if let Some(group) = groups.get_mut(&self.lease)
                 && !self.token.is_cancelled()
             {
-                cut.sessions -= 1;
-                if cut.sessions == 0 {
-                    cuts.remove(&self.under);
+                group.sessions -= 1;
+                if group.sessions == 0 {
+                    groups.remove(&self.lease);
                 }
             }
         });
@@ -340,7 +350,8 @@ mod tests {
         let path = dir.path().join("leases");
         let leases = Leases::new(&path);
         let mail: ServiceName = "mail".parse().unwrap();
-        assert!(!leases.hold(&mail, 4), "no page, no lease");
+        assert!(!leases.holds(&mail, 4), "no page, no lease");
+
         let page = LeasePage::create(&path).unwrap();
         page.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
         let route = |epoch| Route {
@@ -353,23 +364,27 @@ mod tests {
             parts: vec![],
         };
         let table = |epoch| Routes { services: vec![route(epoch)], ..Routes::default() };
-        let cuts = SessionRegistry::new(dir.path());
-        let under = |epoch, leased| SessionLease { service: mail.clone(), epoch, leased, address: None };
-        let here = cuts.enter(under(4, true)).unwrap();
-        let through = cuts.enter(under(4, false)).unwrap();
-        drop(cuts.enter(under(4, true)).unwrap());
-        assert_eq!(cuts.sweep(&table(4), &leases), Some(u64::MAX));
-        assert!(here.open(&leases) && through.open(&leases) && cuts.sessions() == 2);
+        let registry = SessionRegistry::new(dir.path());
+        let lease =
+            |epoch, needs_lease| SessionLease { service: mail.clone(), epoch, needs_lease, address: None };
+
+        let here = registry.enter(lease(4, true)).unwrap();
+        let through = registry.enter(lease(4, false)).unwrap();
+        drop(registry.enter(lease(4, true)).unwrap());
+        assert_eq!(registry.sweep(&table(4), &leases), Some(u64::MAX));
+        assert!(here.is_open(&leases) && through.is_open(&leases) && registry.sessions() == 2);
+
         page.set("mail", PageLease { epoch: 4, until_ns: 0 }).unwrap();
-        assert!(!here.open(&leases), "shut before any sweep");
-        assert_eq!(cuts.sweep(&table(4), &leases), None, "a tunnel needs no lease here");
-        assert!(here.token.is_cancelled() && through.open(&leases));
-        let next = cuts.enter(under(5, false)).unwrap();
+        assert!(!here.is_open(&leases), "shut before any sweep");
+        assert_eq!(registry.sweep(&table(4), &leases), None, "a tunnel needs no lease here");
+        assert!(here.token.is_cancelled() && through.is_open(&leases));
+
+        let next = registry.enter(lease(5, false)).unwrap();
         drop(here);
-        cuts.sweep(&table(5), &leases);
-        assert!(through.token.is_cancelled() && next.open(&leases));
+        registry.sweep(&table(5), &leases);
+        assert!(through.token.is_cancelled() && next.is_open(&leases));
         drop((through, next));
-        assert_eq!(cuts.sessions(), 0);
+        assert_eq!(registry.sessions(), 0);
     }
 
     #[test]
@@ -379,8 +394,8 @@ mod tests {
         let page = LeasePage::create(&path).unwrap();
         let leases = Leases::new(&path);
         let address = Some(AddressLease::Own { ip: [10, 0, 0, 50].into(), epoch: 7 });
-        let under = SessionLease { service: "mail".parse().unwrap(), epoch: 4, leased: true, address };
-        let session = SessionRegistry::new(dir.path()).enter(under).unwrap();
+        let lease = SessionLease { service: "mail".parse().unwrap(), epoch: 4, needs_lease: true, address };
+        let session = SessionRegistry::new(dir.path()).enter(lease).unwrap();
 
         let lapsed_ns = thermidor_host::clock::boottime_ns();
         let paused = Standing::Paused { since_ns: lapsed_ns };

@@ -15,7 +15,8 @@ const THREADS_MAX: usize = 4;
 pub struct SessionThreads(Vec<Arc<Handle>>);
 
 impl SessionThreads {
-    /// One for each core; the caller's runtime is the first. The others and their sessions end with `ending`.
+    /// Starts a thread for each core, with the caller's runtime as the first. The other threads and their sessions end
+    /// with `ending`.
     pub fn for_each_core(ending: &CancellationToken) -> Self {
         Self::start(std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX), ending)
     }
@@ -29,20 +30,21 @@ impl SessionThreads {
     }
 
     /// Gives an empty task to the first thread, which accepts connections, and to each one that has sessions.
-    pub fn ask_for_turns(&self) -> Vec<JoinHandle<()>> {
+    pub fn request_turns(&self) -> Vec<JoinHandle<()>> {
         let in_use =
-            self.0.iter().enumerate().filter(|(place, thread)| *place == 0 || Arc::strong_count(thread) > 1);
+            self.0.iter().enumerate().filter(|(index, thread)| *index == 0 || Arc::strong_count(thread) > 1);
         in_use.map(|(_, thread)| thread.spawn(async {})).collect()
     }
 
-    /// Serves a connection on the thread that has the fewest. Its socket must not block.
+    /// Serves a connection on the thread that has the fewest sessions. The socket must not block.
     pub fn spawn<F>(&self, socket: std::net::TcpStream, serve: impl FnOnce(TcpStream) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send,
     {
         let Some(thread) = self.0.iter().min_by_key(|thread| Arc::strong_count(thread)) else { return };
         let counted = thread.clone();
-        // Boxed, because the runtime moves a task's future many times.
+
+        // The future is boxed, because the runtime moves a task's future many times.
         thread.spawn(Box::pin(async move {
             match TcpStream::from_std(socket) {
                 Ok(stream) => serve(stream).await,
@@ -55,17 +57,17 @@ impl SessionThreads {
 
 fn start_thread(ending: CancellationToken) -> io::Result<Handle> {
     let (started, handle) = std::sync::mpsc::channel();
-    // Built on its thread: a runtime must not be dropped inside another one.
-    std::thread::Builder::new().name("sessions".into()).spawn(move || match Builder::new_current_thread()
-        .enable_all()
-        .build()
-    {
+
+    // The runtime is built on its thread, because it must not be dropped inside another runtime.
+    let run = move || match Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
             drop(started.send(Ok(runtime.handle().clone())));
             runtime.block_on(ending.cancelled());
         }
         Err(e) => drop(started.send(Err(e))),
-    })?;
+    };
+    std::thread::Builder::new().name("sessions".into()).spawn(run)?;
+
     handle.recv().map_err(io::Error::other)?
 }
 
@@ -82,12 +84,12 @@ mod tests {
     async fn open(threads: &SessionThreads) -> (TcpStream, ThreadId) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (tell, told) = oneshot::channel();
+        let (id_sender, thread_id) = oneshot::channel();
         threads.spawn(listener.accept().await.unwrap().0.into_std().unwrap(), |mut stream| async move {
-            tell.send(current().id()).unwrap();
+            id_sender.send(current().id()).unwrap();
             assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
         });
-        (client, told.await.unwrap())
+        (client, thread_id.await.unwrap())
     }
 
     #[tokio::test]
@@ -99,6 +101,7 @@ mod tests {
         assert!(here == current().id() && there != here);
         let (third, on) = open(&threads).await;
         assert_eq!(on, here);
+
         drop((first, third));
         while Arc::strong_count(&threads.0[0]) > 1 {
             tokio::task::yield_now().await;
@@ -106,6 +109,7 @@ mod tests {
         let fourth = open(&threads).await;
         let fifth = open(&threads).await;
         assert_eq!([fourth.1, fifth.1], [here; 2]);
+
         ending.cancel();
         let closed = tokio::time::timeout(Duration::from_secs(20), second.read(&mut [0])).await;
         assert_eq!(closed.unwrap().unwrap(), 0);

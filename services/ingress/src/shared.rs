@@ -24,7 +24,7 @@ pub(crate) struct Shared {
     pub run_dir: Arc<Path>,
     pub link: PeerTls,
     pub leases: Leases,
-    pub cuts: SessionRegistry,
+    pub registry: SessionRegistry,
     pub table: watch::Receiver<Arc<Routes>>,
     pub barriers: Arc<WriteBarriers>,
     pub threads: Arc<SessionThreads>,
@@ -35,10 +35,11 @@ pub(crate) struct Shared {
     pub clients: Arc<OpenClients>,
     pub sharing: Arc<ClientSharing>,
     pub gateway: GatewayWatch,
+    /// Limits how many tunnels are being opened at once.
     pub dials: Arc<Semaphore>,
-    /// Those on the tunnel port.
+    /// The unfinished TLS handshakes on the tunnel port.
     pub handshakes: UnfinishedHandshakes,
-    pub departures: RemovedAddresses,
+    pub removed_addresses: RemovedAddresses,
     pub ending: CancellationToken,
 }
 

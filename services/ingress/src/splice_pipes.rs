@@ -15,21 +15,22 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// How many pipes there are at most. A slow receiver keeps one; without a pipe data is copied.
 pub const PIPES_MAX: usize = 16;
-/// Size of a spliced chunk, bytes.
+/// The size of a spliced chunk.
 const PIPE_BYTES: usize = 256 << 10;
 
+/// A pool of pipes that all sessions share.
 pub struct SplicePipes {
     empty: Mutex<Vec<SplicePipe>>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
-/// Dropping it closes it, so that what is left in it never reaches another session.
+/// A pipe of the pool. Dropping it closes it, so that its remaining bytes never reach another session.
 pub struct SplicePipe {
     read_end: OwnedFd,
     write_end: OwnedFd,
-    /// Bytes in it.
+    /// How many bytes are in the pipe.
     filled: usize,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl SplicePipe {
@@ -41,25 +42,26 @@ impl SplicePipe {
 impl SplicePipes {
     /// Pipes are opened when they are first needed.
     pub fn new(max: usize) -> Self {
-        Self { empty: Mutex::default(), places: Arc::new(Semaphore::new(max)) }
+        Self { empty: Mutex::default(), permits: Arc::new(Semaphore::new(max)) }
     }
 
     fn take(&self) -> Option<SplicePipe> {
         if let Some(pipe) = self.empty.lock().pop() {
             return Some(pipe);
         }
-        let place = self.places.clone().try_acquire_owned().ok()?;
+
+        let permit = self.permits.clone().try_acquire_owned().ok()?;
         let (read_end, write_end) = pipe_with(PipeFlags::NONBLOCK | PipeFlags::CLOEXEC)
             .inspect_err(|e| tracing::debug!(error = %e, "can't open a pipe: copying instead"))
             .ok()?;
         if let Err(e) = fcntl_setpipe_size(&write_end, PIPE_BYTES) {
             tracing::debug!(error = %e, "can't enlarge a pipe");
         }
-        Some(SplicePipe { read_end, write_end, filled: 0, _place: place })
+        Some(SplicePipe { read_end, write_end, filled: 0, _permit: permit })
     }
 
-    /// Waits for a chunk and returns it in a pipe. `None`: what comes next has to be read, because no pipe is free, or
-    /// because splice has stopped at the end of the stream or at TCP's urgent mark, which look alike.
+    /// Waits for a chunk and returns it in a pipe. Returns `None` if what comes next has to be read: no pipe is free,
+    /// or splice has stopped at the end of the stream or at TCP's urgent mark, which look alike.
     pub async fn receive(&self, from: &TcpStream) -> io::Result<Option<SplicePipe>> {
         let receive = || -> io::Result<Option<SplicePipe>> {
             let Some(pipe) = self.take() else { return Ok(None) };
@@ -67,10 +69,11 @@ impl SplicePipes {
             if let Ok(filled @ 1..) = spliced {
                 return Ok(Some(SplicePipe { filled, ..pipe }));
             }
+
             self.empty.lock().push(pipe);
             match spliced {
                 Ok(_) => Ok(None),
-                // Waits only if a read would have to wait too.
+                // The task waits only if a read would have to wait too.
                 Err(Errno::AGAIN) => {
                     socket2::SockRef::from(from).peek(&mut [MaybeUninit::uninit()]).map(|_| None)
                 }
@@ -101,6 +104,7 @@ impl SplicePipes {
                 None => checkpoint.wait_until_open().await?,
             }
         }
+
         self.empty.lock().push(pipe);
         Ok(())
     }

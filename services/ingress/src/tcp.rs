@@ -11,16 +11,17 @@ use tokio::net::TcpStream;
 /// After so long without traffic the kernel asks whether the peer is still there, and then again at this interval.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// It gives up only after the longest pause. A radiator that merely passes a client on can't tell when there is one.
+/// The kernel gives up only after the longest pause of a lease. A radiator that merely passes a client on can't tell
+/// when there is one.
 const KEEPALIVE_PROBES: u32 = PAUSE_MAX.as_secs().div_ceil(KEEPALIVE_INTERVAL.as_secs()) as u32;
 
-/// Small packets are sent at once, and a vanished peer is detected in the end, also on an idle connection. A
-/// listener passes this on to its connections.
+/// Makes a socket send small packets at once, and detect a vanished peer in the end, also on an idle connection. A
+/// listener passes these options on to its connections.
 pub fn set_options(socket: &impl AsFd) -> io::Result<()> {
     let socket = SockRef::from(socket);
     socket.set_tcp_nodelay(true)?;
-    let alive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
-    socket.set_tcp_keepalive(&alive.with_retries(KEEPALIVE_PROBES))
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
+    socket.set_tcp_keepalive(&keepalive.with_retries(KEEPALIVE_PROBES))
 }
 
 /// A client may have connected before its listener had the options.
@@ -28,24 +29,26 @@ pub fn set_options_unless_inherited(client: &TcpStream) -> io::Result<()> {
     if SockRef::from(client).keepalive()? { Ok(()) } else { set_options(client) }
 }
 
-pub async fn connect(address: SocketAddr, within: Duration) -> io::Result<TcpStream> {
+pub async fn connect(address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking(), None)?;
-    connect_socket(socket, address, within).await
+    connect_socket(socket, address, timeout).await
 }
 
-/// The socket must not block.
-pub async fn connect_socket(socket: Socket, address: SocketAddr, within: Duration) -> io::Result<TcpStream> {
+/// Sets the options of a socket, which must not block, and connects it.
+pub async fn connect_socket(socket: Socket, address: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
     set_options(&socket)?;
     match socket.connect(&address.into()) {
         Err(e) if e.raw_os_error() == Some(libc::EINPROGRESS) => {}
         begun => begun?,
     }
     let stream = TcpStream::from_std(socket.into())?;
+
     // On this machine the kernel has usually finished by now. That saves a timer, for which another thread is woken.
     if stream.peer_addr().is_ok() {
         return Ok(stream);
     }
-    let ended = tokio::time::timeout(within, stream.writable()).await;
+
+    let ended = tokio::time::timeout(timeout, stream.writable()).await;
     ended.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
     match stream.take_error()? {
         Some(e) => Err(e),
@@ -58,7 +61,7 @@ mod tests {
     use super::*;
     use tokio::net::{TcpListener, TcpSocket};
 
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     fn has_options(stream: &TcpStream) -> bool {
         let socket = SockRef::from(stream);
@@ -73,7 +76,7 @@ mod tests {
     async fn clients_get_the_options_from_their_listener_or_else_one_by_one() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         for is_inherited in [false, true] {
-            let dialled = connect(listener.local_addr().unwrap(), PATIENCE).await.unwrap();
+            let dialled = connect(listener.local_addr().unwrap(), TIMEOUT).await.unwrap();
             let (client, _) = listener.accept().await.unwrap();
             assert_eq!(has_options(&client), is_inherited);
             set_options_unless_inherited(&client).unwrap();
@@ -87,7 +90,8 @@ mod tests {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = socket.local_addr().unwrap();
-        assert_eq!(connect(address, PATIENCE).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(connect(address, TIMEOUT).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+
         let listener = socket.listen(1).unwrap();
         let drop_all = socket2::SockFilter::new(0x06, 0, 0, 0);
         SockRef::from(&listener).attach_filter(&[drop_all]).unwrap();

@@ -4,7 +4,7 @@
 use super::client_sharing::SHARING_OPENING;
 use super::connection::{connect_to_container, refusal};
 use super::copy;
-use super::dial::{ANSWER_MAX, ConnectError, dial_member};
+use super::dial::{ConnectError, PEER_TIMEOUT, dial_member};
 use super::routes::Destination;
 use super::shared::Shared;
 use super::tcp;
@@ -23,15 +23,17 @@ use tokio_rustls::{TlsAcceptor, client, server};
 
 /// The first bytes of the opening frame; they identify the version of both frames.
 const MAGIC: [u8; 4] = *b"TMI1";
-/// Longest opening frame without magic and length, bytes.
+/// The longest opening frame without its magic and length, in bytes.
 const FRAME_MAX: usize = 256;
-/// Length of the answer (verdict and epoch), bytes.
-const ANSWER: usize = 9;
+
+/// The length of the response, which is a verdict and an epoch.
+const RESPONSE_BYTES: usize = 9;
 const ACCEPTED: u8 = 0;
 const REFUSED: u8 = 1;
 const PAUSED: u8 = 2;
-/// Limit for a peer to open its tunnel.
-const OPENING_MAX: Duration = Duration::from_secs(2);
+
+/// How long a peer may take to open its tunnel.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The opening frame: what the tunnel is for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,7 +69,7 @@ enum Opening {
 
 impl Opening {
     async fn read(from: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Self> {
-        let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_string());
+        let invalid = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_string());
         let mut head = [0; 6];
         from.read_exact(&mut head).await?;
         match head {
@@ -75,10 +77,12 @@ impl Opening {
             SHARING_OPENING => return Ok(Self::ClientSharing),
             _ => {}
         }
+
         let len = usize::from(u16::from_le_bytes([head[4], head[5]]));
         if head[..4] != MAGIC || len > FRAME_MAX {
             return Err(invalid("not the opening frame of a tunnel"));
         }
+
         let mut body = vec![0; len];
         from.read_exact(&mut body).await?;
         postcard::from_bytes(&body).map(Self::Tunnel).map_err(|e| invalid(&e.to_string()))
@@ -97,16 +101,18 @@ pub async fn open(
         let frame = opening.encode().map_err(|e| ConnectError::tunnel(node, &e))?;
         tls.write_all(&frame).await.map_err(|e| ConnectError::tunnel(node, &e))?;
         tls.flush().await.map_err(|e| ConnectError::tunnel(node, &e))?;
-        let mut answer = [0; ANSWER];
-        tls.read_exact(&mut answer).await.map_err(|e| ConnectError::tunnel(node, &e))?;
-        let epoch = u64::from_le_bytes(answer[1..].try_into().unwrap_or_default());
-        match answer[0] {
+
+        let mut response = [0; RESPONSE_BYTES];
+        tls.read_exact(&mut response).await.map_err(|e| ConnectError::tunnel(node, &e))?;
+        let epoch = u64::from_le_bytes(response[1..].try_into().unwrap_or_default());
+        match response[0] {
             ACCEPTED => Ok((tls, epoch)),
             PAUSED => Err(ConnectError::Paused),
             _ => Err(ConnectError::Peer { node }),
         }
     };
-    tokio::time::timeout(slowness::stretched(ANSWER_MAX), opened)
+
+    tokio::time::timeout(slowness::stretched(PEER_TIMEOUT), opened)
         .await
         .unwrap_or(Err(ConnectError::Silent { node }))
 }
@@ -115,11 +121,12 @@ pub async fn open(
 /// service that this radiator does not serve.
 pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     let opened = tokio::time::timeout(
-        slowness::stretched(OPENING_MAX),
-        shared.handshakes.run(receive(shared, stream)),
+        slowness::stretched(OPENING_TIMEOUT),
+        shared.handshakes.run(receive_opening(shared, stream)),
     )
     .await;
-    let (mut tls, opening) = match opened {
+
+    let (tls, opening) = match opened {
         Ok(Some(Ok((tls, _, Opening::Tunnel(opening))))) => (tls, opening),
         // Links stay open, so they do not count as tunnels.
         Ok(Some(Ok((tls, peer, Opening::ClientSharing)))) => {
@@ -143,23 +150,32 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
             return tracing::warn!(%from, "closed a connection to the tunnel port: the peer did not open a tunnel in time");
         }
     };
-    let (answer, reached) = match serve(shared, &opening).await {
-        Ok((upstream, seat)) => (answer(ACCEPTED, seat.lease().epoch), Some((upstream, seat))),
+
+    serve_tunnel(shared, tls, &opening).await;
+}
+
+/// Accepts or refuses a peer's request, and passes the data of an accepted tunnel until it ends.
+async fn serve_tunnel(shared: &Shared, mut tls: server::TlsStream<TcpStream>, opening: &TunnelRequest) {
+    let (response, reached) = match connect_for_peer(shared, opening).await {
+        Ok((upstream, session)) => {
+            (encode_response(ACCEPTED, session.lease().epoch), Some((upstream, session)))
+        }
         Err(why) => {
             tracing::debug!(service = %opening.service, %why, "refused a tunnel");
             let verdict = if matches!(why, ConnectError::Paused) { PAUSED } else { REFUSED };
-            (answer(verdict, 0), None)
+            (encode_response(verdict, 0), None)
         }
     };
-    let answered = async {
-        tls.write_all(&answer).await?;
+    let responding = async {
+        tls.write_all(&response).await?;
         tls.flush().await
     };
-    if let (Ok(()), Some((mut upstream, seat))) = (answered.await, reached) {
-        let shown = tls.get_ref().1.peer_certificates().map(|shown| shown.to_vec());
+
+    if let (Ok(()), Some((mut upstream, session))) = (responding.await, reached) {
+        let certificates = tls.get_ref().1.peer_certificates().map(|certificates| certificates.to_vec());
         let end = tokio::select! {
-            end = copy::copy_both_ways(&mut tls, &mut upstream, &seat, shared) => end,
-            () = shared.link.wait_until_refused(shown.as_deref()) => copy::SessionEnd::Cut,
+            end = copy::copy_both_ways(&mut tls, &mut upstream, &session, shared) => end,
+            () = shared.link.wait_until_refused(certificates.as_deref()) => copy::SessionEnd::Cut,
         };
         if end == copy::SessionEnd::Cut {
             // Queued data must not reach the client.
@@ -169,35 +185,42 @@ pub async fn accept(shared: &Shared, stream: TcpStream, from: SocketAddr) {
     }
 }
 
-/// `thermidor doctor` only tries the port, and an ingress gives up an attempt when its routing table changes.
+/// Whether the peer has merely closed the connection. `thermidor doctor` only tries the port, and an ingress gives up
+/// an attempt when its routing table changes.
 fn has_hung_up(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
 }
 
-fn answer(verdict: u8, epoch: u64) -> [u8; ANSWER] {
-    let mut bytes = [verdict; ANSWER];
+fn encode_response(verdict: u8, epoch: u64) -> [u8; RESPONSE_BYTES] {
+    let mut bytes = [verdict; RESPONSE_BYTES];
     bytes[1..].copy_from_slice(&epoch.to_le_bytes());
     bytes
 }
 
-async fn receive(
+/// Completes the TLS handshake, checks that the peer is a member, and reads what it opens.
+async fn receive_opening(
     shared: &Shared,
     stream: TcpStream,
 ) -> io::Result<(server::TlsStream<TcpStream>, NodeId, Opening)> {
     let link = &shared.link;
     tcp::set_options(&stream)?;
     let mut tls = TlsAcceptor::from(link.server.clone()).accept(stream).await?;
+
     let peer = tls.get_ref().1.peer_certificates().and_then(|c| c.first()).and_then(|c| (link.peer_of)(c));
     let Some(member) = peer.filter(|peer| shared.routes().members.contains_key(peer)) else {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the peer is not a member of this home"));
     };
+
     let opening = Opening::read(&mut tls).await?;
     Ok((tls, member, opening))
 }
 
 /// Connects to the container for a peer, if this radiator may serve it.
-async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, SessionGuard), ConnectError> {
+async fn connect_for_peer(
+    shared: &Shared,
+    opening: &TunnelRequest,
+) -> Result<(TcpStream, SessionGuard), ConnectError> {
     let routes = shared.routes();
     let (route, port) = routes
         .by_port(opening.published)
@@ -208,18 +231,19 @@ async fn serve(shared: &Shared, opening: &TunnelRequest) -> Result<(TcpStream, S
     if route.epoch < opening.epoch {
         return Err(ConnectError::Nowhere("this radiator only knows an older epoch"));
     }
-    let holds = |name: &ServiceName, epoch| shared.leases.hold(name, epoch);
+
+    let holds = |name: &ServiceName, epoch| shared.leases.holds(name, epoch);
     match routes.destination(shared.link.node, opening.published, 0, holds) {
         Destination::Here(backend) => {
             let stream =
                 connect_to_container(shared, route, port, backend, opening.client, opening.server).await?;
-            let address = opening.address_epoch.map(|epoch| AddressLease::OfCaller { epoch });
-            let under =
-                SessionLease { service: route.name.clone(), epoch: route.epoch, leased: true, address };
-            Ok((stream, shared.cuts.enter(under).map_err(ConnectError::Unwatched)?))
+            let address = opening.address_epoch.map(|epoch| AddressLease::OfPeer { epoch });
+            let lease =
+                SessionLease { service: route.name.clone(), epoch: route.epoch, needs_lease: true, address };
+            Ok((stream, shared.registry.enter(lease).map_err(ConnectError::Unwatched)?))
         }
         Destination::Through(..) => Err(ConnectError::Nowhere("another radiator is active")),
-        Destination::Nowhere(why) => Err(refusal(shared, route, why)),
+        Destination::Nowhere(reason) => Err(refusal(shared, route, reason)),
     }
 }
 
@@ -244,9 +268,11 @@ mod tests {
             server: "[2001:db8::2]:25".parse().unwrap(),
             address_epoch: Some(u64::MAX),
         };
+
         let bytes = opening.encode().unwrap();
         assert!(bytes.len() <= FRAME_MAX + 6, "{}", bytes.len());
         assert_eq!(Opening::read(&mut &bytes[..]).await.unwrap(), Opening::Tunnel(opening));
+
         assert!(Opening::read(&mut &bytes[..20]).await.is_err(), "cut short");
         for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"TMI1\xff\xff", b"TMI1\x03\x00\xff\xff\xff"] {
             assert!(Opening::read(&mut &garbage[..]).await.is_err());

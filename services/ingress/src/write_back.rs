@@ -1,5 +1,5 @@
-//! Writes a volume back, and makes sure that this has worked. On Linux 6.1 `syncfs` alone proves nothing: it succeeds on
-//! an ext4 that has stopped writing.
+//! Writes a volume back, and makes sure that this has worked. On Linux 6.1 `syncfs` alone proves nothing: it succeeds
+//! on an ext4 that has stopped writing.
 
 use rustix::fs::{StatVfsMountFlags, fgetxattr, fremovexattr, fstatvfs, major, minor, syncfs};
 use rustix::io::Errno;
@@ -22,7 +22,7 @@ pub enum WriteBackError {
 
 /// Blocks until the in-sync replicas have all that was written to the volume at this mountpoint before the call.
 pub fn write_back(mountpoint: &Path) -> Result<(), WriteBackError> {
-    // It is opened each time, because an open folder prevents unmounting.
+    // The folder is opened each time, because an open folder prevents unmounting.
     let root = match File::open(mountpoint) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(WriteBackError::NotMounted),
         root => root?,
@@ -54,7 +54,7 @@ fn check_health(root: &File, device: u64) -> io::Result<()> {
     }
 }
 
-/// How many errors ext4 has had on this device since its last check; `None`: that is unknown.
+/// Returns how many errors ext4 has had on this device since its last check, or `None` if that is unknown.
 fn errors_count(device: u64) -> Option<u64> {
     let link = fs::read_link(format!("/sys/dev/block/{}:{}", major(device), minor(device))).ok()?;
     let count = Path::new("/sys/fs/ext4").join(link.file_name()?).join("errors_count");
@@ -91,7 +91,7 @@ mod tests {
             self.0.path().join("mnt")
         }
 
-        /// Without `syncfs`, which notices errors by itself on later kernels.
+        /// Checks without `syncfs`, which notices errors by itself on later kernels.
         fn is_healthy(&self) -> bool {
             let root = File::open(self.mountpoint()).unwrap();
             check_health(&root, root.metadata().unwrap().dev()).is_ok()

@@ -24,12 +24,12 @@ pub enum RoundEnd {
     Failed,
 }
 
-/// Someone who waits for a round. A session has at most one at each barrier.
+/// A session that waits for a round. It has at most one waiter at each barrier.
 type Waiter = oneshot::Sender<RoundEnd>;
 
 struct Barrier {
     waiters: mpsc::Sender<Waiter>,
-    /// When the present round began; `None`: there is none, or it has been reported.
+    /// When the present round began. `None` if there is none, or it has been reported as slow.
     began: Arc<Mutex<Option<Instant>>>,
     /// Since when all rounds have failed.
     failing_since: Arc<Mutex<Option<Instant>>>,
@@ -56,6 +56,7 @@ impl WriteBarriers {
             })?;
             barriers.insert(mountpoint.into(), barrier);
         }
+
         barriers[mountpoint].waiters.send(waiter).map_err(|_| io::Error::other("the barrier has ended"))?;
         Ok(end)
     }
@@ -98,7 +99,7 @@ fn run_rounds(
     failing_since: &Mutex<Option<Instant>>,
 ) {
     while let Ok(first) = queue.recv() {
-        // Whoever comes later may have been answered after the round has passed its file.
+        // A session that comes later can't join: its app may have written after the round has passed that file.
         let mut waiters: Vec<Waiter> = std::iter::once(first).chain(queue.try_iter()).collect();
 
         *began.lock() = Some(Instant::now());
@@ -110,12 +111,16 @@ fn run_rounds(
             Err(WriteBackError::NotMounted) => RoundEnd::NotMounted,
             Err(WriteBackError::Failed(_)) => RoundEnd::Failed,
         };
+
         let failed_before = *failing_since.lock();
         *failing_since.lock() = (end == RoundEnd::Failed).then(|| failed_before.unwrap_or_else(Instant::now));
         if end == RoundEnd::Failed {
-            // The next round might not find the failure: the kernel reports it once, and the volume may be gone by then.
+            // The next round might not find the failure: the kernel reports it once, and the volume may be gone by
+            // then.
             waiters.extend(queue.try_iter());
-            if let (Err(e), None) = (&written, failed_before) {
+            if let Err(e) = &written
+                && failed_before.is_none()
+            {
                 tracing::warn!(volume = %mountpoint.display(), "can't write the volume back, so its replies are withheld: {e}");
             }
         }
@@ -131,7 +136,7 @@ mod tests {
     use super::*;
     use tokio::sync::oneshot::error::TryRecvError;
 
-    /// Barriers whose rounds say that they have begun, and end as they are told to.
+    /// Barriers whose rounds report that they have begun, and end as the test decides.
     struct Scripted {
         barriers: WriteBarriers,
         begun: mpsc::Receiver<()>,

@@ -14,7 +14,7 @@ use thermidor_host::slowness;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-pub(super) const NFT_MAX: Duration = Duration::from_secs(5);
+pub(super) const NFT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why the rules are not in force.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -56,7 +56,7 @@ pub struct Firewall {
 }
 
 impl Firewall {
-    /// What it loads is recorded in the run folder, from where the guard restores it.
+    /// The rules that the firewall loads are recorded in `run_dir`, from where the guard restores them.
     pub fn new(run_dir: &Path) -> Self {
         Self {
             run_dir: run_dir.to_owned(),
@@ -67,20 +67,21 @@ impl Firewall {
         }
     }
 
-    /// Loads the rules unless they are those of the last try. Then it starts no program.
+    /// Loads the rules, unless they are those of the last attempt. In that case it starts no program.
     pub async fn update(&mut self, rules: &FirewallRules) {
         let wanted = WantedRules::of(rules);
         if self.tried.as_ref() != Some(&wanted) {
             self.keep_return_route(rules).await;
             let record = RulesRecord::lock(&self.run_dir).await;
             let loaded = load(&record, &wanted).await;
-            self.note(wanted, loaded);
+            self.record_outcome(wanted, loaded);
         }
     }
 
     /// Reads the table from the kernel, and loads the rules if it is gone or was changed.
     pub async fn verify(&mut self, rules: &FirewallRules) {
         self.keep_return_route(rules).await;
+
         let wanted = WantedRules::of(rules);
         let record = RulesRecord::lock(&self.run_dir).await;
         let verified = match record.read() {
@@ -88,7 +89,7 @@ impl Firewall {
             // Loading replaces a record that can't be read.
             _ => load(&record, &wanted).await,
         };
-        self.note(wanted, verified);
+        self.record_outcome(wanted, verified);
     }
 
     /// Whether this process has ever tried to load rules.
@@ -100,29 +101,36 @@ impl Firewall {
         self.failure.as_ref()
     }
 
-    /// As of the last [`Firewall::verify`], sorted.
+    /// The targets that were refused as of the last [`Firewall::verify`], sorted.
     pub fn refused(&self) -> &[RefusedTarget] {
         &self.refused
     }
 
-    /// Without it clients get through all the same, and the ingress reports that apps don't see them.
+    /// Adds the routing rules for apps. Without them clients get through all the same, and the ingress reports that
+    /// apps don't see them.
     async fn keep_return_route(&mut self, rules: &FirewallRules) {
         if rules.apps.is_none() {
             return;
         }
+
         let failure = return_route::ensure().await.err().map(|e| e.to_string());
-        if let Some(why) = failure.as_ref().filter(|_| failure != self.routing_failure) {
-            tracing::warn!("can't add the routing rules with which apps see their clients' addresses: {why}");
+        if let Some(error) = &failure
+            && failure != self.routing_failure
+        {
+            tracing::warn!(
+                "can't add the routing rules with which apps see their clients' addresses: {error}"
+            );
         }
         self.routing_failure = failure;
     }
 
-    fn note(&mut self, tried: WantedRules, outcome: Result<Vec<RefusedTarget>, FirewallError>) {
-        if let Err(why) = &outcome
-            && self.failure.as_ref() != Some(why)
+    fn record_outcome(&mut self, tried: WantedRules, outcome: Result<Vec<RefusedTarget>, FirewallError>) {
+        if let Err(error) = &outcome
+            && self.failure.as_ref() != Some(error)
         {
-            tracing::warn!("can't load the firewall rules of the services: {why}");
+            tracing::warn!("can't load the firewall rules of the services: {error}");
         }
+
         self.failure = outcome.as_ref().err().cloned();
         self.refused = outcome.unwrap_or_default();
         self.tried = Some(tried);
@@ -140,6 +148,7 @@ pub(super) async fn restore(
     {
         return Ok(refused);
     }
+
     let refused = load(record, rules).await?;
     tracing::warn!("loaded the firewall rules of the services again, because they were removed or changed");
     Ok(refused)
@@ -169,15 +178,17 @@ async fn list() -> Result<(Vec<Value>, Vec<RefusedTarget>), FirewallError> {
     parse_listing(&listing).map_err(|e| FirewallError::Failed(format!("its listing is invalid: {e}")))
 }
 
-/// The objects of the table, and apart from them the elements of the set `refused`.
+/// Returns the objects of the table, and apart from them the elements of the set `refused`.
 fn parse_listing(listing: &[u8]) -> serde_json::Result<(Vec<Value>, Vec<RefusedTarget>)> {
     #[derive(Deserialize)]
     struct NftListing {
         nftables: Vec<Value>,
     }
+
     let objects = serde_json::from_slice::<NftListing>(listing)?.nftables;
     let (sets, table): (Vec<Value>, Vec<Value>) =
         objects.into_iter().partition(|object| object["set"]["name"] == "refused");
+
     let mut refused = Vec::new();
     for element in sets.iter().filter_map(|set| set["set"]["elem"].as_array()).flatten() {
         let key = element["elem"]["val"]["concat"].clone();
@@ -189,10 +200,12 @@ fn parse_listing(listing: &[u8]) -> serde_json::Result<(Vec<Value>, Vec<RefusedT
             Err(e) => tracing::debug!(%element, "can't read what the firewall has refused: {e}"),
         }
     }
+
     refused.sort();
     Ok((table, refused))
 }
 
+/// Runs nft with `input` on its standard input, and returns its standard output.
 pub(super) async fn nft(arguments: &[&str], input: &str) -> Result<Vec<u8>, FirewallError> {
     let failed = |e: io::Error| match e.kind() {
         io::ErrorKind::NotFound => FirewallError::Missing,
@@ -201,6 +214,7 @@ pub(super) async fn nft(arguments: &[&str], input: &str) -> Result<Vec<u8>, Fire
     let mut command = Command::new("nft");
     command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.kill_on_drop(true).spawn().map_err(failed)?;
+
     let run = async move {
         let written = match child.stdin.take() {
             Some(mut stdin) => stdin.write_all(input.as_bytes()).await,
@@ -208,14 +222,16 @@ pub(super) async fn nft(arguments: &[&str], input: &str) -> Result<Vec<u8>, Fire
         };
         let output = child.wait_with_output().await.map_err(failed)?;
         if output.status.success() {
-            return written.map(|()| output.stdout).map_err(failed);
+            written.map_err(failed)?;
+            return Ok(output.stdout);
         }
-        let said = String::from_utf8_lossy(&output.stderr);
-        Err(FirewallError::Failed(
-            said.lines().next().map_or_else(|| output.status.to_string(), str::to_owned),
-        ))
+
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let message = stderr.lines().next().map_or_else(|| output.status.to_string(), str::to_owned);
+        Err(FirewallError::Failed(message))
     };
-    let ended = tokio::time::timeout(slowness::stretched(NFT_MAX), run).await;
+
+    let ended = tokio::time::timeout(slowness::stretched(NFT_TIMEOUT), run).await;
     ended.unwrap_or(Err(FirewallError::Timeout))
 }
 
@@ -233,6 +249,7 @@ mod tests {
             parse_listing(text.as_bytes()).unwrap()
         };
         let element = r#", "elem": [{"elem": {"val": {"concat": ["br-thm1", "192.168.1.9", "tcp", 445]}, "expires": 599}}]"#;
+
         let (table, refused) = listing(1, element);
         let to = "192.168.1.9:445".parse().unwrap();
         assert_eq!(refused, [RefusedTarget { bridge: "br-thm1".into(), to, protocol: "tcp".into() }]);

@@ -6,6 +6,7 @@ use std::{fs, io};
 /// The first four groups of an address: a LAN is a /64.
 pub type LanPrefix = [u16; 4];
 
+/// Reads the prefixes of this machine's public IPv6 addresses from the kernel.
 pub fn lan_prefixes() -> io::Result<BTreeSet<LanPrefix>> {
     match fs::read_to_string("/proc/thread-self/net/if_inet6") {
         // The kernel has no IPv6.

@@ -1,5 +1,23 @@
 //! What a service's container may reach: its bridge and subnet, and the firewall around them.
 //!
+//! [`Firewall`] loads [`FirewallRules`] for the daemon, and [`RulesKeeper`] restores them in the guard.
+//! [`NetworkNamespace`] mutes a paused container, [`HostFirewall`] reads the machine's own rules, and
+//! [`floating_address`] keeps the home's address on the radiator that holds its lease.
+//!
+//! ```no_run
+//! use std::path::Path;
+//! use thermidor_network::{Firewall, FirewallRules};
+//!
+//! # async fn example() {
+//! let rules = FirewallRules { published: [25, 993].into(), ..FirewallRules::default() };
+//! let mut firewall = Firewall::new(Path::new("/run/thermidor"));
+//! firewall.update(&rules).await;
+//! if let Some(error) = firewall.failure() {
+//!     eprintln!("the rules are not in force: {error}");
+//! }
+//! # }
+//! ```
+//!
 //! Unsafe code is allowed here in one place: the raw socket that announces the floating address.
 
 #![deny(unsafe_code)]

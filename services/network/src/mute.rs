@@ -1,7 +1,7 @@
 //! Keeps the kernel from sending what TCP has queued for a paused service.
 //!
-//! Segments are dropped before they leave, so TCP keeps their data. Acknowledgements and resets pass: they carry no data,
-//! and a peer that gets its answers neither backs off nor gives up.
+//! Segments are dropped before they leave, so TCP keeps their data. Acknowledgements and resets pass: they carry no
+//! data, and a peer that gets its answers neither backs off nor gives up.
 
 use super::firewall::{FirewallError, nft};
 use rustix::io::Errno;
@@ -16,10 +16,10 @@ use std::os::unix::fs::MetadataExt;
 /// The firewall lets no data leave a socket with this mark.
 pub const MUTE_MARK: u32 = 0x7400_0001;
 
-/// Family and name of the table in a muted namespace.
+/// The family and name of the table in a muted namespace.
 const TABLE: &str = "inet thermidor_mute";
 
-/// The guard's memory is locked, and it mutes many namespaces at once.
+/// The stacks are small, because the guard's memory is locked and it mutes many namespaces at once.
 const THREAD_STACK_BYTES: usize = 512 << 10;
 
 /// The rules of a chain that drops each TCP segment with data, SYN or FIN.
@@ -43,7 +43,7 @@ pub struct NetworkNamespace {
 }
 
 impl NetworkNamespace {
-    /// `None` if the process has ended, or shares the caller's network.
+    /// Opens the namespace of a process. Returns `None` if the process has ended, or shares the caller's network.
     pub fn of_process(pid: Pid) -> io::Result<Option<Self>> {
         let file = match File::open(format!("/proc/{}/ns/net", pid.as_raw_nonzero())) {
             Err(e) if matches!(Errno::from_io_error(&e), Some(Errno::NOENT | Errno::SRCH)) => {
@@ -51,17 +51,18 @@ impl NetworkNamespace {
             }
             opened => opened?,
         };
+
         let id = file.metadata()?.ino();
         let own_id = fs::metadata("/proc/thread-self/ns/net")?.ino();
         Ok((id != own_id).then_some(Self { file, id }))
     }
 
-    /// No other namespace has it while this one exists.
+    /// A number that no other namespace has while this one exists.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// Mutes or unmutes all of them at once, whatever they were before. Blocks.
+    /// Mutes or unmutes all namespaces at once, whatever they were before. This blocks.
     pub fn set_muted(namespaces: &[Self], is_muted: bool) -> Result<(), FirewallError> {
         std::thread::scope(|scope| {
             let mut threads = Vec::new();
@@ -69,15 +70,17 @@ impl NetworkNamespace {
                 let builder = std::thread::Builder::new().stack_size(THREAD_STACK_BYTES);
                 threads.push(builder.spawn_scoped(scope, move || namespace.load(is_muted)).map_err(failed)?);
             }
+
             threads.into_iter().try_for_each(|it| it.join().unwrap_or_else(|e| std::panic::resume_unwind(e)))
         })
     }
 
-    /// The calling thread stays in the namespace.
+    /// Loads or removes the table in this namespace. The calling thread stays in the namespace afterwards.
     fn load(&self, is_muted: bool) -> Result<(), FirewallError> {
         let mut text = format!("table {TABLE}\ndelete table {TABLE}\n");
         if is_muted {
-            // Not at the egress hook: TCP takes a drop there for local congestion, and gives up after eight seconds.
+            // The chain is not at the egress hook: TCP takes a drop there for local congestion, and gives up after
+            // eight seconds.
             let head = "type filter hook output priority 0; oifname \"lo\" accept;";
             text += &format!("table {TABLE} {{\nchain output {{\n{head}\n{}\n}}\n}}\n", muting_rules());
         }
@@ -92,11 +95,12 @@ impl NetworkNamespace {
     }
 }
 
-fn failed(why: io::Error) -> FirewallError {
-    FirewallError::Failed(why.to_string())
+fn failed(error: io::Error) -> FirewallError {
+    FirewallError::Failed(error.to_string())
 }
 
-/// Has the TCP sockets of an unmuted process send at once. Their own timers have backed off, to as much as two minutes.
+/// Has the TCP sockets of an unmuted process send at once. Their own timers have backed off, to as much as two
+/// minutes.
 pub fn push_backlogs(pid: Pid) -> io::Result<()> {
     let process = pidfd_open(pid, PidfdFlags::empty())?;
     for entry in fs::read_dir(format!("/proc/{}/fd", pid.as_raw_nonzero()))? {
@@ -104,7 +108,10 @@ pub fn push_backlogs(pid: Pid) -> io::Result<()> {
         let is_socket =
             fs::read_link(entry.path()).is_ok_and(|to| to.to_string_lossy().starts_with("socket:"));
         let number = entry.file_name().to_str().and_then(|name| name.parse().ok());
-        let Some(number) = number.filter(|_| is_socket) else { continue };
+        let Some(number) = number else { continue };
+        if !is_socket {
+            continue;
+        }
 
         let socket = match pidfd_getfd(&process, number, PidfdGetfdFlags::empty()) {
             Err(Errno::BADF) => continue,

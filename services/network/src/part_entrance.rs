@@ -31,12 +31,16 @@ pub struct Ipv6Backend {
     pub scope: u32,
 }
 
-/// The IPv4 address of a container in the network of its default route, through which it answers clients; else its first.
+/// Returns the IPv4 address of a container in the network of its default route, through which it answers clients, or
+/// else its first address.
 pub fn answering_address(pid: Option<u32>, addresses: &[IpAddr]) -> Option<IpAddr> {
-    let table =
-        pid.filter(|_| addresses.len() > 1).map(|pid| fs::File::open(format!("/proc/{pid}/net/route")));
-    // Without a table the container has just ended.
-    let routes = table.and_then(|table| table.and_then(IpRoute::read).ok()).unwrap_or_default();
+    let routes = match pid {
+        // Without a table the container has just ended.
+        Some(pid) if addresses.len() > 1 => {
+            fs::File::open(format!("/proc/{pid}/net/route")).and_then(IpRoute::read).unwrap_or_default()
+        }
+        _ => Vec::new(),
+    };
     behind_default_route(&routes, addresses).or(addresses.first().copied())
 }
 
@@ -49,15 +53,22 @@ fn behind_default_route(routes: &[IpRoute], addresses: &[IpAddr]) -> Option<IpAd
     addresses.iter().copied().find(is_there)
 }
 
-/// Gives the container's interface that has `ip` a link-local IPv6 address. Only answers from `ports` get a route, so the
-/// container's own connections still find no IPv6. `None`: the radiator has no IPv6, or the container no bridge of ours.
+/// Gives the container's interface that has `ip` a link-local IPv6 address. Only responses from `ports` get a route,
+/// so the container's own connections still find no IPv6. Returns `None` if the radiator has no IPv6, or the container
+/// is on none of Thermidor's bridges.
 pub async fn give_ipv6(pid: u32, ip: Ipv4Addr, ports: &BTreeSet<u16>) -> io::Result<Option<Ipv6Backend>> {
-    let Some(bridge) = bridge_towards(ip)?.filter(|_| has_ipv6()) else { return Ok(None) };
+    let Some(bridge) = bridge_towards(ip)? else { return Ok(None) };
+    if !has_ipv6() {
+        return Ok(None);
+    }
+
+    // The bridge becomes the container's gateway.
     let outside = Netlink::open()?;
     let bridge = interface(&outside, |interface| interface.name == bridge).await?;
     enable_ipv6(&bridge.name)?;
     add_link_local(&outside, &bridge, GATEWAY).await?;
 
+    // The container gets an address that ends in its IPv4 address.
     let namespace = ContainerNetns::of(pid)?;
     let runtime = tokio::runtime::Handle::current();
     let open = move || {
@@ -65,22 +76,26 @@ pub async fn give_ipv6(pid: u32, ip: Ipv4Addr, ports: &BTreeSet<u16>) -> io::Res
         Netlink::open()
     };
     let inside = namespace.run(open).await?;
+
     let own = interface(&inside, |interface| interface.addresses.iter().any(|at| at.ip == ip)).await?;
     let name = own.name.clone();
     namespace.run(move || enable_ipv6(&name)).await?;
     let address = Ipv6Addr::from_bits((GATEWAY.to_bits() - 1) | u128::from(ip.to_bits()));
     add_link_local(&inside, &own, address).await?;
+
+    // The route is in a table of its own, to which only the rules for responses lead.
     let route = RouteMessageBuilder::<Ipv6Addr>::new_static().gateway(GATEWAY).pref_source(address);
     let route = route.output_interface(own.index).table_id(ROUTE_TABLE).build();
     inside.handle().route().replace(route).execute().await.map_err(io::Error::other)?;
-    for answers in answers_from(ports) {
-        add_rule(&inside, rule(AddressFamily::Inet6, RULE_PRIORITY, ROUTE_TABLE, vec![answers])).await?;
+    for selector in response_selectors(ports) {
+        add_rule(&inside, rule(AddressFamily::Inet6, RULE_PRIORITY, ROUTE_TABLE, vec![selector])).await?;
     }
     Ok(Some(Ipv6Backend { ip: address, scope: bridge.index }))
 }
 
-/// ICMP tells the ingress that nothing listens on a UDP port.
-fn answers_from(ports: &BTreeSet<u16>) -> Vec<RuleAttribute> {
+/// The selectors of the rules for responses. ICMP is among them, because it tells the ingress that nothing listens on
+/// a UDP port.
+fn response_selectors(ports: &BTreeSet<u16>) -> Vec<RuleAttribute> {
     let ports: BTreeSet<u16> =
         ports.iter().copied().filter(|port| *port <= RULE_PORT_MAX).chain([PROBE_PORT]).collect();
     let range = |(start, end): (u16, u16)| RuleAttribute::SourcePortRange(RulePortRange::new(start, end));
@@ -91,12 +106,12 @@ fn answers_from(ports: &BTreeSet<u16>) -> Vec<RuleAttribute> {
         .collect()
 }
 
-async fn interface(netlink: &Netlink, is_it: impl Fn(&Interface) -> bool) -> io::Result<Interface> {
+async fn interface(netlink: &Netlink, is_wanted: impl Fn(&Interface) -> bool) -> io::Result<Interface> {
     let all = netlink.interfaces().await.map_err(io::Error::other)?;
-    all.into_iter().find(is_it).ok_or_else(|| io::Error::other("its network interface is gone"))
+    all.into_iter().find(is_wanted).ok_or_else(|| io::Error::other("its network interface is gone"))
 }
 
-/// In the network namespace of the calling thread.
+/// Enables IPv6 on an interface in the network namespace of the calling thread.
 fn enable_ipv6(interface: &str) -> io::Result<()> {
     fs::write(format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6"), "0")
 }

@@ -19,7 +19,7 @@ pub struct PortHolder {
 
 impl fmt::Display for PortHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // These hold ports for others.
+        // These programs hold ports for others.
         match self.program.as_str() {
             "docker-proxy" | "rootlessport" | "conmon" => {
                 return write!(f, "a container publishes it: `docker ps` or `podman ps` shows which");
@@ -33,6 +33,7 @@ impl fmt::Display for PortHolder {
             }
             _ => {}
         }
+
         write!(f, "{} (process {}) uses it", self.program, self.pid)?;
         match &self.unit {
             Some(unit) => write!(f, ": stop that with `systemctl disable --now {unit}`"),
@@ -42,12 +43,13 @@ impl fmt::Display for PortHolder {
 }
 
 impl PortHolder {
-    /// The program that listens on a TCP port of this machine; `None`: nobody does, or only root may see who.
+    /// Finds the program that listens on a TCP port of this machine. Returns `None` if there is none, or only root may
+    /// see it.
     pub fn find(port: u16) -> Option<Self> {
         Self::in_the_way_of((Ipv4Addr::UNSPECIFIED, port).into(), false)
     }
 
-    /// The same for one address, and for UDP too.
+    /// Like [`find`](Self::find), for one address, and for UDP too.
     pub fn in_the_way_of(address: SocketAddr, is_udp: bool) -> Option<Self> {
         let names = if is_udp { ["udp", "udp6"] } else { ["tcp", "tcp6"] };
         let tables = names.iter().flat_map(|name| File::open(format!("/proc/self/net/{name}")));
@@ -97,6 +99,7 @@ mod tests {
         let holder = PortHolder::find(port).unwrap();
         assert_eq!(holder.pid, std::process::id());
         assert!(!holder.program.is_empty());
+
         drop(listener);
         assert_eq!(PortHolder::find(port), None);
     }
@@ -109,8 +112,10 @@ mod tests {
             holder.to_string(),
             "exim4 (process 812) uses it: stop that with `systemctl disable --now exim4.service`"
         );
+
         let by_hand = PortHolder { unit: super::unit("/user.slice/session-3.scope"), ..holder };
         assert!(by_hand.to_string().ends_with("stop that program"), "{by_hand}");
+
         let unit = super::unit("/system.slice/docker.service");
         let container = PortHolder { program: "docker-proxy".into(), pid: 9, unit };
         assert!(!container.to_string().contains("docker.service"), "{container}");

@@ -14,10 +14,10 @@ pub fn port_ranges(ports: &BTreeSet<u16>) -> Vec<(u16, u16)> {
     ranges
 }
 
-/// `53` and `5000-5100`, with `sign` in place of the dash.
-pub fn port_range_texts(ports: &BTreeSet<u16>, sign: &str) -> Vec<String> {
+/// Formats the ranges like `53` and `5000-5100`, with `separator` in place of the dash.
+pub fn port_range_texts(ports: &BTreeSet<u16>, separator: &str) -> Vec<String> {
     let text = |(first, last): (u16, u16)| {
-        if first == last { first.to_string() } else { format!("{first}{sign}{last}") }
+        if first == last { first.to_string() } else { format!("{first}{separator}{last}") }
     };
     port_ranges(ports).into_iter().map(text).collect()
 }

@@ -13,8 +13,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 pub const CLIENT_MARK: u32 = 0x7400_0000;
 
 pub(super) const ROUTE_TABLE: u32 = 7470;
-/// Before the rules of Tailscale and wg-quick.
+/// The rules come before those of Tailscale and wg-quick.
 pub(super) const RULE_PRIORITY: u32 = 5100;
+
 const MAIN_TABLE: u32 = 254;
 const LOOPBACK_INDEX: u32 = 1;
 
@@ -22,12 +23,17 @@ pub(super) fn has_ipv6() -> bool {
     std::fs::read_to_string("/proc/sys/net/ipv6/conf/lo/disable_ipv6").is_ok_and(|off| off.trim() == "0")
 }
 
-/// systemd-networkd removes the rules of other programs, except those that claim to be the kernel's.
-pub(super) fn rule(family: AddressFamily, priority: u32, table: u32, of: Vec<RuleAttribute>) -> RuleMessage {
+/// Builds a rule that claims to be the kernel's, because systemd-networkd removes the other rules of other programs.
+pub(super) fn rule(
+    family: AddressFamily,
+    priority: u32,
+    table: u32,
+    selectors: Vec<RuleAttribute>,
+) -> RuleMessage {
     let mut rule = RuleMessage::default();
     rule.header.family = family;
     rule.header.action = RuleAction::ToTable;
-    rule.attributes = of;
+    rule.attributes = selectors;
     rule.attributes.extend([
         RuleAttribute::Priority(priority),
         RuleAttribute::Table(table),
@@ -38,27 +44,30 @@ pub(super) fn rule(family: AddressFamily, priority: u32, table: u32, of: Vec<Rul
 
 /// Adds a rule unless it is there.
 pub(super) async fn add_rule(netlink: &Netlink, rule: RuleMessage) -> io::Result<()> {
-    done_or(netlink.handle().rule().add(rule).execute().await, libc::EEXIST)
+    ignore_errno(netlink.handle().rule().add(rule).execute().await, libc::EEXIST)
 }
 
 /// `harmless` is the error that says that there was nothing to do.
-fn done_or(answer: Result<(), rtnetlink::Error>, harmless: i32) -> io::Result<()> {
-    match answer {
+fn ignore_errno(response: Result<(), rtnetlink::Error>, harmless: i32) -> io::Result<()> {
+    match response {
         Err(rtnetlink::Error::NetlinkError(e)) if e.code.abs() == harmless => Ok(()),
-        answer => answer.map_err(io::Error::other),
+        response => response.map_err(io::Error::other),
     }
 }
 
-fn all_is_local<T>(route: RouteMessageBuilder<T>) -> RouteMessage {
+fn local_default_route<T>(route: RouteMessageBuilder<T>) -> RouteMessage {
     let route = route.kind(RouteType::Local).scope(RouteScope::Host);
     route.output_interface(LOOPBACK_INDEX).table_id(ROUTE_TABLE).build()
 }
 
 /// For each family the route and its rules. The first rule keeps what the ingress sends, and the kernel's check of a
 /// reply's source, away from the second.
-fn wanted() -> Vec<(RouteMessage, [RuleMessage; 2])> {
-    let mut routes = vec![all_is_local(RouteMessageBuilder::<Ipv4Addr>::new_static())];
-    routes.extend(has_ipv6().then(|| all_is_local(RouteMessageBuilder::<Ipv6Addr>::new_static())));
+fn wanted_routes() -> Vec<(RouteMessage, [RuleMessage; 2])> {
+    let mut routes = vec![local_default_route(RouteMessageBuilder::<Ipv4Addr>::new_static())];
+    if has_ipv6() {
+        routes.push(local_default_route(RouteMessageBuilder::<Ipv6Addr>::new_static()));
+    }
+
     let with_rules = |route: RouteMessage| {
         let family = route.header.address_family;
         let marked = RuleAttribute::FwMark(CLIENT_MARK);
@@ -69,11 +78,11 @@ fn wanted() -> Vec<(RouteMessage, [RuleMessage; 2])> {
     routes.into_iter().map(with_rules).collect()
 }
 
-/// Adds what is missing.
+/// Adds the routes and rules that are missing.
 pub(super) async fn ensure() -> io::Result<()> {
     let netlink = Netlink::open()?;
-    for (route, rules) in wanted() {
-        done_or(netlink.handle().route().add(route).execute().await, libc::EEXIST)?;
+    for (route, rules) in wanted_routes() {
+        ignore_errno(netlink.handle().route().add(route).execute().await, libc::EEXIST)?;
         for rule in rules {
             add_rule(&netlink, rule).await?;
         }
@@ -81,17 +90,17 @@ pub(super) async fn ensure() -> io::Result<()> {
     Ok(())
 }
 
-/// Removes what is there.
+/// Removes the routes and rules that are there.
 pub(super) async fn remove() -> io::Result<()> {
     let netlink = Netlink::open()?;
-    for (route, rules) in wanted() {
+    for (route, rules) in wanted_routes() {
         match netlink.handle().route().del(route).execute().await {
             // The route is added first, so there are no rules either. The kernel may not even have any.
             Err(rtnetlink::Error::NetlinkError(e)) if e.code.abs() == libc::ESRCH => continue,
             removed => removed.map_err(io::Error::other)?,
         }
         for rule in rules {
-            done_or(netlink.handle().rule().del(rule).execute().await, libc::ENOENT)?;
+            ignore_errno(netlink.handle().rule().del(rule).execute().await, libc::ENOENT)?;
         }
     }
     Ok(())

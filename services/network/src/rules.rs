@@ -10,7 +10,7 @@ use std::io;
 use std::net::Ipv4Addr;
 use thermidor_host::ip_routes::IpRoute;
 
-/// Family and name of the table in `rules.nft`.
+/// The family and name of the table in `rules.nft`.
 pub const TABLE: &str = "inet thermidor";
 
 /// How the names of the services' bridges begin.
@@ -38,8 +38,9 @@ pub fn bridge_name(home: &str, service: &impl Display) -> String {
 
 /// The bridge of a service or an app in whose subnet an address is.
 pub fn bridge_towards(ip: Ipv4Addr) -> io::Result<Option<String>> {
-    let is_it = |route: &IpRoute| route.on_link && route.interface.starts_with(BRIDGES) && route.leads_to(ip);
-    Ok(IpRoute::all()?.into_iter().find(is_it).map(|route| route.interface))
+    let is_towards_ip =
+        |route: &IpRoute| route.on_link && route.interface.starts_with(BRIDGES) && route.leads_to(ip);
+    Ok(IpRoute::all()?.into_iter().find(is_towards_ip).map(|route| route.interface))
 }
 
 /// What apps and the web server add to the rules: `app_rules.nft`.
@@ -54,18 +55,16 @@ pub struct AppRules {
 
 impl AppRules {
     fn text(&self) -> String {
+        let inside = elements(self.bridges.iter().map(|bridge| format!("\"{bridge}\" . \"{bridge}\"")));
+        let udp = elements(port_range_texts(&self.published_udp, "-"));
+        let inner = elements(self.inner.iter().map(|(bridge, port)| format!("\"{bridge}\" . {port}")));
+
         include_str!("app_rules.nft")
             .trim_end()
             .replace("@MARK@", &format!("{CLIENT_MARK:#x}"))
-            .replace(
-                "@INSIDE@",
-                &elements(self.bridges.iter().map(|bridge| format!("\"{bridge}\" . \"{bridge}\""))),
-            )
-            .replace("@UDP@", &elements(port_range_texts(&self.published_udp, "-")))
-            .replace(
-                "@INNER@",
-                &elements(self.inner.iter().map(|(bridge, port)| format!("\"{bridge}\" . {port}"))),
-            )
+            .replace("@INSIDE@", &inside)
+            .replace("@UDP@", &udp)
+            .replace("@INNER@", &inner)
     }
 }
 
@@ -76,13 +75,13 @@ pub struct FirewallRules {
     pub lan: BTreeSet<String>,
     /// The members' addresses and the floating one.
     pub home: BTreeSet<Ipv4Addr>,
-    /// The ports that services publish there.
+    /// The ports that services publish at those addresses.
     pub published: BTreeSet<u16>,
     /// This machine's routes: a LAN may have public addresses.
     pub routes: Vec<KernelRoute>,
-    /// `None` in a home without apps and web server.
+    /// The rules for apps, or `None` in a home without apps and web server.
     pub apps: Option<AppRules>,
-    /// The bridges whose connections to mail servers go to the ingress, and its port for them. `None`: there are none.
+    /// The bridges whose connections to mail servers go to the ingress, and its port for them, if there are any.
     pub senders: Option<(BTreeSet<String>, u16)>,
     /// The services that are kept from the LAN, and so must not run without these rules.
     pub confined: BTreeSet<String>,
@@ -91,14 +90,18 @@ pub struct FirewallRules {
 impl FirewallRules {
     /// One transaction that replaces the table.
     pub(super) fn text(&self) -> String {
+        // A LAN with public addresses is closed like a private one.
         let lans = self.routes.iter().filter(|route| route.on_link && route.to.prefix() >= LAN_PREFIX_MIN);
         let public = lans.map(|route| route.to).filter(|to| !PRIVATE.iter().any(|own| own.overlaps(*to)));
         let private: BTreeSet<Subnet> = public.chain(PRIVATE).collect();
+
+        // A marked line is left out if the home does not use its feature.
         let lines = include_str!("rules.nft").split_inclusive('\n');
         let unused = [("@APPS@", self.apps.is_none()), ("@SENDS@", self.senders.is_none())];
         let is_used = |line: &&str| !unused.iter().any(|(mark, is_unused)| *is_unused && line.contains(mark));
-        let (senders, outgoing) = self.senders.clone().unwrap_or_default();
         let text: String = lines.filter(is_used).collect();
+
+        let (senders, outgoing) = self.senders.clone().unwrap_or_default();
         text.replace("@APPS@", "")
             .replace("@SENDS@", "")
             .replace("@SENDERS@", &elements(senders.iter().map(|bridge| format!("\"{bridge}\""))))
@@ -114,7 +117,7 @@ impl FirewallRules {
     }
 }
 
-/// nft refuses an empty list.
+/// Formats the elements of a set. Without any the result is empty, because nft refuses an empty list.
 fn elements(items: impl IntoIterator<Item = impl Display>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     if items.is_empty() { String::new() } else { format!("elements = {{ {} }}; ", items.join(", ")) }
@@ -142,6 +145,7 @@ mod tests {
             ],
             ..FirewallRules::default()
         };
+
         let text = rules.text();
         let sets: Vec<&str> = text.lines().map(str::trim).filter(|line| line.contains("elements")).collect();
         assert_eq!(
@@ -166,6 +170,7 @@ mod tests {
             published_udp: [53, 5000, 5001, 5002].into(),
             inner: [("br-thm2".to_owned(), 7700)].into(),
         };
+
         let with = FirewallRules { apps: Some(apps), ..Default::default() }.text();
         for wanted in
             ["{ \"br-thm1\" . \"br-thm1\" }", "{ 53, 5000-5002 }", "{ \"br-thm2\" . 7700 }", "jump app_input"]

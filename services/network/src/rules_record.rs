@@ -1,6 +1,7 @@
-//! The rules that were loaded last. Daemon and guard both keep them in force, so they share this record in the run folder.
+//! The rules that were loaded last. Daemon and guard both keep them in force, so they share this record in the run
+//! folder.
 
-use super::firewall::NFT_MAX;
+use super::firewall::NFT_TIMEOUT;
 use super::rules::FirewallRules;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -31,7 +32,8 @@ impl WantedRules {
     }
 }
 
-/// While one process has this, the other leaves the table alone. So neither replaces newer rules with older ones.
+/// The locked record. While one process has it, the other leaves the table alone, so neither replaces newer rules with
+/// older ones.
 pub(super) struct RulesRecord {
     path: PathBuf,
     _lock: Option<File>,
@@ -42,7 +44,8 @@ impl RulesRecord {
         run_dir.join(RECORD_FILE).exists()
     }
 
-    /// If the other process is frozen while it has the lock, this one goes on without it: the rules matter more.
+    /// Locks the record. If the other process is frozen while it has the lock, this one goes on without the lock,
+    /// because the rules matter more.
     pub async fn lock(run_dir: &Path) -> Self {
         let lock = match wait_for_lock(&run_dir.join(LOCK_FILE)).await {
             Ok(file) => Some(file),
@@ -73,7 +76,7 @@ impl RulesRecord {
 
 async fn wait_for_lock(path: &Path) -> io::Result<File> {
     let file = File::options().append(true).create(true).open(path)?;
-    let deadline = Instant::now() + slowness::stretched(NFT_MAX);
+    let deadline = Instant::now() + slowness::stretched(NFT_TIMEOUT);
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),

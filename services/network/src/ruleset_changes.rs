@@ -12,16 +12,17 @@ use tokio::io::unix::AsyncFd;
 /// The bit of `NFNLGRP_NFTABLES`, group 7.
 const NFTABLES_GROUP: u32 = 1 << 6;
 
-/// The kernel's batches of notifications are shorter.
+/// The size of the buffer, in bytes. The kernel's batches of notifications are shorter.
 const BATCH_MAX: usize = 8192;
 
+/// A subscription to changes of nftables.
 #[derive(Debug)]
 pub struct RulesetChanges {
     socket: AsyncFd<OwnedFd>,
     is_relevant: fn(&[u8]) -> bool,
 }
 
-/// Each notification has the name of its table. A batch that was cut off may have had it.
+/// Each notification has the name of its table. A batch that was cut off may have had the name in the lost part.
 fn may_concern_own_table(batch: &[u8]) -> bool {
     let name = TABLE.rsplit(' ').next().unwrap_or(TABLE).as_bytes();
     batch.len() >= BATCH_MAX || batch.windows(name.len()).any(|bytes| bytes == name)
@@ -33,10 +34,10 @@ impl RulesetChanges {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, Some(NETFILTER))?;
         bind(&socket, &SocketAddrNetlink::new(0, NFTABLES_GROUP))?;
-        watch_readable(socket).map(|socket| Self { socket, is_relevant: |_| true })
+        Ok(Self { socket: watch_readable(socket)?, is_relevant: |_| true })
     }
 
-    /// Leaves out other programs' tables. Docker changes its own a dozen times for each new network.
+    /// Follows only Thermidor's table. Docker changes its own a dozen times for each new network.
     pub fn of_own_table() -> io::Result<Self> {
         Ok(Self { is_relevant: may_concern_own_table, ..Self::open()? })
     }

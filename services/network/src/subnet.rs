@@ -4,8 +4,8 @@ use std::io;
 use std::net::Ipv4Addr;
 use thermidor_host::ip_routes::IpRoute;
 
-/// Where the subnets of services come from, the best first. The first is in 172.16.0.0/12, where images expect a proxy,
-/// and outside of the pools from which Docker and Podman take their own.
+/// Where the subnets of services come from, the best first. The first is in 172.16.0.0/12, where images expect a
+/// proxy, and outside of the pools from which Docker and Podman take their own.
 const POOLS: [Subnet; 3] = [
     Subnet::new([172, 16, 240, 0], POOL_PREFIX),
     Subnet::new([10, 231, 240, 0], POOL_PREFIX),
@@ -17,6 +17,7 @@ const SERVICE_PREFIX: u8 = 29;
 /// A route with a shorter prefix leads to the internet: the default route, or the halves of it that a VPN adds.
 const NETWORK_PREFIX_MIN: u8 = 8;
 
+/// An IPv4 network, such as `10.0.0.0/8`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{}/{prefix}", self.address())]
 pub struct Subnet {
@@ -30,14 +31,14 @@ impl Subnet {
         Self { first: u32::from_be_bytes(address) & mask(prefix), prefix }
     }
 
-    /// Reads `10.0.0.0/8`; `None` for anything else, such as a subnet of IPv6.
+    /// Parses `10.0.0.0/8`. Returns `None` for anything else, such as a subnet of IPv6.
     pub fn parse(text: &str) -> Option<Self> {
         let (address, prefix) = text.split_once('/')?;
         let prefix = prefix.parse::<u8>().ok().filter(|prefix| *prefix <= 32)?;
         Some(Self::new(address.parse::<Ipv4Addr>().ok()?.octets(), prefix))
     }
 
-    /// The radiator's own address in it.
+    /// The radiator's own address in the subnet.
     pub fn gateway(self) -> Ipv4Addr {
         Ipv4Addr::from(self.first + 1)
     }
@@ -50,7 +51,7 @@ impl Subnet {
         self.prefix
     }
 
-    /// Its addresses without the first and the last.
+    /// The subnet's addresses without the first and the last.
     pub fn hosts(self) -> impl Iterator<Item = Ipv4Addr> {
         (self.first..self.first | !mask(self.prefix)).skip(1).map(Ipv4Addr::from)
     }
@@ -74,11 +75,13 @@ pub fn free_subnet(bridge: &str, used: &[Subnet]) -> Option<Subnet> {
     free_subnet_of(SERVICE_PREFIX, bridge, used)
 }
 
-/// The same with a prefix of this length.
+/// Like [`free_subnet`], with a prefix of this length.
+#[deprecated = "free_subnet_of=>free_subnet_with_prefix"]
 pub fn free_subnet_of(prefix: u8, bridge: &str, used: &[Subnet]) -> Option<Subnet> {
     let in_pool = 1u32 << prefix.checked_sub(POOL_PREFIX)?;
     let hash = *blake3::hash(bridge.as_bytes()).as_bytes();
     let begin = u32::from(u16::from_be_bytes([hash[0], hash[1]]));
+
     let subnets = |pool: Subnet| {
         (begin..begin + in_pool)
             .map(move |number| Subnet { first: pool.first + ((number % in_pool) << (32 - prefix)), prefix })
@@ -90,7 +93,7 @@ pub fn free_subnet_of(prefix: u8, bridge: &str, used: &[Subnet]) -> Option<Subne
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KernelRoute {
     pub to: Subnet,
-    /// Whether it needs no router.
+    /// Whether the route needs no router.
     pub on_link: bool,
 }
 
@@ -100,11 +103,11 @@ pub fn kernel_routes() -> io::Result<Vec<KernelRoute>> {
 }
 
 fn to_networks(routes: &[IpRoute]) -> Vec<KernelRoute> {
-    let of = |route: &IpRoute| KernelRoute {
+    let to_kernel_route = |route: &IpRoute| KernelRoute {
         to: Subnet::new(route.network.octets(), route.prefix()),
         on_link: route.on_link,
     };
-    routes.iter().filter(|route| route.prefix() >= NETWORK_PREFIX_MIN).map(of).collect()
+    routes.iter().filter(|route| route.prefix() >= NETWORK_PREFIX_MIN).map(to_kernel_route).collect()
 }
 
 #[cfg(test)]

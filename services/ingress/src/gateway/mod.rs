@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thermidor_gateway::{Dialer, GatewayAccess, Standing};
+use thermidor_gateway::{Dialer, GatewayAccess, HomeLine, Standing};
 use thermidor_host::paths::GATEWAY_FILE;
 use thermidor_model::gateway::Passage;
 use thermidor_model::name::HomeName;
@@ -21,8 +21,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-/// Idle lines. Each client takes one, which is replaced at once.
-const LINES: usize = 4;
+/// The number of idle lines. Each client takes one, which is replaced at once.
+const IDLE_LINES: usize = 4;
 /// The shortest and the longest time between two attempts to open a line that brings no client.
 const BACKOFF: Backoff = Backoff::from_millis(200, 5000);
 
@@ -37,11 +37,10 @@ pub(crate) struct GatewayLines {
 
 impl GatewayLines {
     pub fn new(run_dir: &Path) -> Self {
-        let (used, standing) = Default::default();
         Self {
             path: run_dir.join(GATEWAY_FILE),
-            used,
-            standing,
+            used: watch::Sender::default(),
+            standing: watch::Sender::default(),
             keepers: JoinSet::new(),
             is_unreadable: false,
         }
@@ -55,13 +54,17 @@ impl GatewayLines {
         self.used.borrow().as_ref().map(|used| used.status.lock().clone())
     }
 
-    /// Returns whether the file has changed. While it is unreadable, the last valid one stays in use.
+    /// Reads the daemon's file, and returns whether it has changed. While it is unreadable, the last valid one stays
+    /// in use.
     pub fn follow(&mut self, shared: &Shared, limits: &ClientLimits) -> bool {
         let read = GatewayAccess::read(&self.path);
-        if let Some(e) = read.as_ref().err().filter(|_| !self.is_unreadable) {
+        if let Err(e) = &read
+            && !self.is_unreadable
+        {
             tracing::warn!(error = %e, "can't read {}", self.path.display());
         }
         self.is_unreadable = read.is_err();
+
         let present = self.used.borrow().clone();
         let changed =
             read.ok().filter(|access| access.as_ref() != present.as_ref().map(|it| &it.dialer.access));
@@ -69,15 +72,17 @@ impl GatewayLines {
         if let Some(access) = changed {
             self.use_gateway(access, shared, limits);
         }
+
         if let Some(used) = self.used.borrow().as_ref() {
-            let now = standing(shared.link.node, &used.dialer.access, &shared.routes());
-            self.standing.send_if_modified(|told| std::mem::replace(told, now.clone()) != now);
+            let current = standing(shared.link.node, &used.dialer.access, &shared.routes());
+            self.standing.send_if_modified(|known| std::mem::replace(known, current.clone()) != current);
         }
         has_changed
     }
 
     fn use_gateway(&mut self, access: Option<GatewayAccess>, shared: &Shared, limits: &ClientLimits) {
         self.close_idle();
+
         let dialer =
             access.map(Dialer::new).transpose().inspect_err(|why| tracing::warn!("the gateway {why}"));
         let used = dialer.ok().flatten().map(|dialer| {
@@ -86,8 +91,9 @@ impl GatewayLines {
             Arc::new(UsedGateway { dialer, status })
         });
         self.used.send_replace(used.clone());
+
         let shared = Arc::new(shared.clone());
-        for used in used.iter().cycle().take(LINES) {
+        for used in used.iter().cycle().take(IDLE_LINES) {
             self.keepers.spawn(keep_line(
                 used.clone(),
                 shared.clone(),
@@ -97,7 +103,7 @@ impl GatewayLines {
         }
     }
 
-    /// No further client arrives; those that are there go on.
+    /// Closes the idle lines, so that no further client arrives. Connected clients go on.
     pub fn close_idle(&mut self) {
         self.keepers = JoinSet::new();
     }
@@ -113,33 +119,22 @@ fn standing(radiator: NodeId, access: &GatewayAccess, routes: &Routes) -> Standi
     }
 }
 
+/// Keeps one idle line open, and replaces it whenever a client has taken it or it has ended.
 async fn keep_line(
     used: Arc<UsedGateway>,
     shared: Arc<Shared>,
     limits: ClientLimits,
     mut standing: watch::Receiver<Standing>,
 ) {
-    let name = &used.dialer.access.name;
-    let mut pause = BACKOFF.first;
+    let mut delay = BACKOFF.first;
     loop {
         let began = Instant::now();
-        let now = standing.borrow_and_update().clone();
-        let opened = used.dialer.open_idle(now).await.map_err(|why| why.to_string());
-        {
-            let mut status = used.status.lock();
-            match (&opened, &status.offer, &status.failure) {
-                (Ok(_), None, _) => tracing::info!("connected to the gateway {name}"),
-                (Err(why), _, None) => tracing::warn!("the gateway {name} {why}"),
-                _ => {}
-            }
-            let offer = opened.as_ref().ok().map(|line| line.offer.clone());
-            if offer.is_some() && offer != status.offer {
-                status.send_refusal = None;
-            }
-            (status.offer, status.failure) = (offer, opened.as_ref().err().cloned());
-        }
+        let current = standing.borrow_and_update().clone();
+        let opened = used.dialer.open_idle(current).await.map_err(|why| why.to_string());
+        used.record_attempt(&opened);
+
         if let Ok(mut line) = opened {
-            pause = BACKOFF.first;
+            delay = BACKOFF.first;
             match line.wait_for_client(&mut standing).await {
                 Ok(arrival) => {
                     passed_client::spawn(&shared, &limits, &used.dialer.access, line, arrival);
@@ -148,8 +143,9 @@ async fn keep_line(
                 Err(e) => tracing::debug!(error = %e, "a line to the gateway has ended"),
             }
         }
-        sleep_until(began + pause).await;
-        pause = BACKOFF.after(pause);
+
+        sleep_until(began + delay).await;
+        delay = BACKOFF.after(delay);
     }
 }
 
@@ -157,11 +153,11 @@ async fn keep_line(
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayStatus {
     pub via: HomeName,
-    /// Set if the last line could be opened.
+    /// The gateway's offer, if the last line could be opened.
     pub offer: Option<Passage>,
-    /// Otherwise why not, in words that follow the gateway's name.
+    /// Why the last line could not be opened, as a text that follows the gateway's name.
     pub failure: Option<String>,
-    /// Why it has refused the last connection to a mail server, in the same way.
+    /// Why the gateway has refused the last connection to a mail server, as a text that follows its name.
     pub send_refusal: Option<String>,
 }
 
@@ -169,6 +165,26 @@ pub struct GatewayStatus {
 pub(crate) struct UsedGateway {
     pub dialer: Dialer,
     pub status: Mutex<GatewayStatus>,
+}
+
+impl UsedGateway {
+    /// Stores the result of an attempt to open a line in the status, and logs a first success or failure.
+    fn record_attempt(&self, opened: &Result<HomeLine, String>) {
+        let name = &self.dialer.access.name;
+        let mut status = self.status.lock();
+        match (opened, &status.offer, &status.failure) {
+            (Ok(_), None, _) => tracing::info!("connected to the gateway {name}"),
+            (Err(why), _, None) => tracing::warn!("the gateway {name} {why}"),
+            _ => {}
+        }
+
+        let offer = opened.as_ref().ok().map(|line| line.offer.clone());
+        if offer.is_some() && offer != status.offer {
+            status.send_refusal = None;
+        }
+        status.offer = offer;
+        status.failure = opened.as_ref().err().cloned();
+    }
 }
 
 pub(crate) type GatewayWatch = watch::Receiver<Option<Arc<UsedGateway>>>;

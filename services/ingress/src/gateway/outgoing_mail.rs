@@ -13,7 +13,8 @@ use tokio::net::TcpStream;
 
 /// The containers on this radiator that may send through the gateway.
 pub(crate) fn senders(shared: &Shared) -> Vec<IpAddr> {
-    let (used, routes) = (shared.gateway.borrow().clone(), shared.routes());
+    let used = shared.gateway.borrow().clone();
+    let routes = shared.routes();
     let names = used.iter().flat_map(|used| &used.dialer.access.senders);
     names.filter_map(|name| routes.service(name)?.backend).collect()
 }
@@ -25,32 +26,39 @@ pub(crate) fn connect_outgoing(
     mail: std::net::TcpStream,
     from: SocketAddr,
 ) {
-    let used = shared.gateway.borrow().clone().filter(|_| senders(shared).contains(&from.ip()));
-    let Some((used, place)) = used.zip(limits.admit(ClientOrigin::new(OUTGOING_PORT, from.ip()))) else {
+    let used = match shared.gateway.borrow().clone() {
+        Some(used) if senders(shared).contains(&from.ip()) => Some(used),
+        _ => None,
+    };
+    let permit = limits.admit(ClientOrigin::new(OUTGOING_PORT, from.ip()));
+    let Some((used, permit)) = used.zip(permit) else {
         return tracing::debug!(%from, "closed a connection to the port for outgoing mail");
     };
+
     tokio::spawn(shared.ending.clone().run_until_cancelled_owned(async move {
         if let Err(e) = send(&used, mail).await {
             tracing::debug!(error = %e, "a connection to a mail server has broken");
         }
-        drop(place);
+        drop(permit);
     }));
 }
 
 async fn send(used: &UsedGateway, mail: std::net::TcpStream) -> io::Result<()> {
     let to = SockRef::from(&mail).original_dst_v4()?.as_socket().ok_or(io::ErrorKind::InvalidData)?;
     let mut mail = TcpStream::from_std(mail)?;
+
     let connected = used.dialer.connect_mail(to.ip()).await;
     used.status.lock().send_refusal = match &connected {
-        Err(why @ LineError::Refused(_)) => Some(why.to_string()),
+        Err(error @ LineError::Refused(_)) => Some(error.to_string()),
         _ => None,
     };
+
     match connected {
         Ok(mut server) => copy_bidirectional(&mut mail, &mut server).await.map(drop),
         // Postfix keeps the message, and shows this reason in its queue.
-        Err(why) => {
+        Err(error) => {
             let name = &used.dialer.access.name;
-            mail.write_all(format!("421 4.4.1 the gateway {name} {why}\r\n").as_bytes()).await
+            mail.write_all(format!("421 4.4.1 the gateway {name} {error}\r\n").as_bytes()).await
         }
     }
 }

@@ -15,14 +15,14 @@ use thermidor_gateway::{Arrival, GatewayAccess, HomeLine};
 use thermidor_model::gateway::is_public;
 use tokio::sync::watch;
 
-/// How often the gateway hears that the service is reached and has not spoken yet. After twice that it asks another
-/// radiator too.
-const REACHED_EVERY: Duration = Duration::from_millis(400);
+/// How often the gateway is notified that the service is reached and has not spoken yet. After twice this time it
+/// asks another radiator too.
+const REACHED_INTERVAL: Duration = Duration::from_millis(400);
 
 /// Stands for a gateway that this home reaches at an address of its own network. It is reserved for documentation.
 const SOMEWHERE_OUTSIDE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
-/// Addresses that a service would trust are replaced by the gateway's own.
+/// Returns the addresses that the service sees. Addresses that it would trust are replaced by the gateway's own.
 fn ends_of(arrival: Arrival, gateway: IpAddr, published: u16, needs_ipv4: bool) -> ConnectionEnds {
     let is_outside = |ip: &IpAddr| is_public(*ip) && is_outsider(*ip) && (ip.is_ipv4() || !needs_ipv4);
     let gateway = Some(gateway).filter(is_outside).unwrap_or(SOMEWHERE_OUTSIDE);
@@ -31,6 +31,7 @@ fn ends_of(arrival: Arrival, gateway: IpAddr, published: u16, needs_ipv4: bool) 
     ConnectionEnds { client, server: SocketAddr::new(gateway, published) }
 }
 
+/// Serves a client that has arrived on `line` in a task of its own, unless its port or the limits refuse it.
 pub(super) fn spawn(
     shared: &Arc<Shared>,
     limits: &ClientLimits,
@@ -44,14 +45,16 @@ pub(super) fn spawn(
             "closed a connection from the gateway: its port is not accepted"
         );
     };
+
     let ends = ends_of(arrival, line.peer, published, access.ipv4_ports.contains(&arrival.port));
     let is_welcome =
         limits.has_room(published) && !is_outsider_at_dns(&shared.routes(), published, ends.client.ip());
-    let Some(place) =
-        is_welcome.then(|| limits.admit(ClientOrigin::new(published, ends.client.ip()))).flatten()
-    else {
+    let origin = ClientOrigin::new(published, ends.client.ip());
+    let admitted = if is_welcome { limits.admit(origin) } else { None };
+    let Some(permit) = admitted else {
         return tracing::debug!(from = %ends.client, published, "closed a connection from the gateway");
     };
+
     let entry = shared.clients.enter(ends);
     let shared = shared.clone();
     let name = access.name.clone();
@@ -69,11 +72,11 @@ pub(super) fn spawn(
                 tracing::debug!(from = %ends.client, error = %e, "the gateway has withdrawn a client");
             }),
         }
-        drop(place);
+        drop(permit);
     });
 }
 
-/// The client as the parking sees it: the gateway only tells whether it has spoken.
+/// A parked client that is still at the gateway, which only reports whether the client has spoken.
 #[derive(Default)]
 struct AtGateway(watch::Sender<bool>);
 
@@ -84,8 +87,8 @@ impl WaitingClient for AtGateway {
     }
 }
 
-/// If the line is closed before the client is taken, the gateway offers that client again. So it goes on waiting through
-/// a restart of the ingress, or the end of this radiator.
+/// If the line is closed before the client is taken, the gateway offers that client again. So it goes on waiting
+/// through a restart of the ingress, or the end of this radiator.
 async fn serve(
     shared: &Shared,
     mut line: HomeLine,
@@ -103,16 +106,17 @@ async fn serve(
                 line.hear_client().await?;
                 client.0.send_replace(true);
             }
-            () = tokio::time::sleep(REACHED_EVERY) => if client.0.receiver_count() > 0 {
+            () = tokio::time::sleep(REACHED_INTERVAL) => if client.0.receiver_count() > 0 {
                 line.say_reached().await?;
             },
         }
     };
-    let ParkEnd::Connected(Connected { mut upstream, greeting, seat }) = parked else { return Ok(()) };
+    let ParkEnd::Connected(Connected { mut upstream, greeting, session }) = parked else { return Ok(()) };
+
     entry.set_stage(ClientStage::Served(Instant::now()));
     let mut stream = line.take_client(&greeting).await?;
     upstream.drop_unsent_on_close(true);
-    match copy_both_ways(&mut stream, &mut *upstream, &seat, shared).await {
+    match copy_both_ways(&mut stream, &mut *upstream, &session, shared).await {
         SessionEnd::Cut => reset(stream.get_ref().0),
         SessionEnd::Closed => upstream.drop_unsent_on_close(false),
     }
@@ -135,6 +139,7 @@ mod tests {
         {
             assert_eq!(seen(claimed, "198.51.100.1"), "198.51.100.1", "{claimed}");
         }
+
         assert_eq!(seen("[2001:db8::1]:1", "198.51.100.1"), "2001:db8::1");
         assert_eq!(seen("[2001:db8::1]:4", "2001:db8::2"), "192.0.2.1", "at an app");
         assert_eq!(seen("10.0.0.1:1", "100.64.0.7"), "192.0.2.1", "a gateway in a VPN");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// What an entry takes beside its data, bytes.
+/// The memory that an entry takes beside its data.
 const ENTRY_BYTES: usize = 256;
 
 pub struct ByteQueue<T> {
@@ -12,18 +12,19 @@ pub struct ByteQueue<T> {
     room: Arc<Semaphore>,
 }
 
-pub struct ByteQueueEnd<T>(UnboundedReceiver<(T, OwnedSemaphorePermit)>);
+pub struct ByteQueueReceiver<T>(UnboundedReceiver<(T, OwnedSemaphorePermit)>);
 
 /// `room` has a permit for each byte; queues may share it.
-pub fn byte_queue<T>(room: Arc<Semaphore>) -> (ByteQueue<T>, ByteQueueEnd<T>) {
+pub fn byte_queue<T>(room: Arc<Semaphore>) -> (ByteQueue<T>, ByteQueueReceiver<T>) {
     let (sender, receiver) = unbounded_channel();
-    (ByteQueue { sender, room }, ByteQueueEnd(receiver))
+    (ByteQueue { sender, room }, ByteQueueReceiver(receiver))
 }
 
 impl<T> ByteQueue<T> {
     pub fn push(&self, entry: T, bytes: usize) {
         let room = self.room.clone().try_acquire_many_owned((bytes + ENTRY_BYTES) as u32);
-        if !room.is_ok_and(|room| self.sender.send((entry, room)).is_ok()) {
+        let is_queued = room.is_ok_and(|room| self.sender.send((entry, room)).is_ok());
+        if !is_queued {
             tracing::trace!("dropped a datagram: its queue is full or closed");
         }
     }
@@ -33,7 +34,7 @@ impl<T> ByteQueue<T> {
     }
 }
 
-impl<T> ByteQueueEnd<T> {
+impl<T> ByteQueueReceiver<T> {
     pub async fn next(&mut self) -> Option<T> {
         self.0.recv().await.map(|(entry, _)| entry)
     }

@@ -1,7 +1,7 @@
 //! The flows to containers on this radiator: a socket for each client and address that it has asked, for as long as
 //! datagrams pass and the lease has not ended. During a pause a flow stays, and drops its datagrams.
 
-use super::byte_queue::{ByteQueue, ByteQueueEnd, byte_queue};
+use super::byte_queue::{ByteQueue, ByteQueueReceiver, byte_queue};
 use super::frames::{DatagramHead, FlowEnds, FrameQueue};
 use super::packet_info;
 use super::packet_info::receive_reply;
@@ -24,18 +24,20 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const FLOWS_MAX: usize = 4096;
-/// A flow that has lost its place keeps its task and its socket until it notices.
+/// A flow that was evicted keeps its task and its socket until it notices.
 const TASKS_MAX: usize = FLOWS_MAX + FLOWS_MAX / 8;
-/// What may wait for all flows together, bytes.
+/// How many bytes may wait for all flows together.
 const QUEUED_MAX: usize = 4 << 20;
+
 /// A flow is short until its client has sent more datagrams than this: a resolver asks for both families.
 const SHORT_MAX: u64 = 2;
-/// How long a short and another flow may be silent: as long as the kernel tracks them.
-const SHORT_IDLE: Duration = Duration::from_secs(30);
-const LASTING_IDLE: Duration = Duration::from_secs(120);
+/// How long a short flow and a lasting flow may be silent: as long as the kernel tracks them.
+const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+const LASTING_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// After so long without a reply it is checked whether replies to the client's address still come back.
-const UNANSWERED_MAX: Duration = Duration::from_secs(3);
-/// How much of a client's datagrams is sent again if IPv6 is refused, bytes and number.
+const UNANSWERED_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How many bytes, and how many datagrams, of a client are sent again if IPv6 is refused.
 const KEPT_BYTES_MAX: usize = 4096;
 const KEPT_MAX: usize = 8;
 
@@ -46,7 +48,8 @@ pub struct ViaMember {
     pub replies: Arc<FrameQueue>,
 }
 
-/// A flow stays the same when the floating address moves. Only loopback is another one on each radiator.
+/// Identifies a flow, which stays the same when the floating address moves. The member is set only for a loopback
+/// client, because that address is a different one on each radiator.
 type FlowKey = (FlowEnds, Option<NodeId>);
 
 /// A client's datagram.
@@ -57,12 +60,12 @@ struct FlowEntry {
     epoch: u64,
     backend: SocketAddr,
     datagrams: u64,
-    used: Instant,
+    last_used: Instant,
 }
 
 pub struct Flows {
     leases: Leases,
-    cuts: SessionRegistry,
+    registry: SessionRegistry,
     sources: Arc<ClientSources>,
     published: PublishedSockets,
     ending: CancellationToken,
@@ -75,7 +78,7 @@ pub struct Flows {
 impl Flows {
     pub fn new(
         leases: Leases,
-        cuts: SessionRegistry,
+        registry: SessionRegistry,
         sources: Arc<ClientSources>,
         published: PublishedSockets,
         ending: CancellationToken,
@@ -83,14 +86,14 @@ impl Flows {
         let room = Arc::new(Semaphore::new(QUEUED_MAX));
         Arc::new(Self {
             leases,
-            cuts,
+            registry,
             sources,
             published,
             ending,
             open: Mutex::default(),
             room,
             tasks: Arc::new(Semaphore::new(TASKS_MAX)),
-            short_idle: SHORT_IDLE,
+            short_idle: SHORT_IDLE_TIMEOUT,
         })
     }
 
@@ -103,7 +106,11 @@ impl Flows {
         ends: FlowEnds,
         datagram: ToPart,
     ) {
-        let key = (ends, datagram.1.as_ref().map(|via| via.node).filter(|_| ends.client.ip().is_loopback()));
+        let key = match &datagram.1 {
+            Some(via) if ends.client.ip().is_loopback() => (ends, Some(via.node)),
+            _ => (ends, None),
+        };
+
         let mut open = self.open.lock();
         let fits = |flow: &FlowEntry| {
             flow.epoch == route.epoch && flow.backend == part.plain && !flow.queue.is_closed()
@@ -116,8 +123,10 @@ impl Flows {
                 Err(e) => return tracing::debug!(service = %route.name, error = %e, "can't begin a flow"),
             };
         }
+
         if let Some(flow) = open.get_mut(&key) {
-            (flow.datagrams, flow.used) = (flow.datagrams + 1, Instant::now());
+            flow.datagrams += 1;
+            flow.last_used = Instant::now();
             let bytes = datagram.0.len();
             flow.queue.push(datagram, bytes);
         }
@@ -133,43 +142,42 @@ impl Flows {
         let task = self.tasks.clone().try_acquire_owned().map_err(io::Error::other)?;
         let service = route.name.clone();
         let epoch = route.epoch;
-        let seat = Arc::new(self.cuts.enter(SessionLease {
-            service: service.clone(),
-            epoch,
-            leased: true,
-            address: None,
-        })?);
+        let lease = SessionLease { service: service.clone(), epoch, needs_lease: true, address: None };
+        let session = Arc::new(self.registry.enter(lease)?);
         let (queue, queued) = byte_queue(self.room.clone());
         let head = DatagramHead { service, epoch, ends: key.0, has_moved: false };
+
         let flows = self.clone();
         tokio::spawn(async move {
-            let _counted = task;
-            let flow = OpenFlow { flows: &flows, head, part, is_web_server, seat: seat.clone() };
+            let _permit = task;
+            let flow = OpenFlow { flows: &flows, head, part, is_web_server, session: session.clone() };
             tokio::select! {
                 biased;
                 () = rare_event(flows.ending.cancelled()) => {}
-                () = rare_event(seat.wait_for_cut()) => {}
+                () = rare_event(session.wait_for_cut()) => {}
                 ended = flow.run(queued) => if let Err(e) = ended {
                     tracing::debug!(client = %key.0.client, backend = %part.plain, error = %e, "a flow has ended");
                 },
             }
+
             let mut open = flows.open.lock();
             if open.get(&key).is_some_and(|flow| flow.queue.is_closed()) {
                 open.remove(&key);
             }
         });
-        Ok(FlowEntry { queue, epoch, backend: part.plain, datagrams: 0, used: Instant::now() })
+        Ok(FlowEntry { queue, epoch, backend: part.plain, datagrams: 0, last_used: Instant::now() })
     }
 }
 
-/// Ends an eighth of the flows when all places are taken: short ones first, and of them the oldest. So a flood of queries
+/// Ends an eighth of the flows when the table is full: short ones first, and of them the oldest. So a flood of queries
 /// neither keeps new clients out nor ends a call.
 fn make_room(open: &mut HashMap<FlowKey, FlowEntry>) {
     if open.len() < FLOWS_MAX {
         return;
     }
+
     let mut ranked: Vec<_> =
-        open.iter().map(|(key, flow)| ((flow.datagrams > SHORT_MAX, flow.used), *key)).collect();
+        open.iter().map(|(key, flow)| ((flow.datagrams > SHORT_MAX, flow.last_used), *key)).collect();
     ranked.sort_unstable_by_key(|(rank, _)| *rank);
     for (_, key) in &ranked[..FLOWS_MAX / 8] {
         open.remove(key);
@@ -181,7 +189,7 @@ struct OpenFlow<'a> {
     head: DatagramHead,
     part: PartAddress,
     is_web_server: bool,
-    seat: Arc<SessionGuard>,
+    session: Arc<SessionGuard>,
 }
 
 /// A flow's socket, and where it leads if it has the client's address.
@@ -197,21 +205,24 @@ impl FlowSocket {
 }
 
 impl OpenFlow<'_> {
-    async fn run(&self, mut queued: ByteQueueEnd<ToPart>) -> io::Result<()> {
+    async fn run(&self, mut queued: ByteQueueReceiver<ToPart>) -> io::Result<()> {
         let mut upstream = self.open(self.backend_as_client().await)?;
         let mut via: Option<ViaMember> = None;
         let mut datagrams: u64 = 0;
         let mut unanswered: Vec<Vec<u8>> = Vec::new();
-        let mut used = Instant::now();
-        let mut checked = Instant::now();
-        let mut idle = std::pin::pin!(sleep_until(used + self.flows.short_idle));
+        let mut last_used = Instant::now();
+        let mut last_checked = Instant::now();
+        let mut idle = std::pin::pin!(sleep_until(last_used + self.flows.short_idle));
+
         loop {
             let passed = tokio::select! {
                 next = queued.next() => {
                     let Some((payload, from)) = next else { return Ok(()) };
-                    (via, datagrams, used) = (from, datagrams + 1, Instant::now());
-                    if upstream.as_client.is_some() && used - checked > UNANSWERED_MAX {
-                        checked = used;
+                    via = from;
+                    datagrams += 1;
+                    last_used = Instant::now();
+                    if upstream.as_client.is_some() && last_used - last_checked > UNANSWERED_TIMEOUT {
+                        last_checked = last_used;
                         if self.backend_as_client().await.is_none() {
                             upstream = self.open(None)?;
                         }
@@ -225,14 +236,16 @@ impl OpenFlow<'_> {
                 }
                 reply = receive_reply(&upstream.socket) => reply.and_then(|payload| {
                     unanswered.clear();
-                    (used, checked) = (Instant::now(), Instant::now());
+                    last_used = Instant::now();
+                    last_checked = Instant::now();
                     self.reply(via.as_ref(), &payload)
                 }),
                 () = &mut idle => {
-                    if self.seat.is_paused(&self.flows.leases) {
-                        used = Instant::now();
+                    if self.session.is_paused(&self.flows.leases) {
+                        last_used = Instant::now();
                     }
-                    let end = used + if datagrams > SHORT_MAX { LASTING_IDLE } else { self.flows.short_idle };
+                    let idle_timeout = if datagrams > SHORT_MAX { LASTING_IDLE_TIMEOUT } else { self.flows.short_idle };
+                    let end = last_used + idle_timeout;
                     if end <= Instant::now() {
                         return Ok(());
                     }
@@ -240,15 +253,18 @@ impl OpenFlow<'_> {
                     Ok(())
                 }
             };
+
             let Err(e) = passed else { continue };
             if e.kind() != io::ErrorKind::ConnectionRefused {
                 return Err(e);
             }
+
             // If IPv4 is refused too, the app does not listen yet.
-            self.flows.sources.note_ipv6_refusal(self.part, upstream.is_ipv6());
+            self.flows.sources.record_ipv6_refusal(self.part, upstream.is_ipv6());
             if !upstream.is_ipv6() {
                 return Err(e);
             }
+
             upstream = self.open(None)?;
             for payload in std::mem::take(&mut unanswered) {
                 self.send(&upstream, &payload)?;
@@ -262,7 +278,7 @@ impl OpenFlow<'_> {
 
     fn open(&self, as_client: Option<SocketAddr>) -> io::Result<FlowSocket> {
         if as_client.is_none() && self.is_web_server && is_outsider(self.head.ends.client.ip()) {
-            // Its browser goes on over TCP.
+            // The client's browser goes on over TCP.
             return Err(io::Error::other("the web server would take it for a client of the LAN"));
         }
         let socket =
@@ -272,7 +288,7 @@ impl OpenFlow<'_> {
 
     /// Whether a datagram may pass. An error ends the flow.
     fn may_pass(&self) -> io::Result<bool> {
-        match self.seat.standing(&self.flows.leases) {
+        match self.session.standing(&self.flows.leases) {
             Standing::Held { .. } => Ok(true),
             Standing::Paused { .. } => Ok(false),
             Standing::Ended => Err(io::Error::other("its lease has ended")),
@@ -295,18 +311,18 @@ impl OpenFlow<'_> {
             return Ok(());
         }
         match via {
-            Some(via) => via.replies.push(&self.head, payload, Some(self.seat.clone())),
+            Some(via) => via.replies.push(&self.head, payload, Some(self.session.clone())),
             None => self.flows.published.reply(self.head.ends, payload),
         }
         Ok(())
     }
 }
 
-/// The open UDP ports, through which replies leave. Clones are the same.
+/// The open UDP ports, through which replies leave. Clones share them.
 #[derive(Clone, Default)]
 pub struct PublishedSockets(Arc<RwLock<BTreeMap<SocketAddr, Arc<UdpSocket>>>>);
 
-/// Keeps a socket among them until it is dropped.
+/// Keeps a socket in [`PublishedSockets`] until this is dropped.
 pub struct PublishedSocket(PublishedSockets, SocketAddr);
 
 impl PublishedSockets {
@@ -320,7 +336,9 @@ impl PublishedSockets {
             if server.is_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let sockets = self.0.read();
         let socket = sockets.get(&server).or_else(|| sockets.get(&SocketAddr::new(all, server.port())));
-        if let Some(Err(e)) = socket.map(|socket| packet_info::send(socket, payload, server.ip(), client)) {
+        if let Some(socket) = socket
+            && let Err(e) = packet_info::send(socket, payload, server.ip(), client)
+        {
             tracing::debug!(%client, %server, error = %e, "dropped a reply");
         }
     }
@@ -345,12 +363,18 @@ mod tests {
         let page = LeasePage::create(&path).unwrap();
         page.set("dns", PageLease { epoch: 1, until_ns: u64::MAX }).unwrap();
         let leases = Leases::new(&path);
-        let cuts = SessionRegistry::new(dir.path());
-        let mut flows =
-            Flows::new(leases, cuts, Arc::default(), PublishedSockets::default(), CancellationToken::new());
+        let registry = SessionRegistry::new(dir.path());
+        let mut flows = Flows::new(
+            leases,
+            registry,
+            Arc::default(),
+            PublishedSockets::default(),
+            CancellationToken::new(),
+        );
         Arc::get_mut(&mut flows).unwrap().short_idle = Duration::from_millis(50);
         // The third client finds no task.
         Arc::get_mut(&mut flows).unwrap().tasks = Arc::new(Semaphore::new(2));
+
         let app = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let server = app.local_addr().unwrap();
         let route = Route {
@@ -362,23 +386,25 @@ mod tests {
             park_max_ms: None,
             parts: vec![],
         };
+
         for port in [1, 1, 1, 2, 2, 3] {
             let ends = FlowEnds { client: SocketAddr::new(server.ip(), port), server };
             flows.pass(&route, PartAddress { plain: server, ipv6: None }, false, ends, (vec![7], None));
         }
-        assert_eq!(flows.cuts.sessions(), 2);
+        assert_eq!(flows.registry.sessions(), 2);
+
         let lapsed_ns = thermidor_host::clock::boottime_ns();
         page.set("dns", PageLease { epoch: 1, until_ns: lapsed_ns }).unwrap();
         tokio::time::sleep(4 * flows.short_idle).await;
-        assert_eq!(flows.cuts.sessions(), 2, "none ends during a pause");
+        assert_eq!(flows.registry.sessions(), 2, "none ends during a pause");
         page.set("dns", PageLease { epoch: 1, until_ns: u64::MAX }).unwrap();
 
         let one_has_ended = async {
-            while flows.cuts.sessions() == 2 {
+            while flows.registry.sessions() == 2 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(SHORT_IDLE, one_has_ended).await.unwrap();
+        tokio::time::timeout(SHORT_IDLE_TIMEOUT, one_has_ended).await.unwrap();
         let left: Vec<u16> = flows.open.lock().keys().map(|(ends, _)| ends.client.port()).collect();
         assert_eq!(left, [1]);
     }
@@ -393,8 +419,8 @@ mod tests {
             make_room(&mut open);
             let (queue, _) = byte_queue(Arc::new(Semaphore::new(0)));
             let datagrams = if port == 0 { 9 } else { 1 };
-            let used = began + Duration::from_millis(port.into());
-            open.insert(key(port), FlowEntry { queue, epoch: 1, backend: server, datagrams, used });
+            let last_used = began + Duration::from_millis(port.into());
+            open.insert(key(port), FlowEntry { queue, epoch: 1, backend: server, datagrams, last_used });
         }
         assert_eq!(
             [0, 1, 512, 513, 4096].map(|port| open.contains_key(&key(port))),

@@ -1,7 +1,7 @@
-//! What passes over the link between two ingresses. Each frame says whose datagram it is, so a new link goes on where the
-//! last one ended.
+//! What passes over the link between two ingresses. Each frame says whose datagram it is, so a new link goes on where
+//! the last one ended.
 
-use super::byte_queue::{ByteQueue, ByteQueueEnd, byte_queue};
+use super::byte_queue::{ByteQueue, ByteQueueReceiver, byte_queue};
 use super::packet_info::DATAGRAM_MAX;
 use crate::session_registry::{Leases, SessionGuard};
 use serde::{Deserialize, Serialize};
@@ -15,29 +15,30 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, B
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-/// In place of a tunnel's opening frame; it identifies the version of the frames. The receiver accepts with one byte.
+/// The bytes that are sent in place of a tunnel's opening frame. They identify the version of the frames. The receiver
+/// accepts with one byte.
 pub const LINK_OPENING: [u8; 6] = *b"TMU1\0\0";
 
 const FRAME_MAX: usize = DATAGRAM_MAX + 256;
-/// What may wait for one link, bytes.
+/// How many bytes may wait for one link.
 const QUEUED_MAX: usize = 2 << 20;
 /// A link ends if what was sent is not acknowledged within this time.
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
+const ACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct FlowEnds {
     pub client: SocketAddr,
-    /// The address and the published port that it has asked.
+    /// The address and the published port to which the client has sent.
     pub server: SocketAddr,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatagramHead {
     pub service: ServiceName,
-    /// To the app: the epoch that the sender knows. From it: the one in which it has answered.
+    /// Towards the app, the epoch that the sender knows. In a reply, the epoch in which the app has answered.
     pub epoch: u64,
     pub ends: FlowEnds,
-    /// Sent back in place of a reply: `epoch` is over, and the app is not here.
+    /// Whether this is sent back in place of a reply, because `epoch` is over and the app is not here.
     pub has_moved: bool,
 }
 
@@ -47,16 +48,16 @@ pub struct QueuedFrame(Vec<u8>, Option<Arc<SessionGuard>>);
 pub struct FrameQueue(ByteQueue<QueuedFrame>);
 
 impl FrameQueue {
-    pub fn open() -> (Self, ByteQueueEnd<QueuedFrame>) {
+    pub fn open() -> (Self, ByteQueueReceiver<QueuedFrame>) {
         let (queue, end) = byte_queue(Arc::new(Semaphore::new(QUEUED_MAX)));
         (Self(queue), end)
     }
 
-    pub fn push(&self, head: &DatagramHead, payload: &[u8], seat: Option<Arc<SessionGuard>>) {
+    pub fn push(&self, head: &DatagramHead, payload: &[u8], session: Option<Arc<SessionGuard>>) {
         match encode(head, payload) {
             Ok(frame) => {
                 let bytes = frame.len();
-                self.0.push(QueuedFrame(frame, seat), bytes);
+                self.0.push(QueuedFrame(frame, session), bytes);
             }
             Err(e) => tracing::debug!(error = %e, "can't encode a datagram"),
         }
@@ -67,7 +68,8 @@ impl FrameQueue {
     }
 }
 
-/// postcard leaves out the interface of a link-local address, without which its client gets no reply.
+/// Encodes a frame. The scope is added because postcard leaves out the interface of a link-local address, without
+/// which its client gets no reply.
 fn encode(head: &DatagramHead, payload: &[u8]) -> io::Result<Vec<u8>> {
     let scope = match head.ends.client {
         SocketAddr::V6(client) => client.scope_id(),
@@ -89,25 +91,25 @@ fn decode(frame: &[u8]) -> io::Result<(DatagramHead, &[u8])> {
 
 /// Datagrams that hang in a cut network must not arrive long after.
 pub fn drop_late_frames(stream: &TcpStream) -> io::Result<()> {
-    socket2::SockRef::from(stream).set_tcp_user_timeout(Some(slowness::stretched(UNACKNOWLEDGED_MAX)))?;
+    socket2::SockRef::from(stream).set_tcp_user_timeout(Some(slowness::stretched(ACK_TIMEOUT)))?;
     stream.set_zero_linger()
 }
 
 /// Sends what is queued and passes on what arrives, until the link fails or nobody can queue more.
 pub async fn exchange(
     link: impl AsyncRead + AsyncWrite,
-    queued: ByteQueueEnd<QueuedFrame>,
+    queued: ByteQueueReceiver<QueuedFrame>,
     leases: &Leases,
-    arrived: impl Fn(DatagramHead, &[u8]),
+    on_frame: impl Fn(DatagramHead, &[u8]),
 ) -> io::Result<()> {
     let (from, to) = tokio::io::split(link);
     tokio::select! {
-        read = read_frames(from, arrived) => read,
+        read = read_frames(from, on_frame) => read,
         written = write_frames(to, queued, leases) => written,
     }
 }
 
-async fn read_frames(from: impl AsyncRead + Unpin, arrived: impl Fn(DatagramHead, &[u8])) -> io::Result<()> {
+async fn read_frames(from: impl AsyncRead + Unpin, on_frame: impl Fn(DatagramHead, &[u8])) -> io::Result<()> {
     let mut from = BufReader::new(from);
     let mut frame = Vec::new();
     loop {
@@ -115,21 +117,22 @@ async fn read_frames(from: impl AsyncRead + Unpin, arrived: impl Fn(DatagramHead
         if length > FRAME_MAX {
             return Err(io::Error::other(format!("a frame of {length} bytes")));
         }
+
         frame.resize(length, 0);
         from.read_exact(&mut frame).await?;
         let (head, payload) = decode(&frame)?;
-        arrived(head, payload);
+        on_frame(head, payload);
     }
 }
 
 async fn write_frames(
     to: impl AsyncWrite + Unpin,
-    mut queued: ByteQueueEnd<QueuedFrame>,
+    mut queued: ByteQueueReceiver<QueuedFrame>,
     leases: &Leases,
 ) -> io::Result<()> {
     let mut to = BufWriter::new(to);
-    while let Some(QueuedFrame(frame, seat)) = queued.next().await {
-        if seat.is_none_or(|seat| seat.open(leases)) {
+    while let Some(QueuedFrame(frame, session)) = queued.next().await {
+        if session.is_none_or(|session| session.is_open(leases)) {
             to.write_u32_le(frame.len() as u32).await?;
             to.write_all(&frame).await?;
         }
@@ -153,9 +156,11 @@ mod tests {
         let service = "a".repeat(40).parse().unwrap();
         let head = DatagramHead { service, epoch: u64::MAX, ends, has_moved: false };
         let payload = vec![7; DATAGRAM_MAX];
+
         let frame = encode(&head, &payload).unwrap();
         assert!(frame.len() <= FRAME_MAX);
         assert_eq!(decode(&frame).unwrap(), (head, &payload[..]));
+
         for garbage in [&b"GET / HTTP/1.1"[..], b"\x03\0\0\0\xff\xff\xff"] {
             let error = read_frames(garbage, |head, _| panic!("{head:?}")).await.unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::Other);

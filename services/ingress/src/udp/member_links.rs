@@ -1,8 +1,9 @@
-//! The links over which this radiator passes datagrams to other members. The first datagram opens one, and it stays open.
+//! The links over which this radiator passes datagrams to other members. The first datagram opens one, and it stays
+//! open.
 
 use super::flows::PublishedSockets;
 use super::frames::{DatagramHead, FrameQueue, LINK_OPENING, drop_late_frames, exchange};
-use crate::dial::{ANSWER_MAX, ConnectError, dial_member};
+use crate::dial::{ConnectError, PEER_TIMEOUT, dial_member};
 use crate::routes::{Route, Routes};
 use crate::session_registry::Leases;
 use parking_lot::Mutex;
@@ -19,15 +20,15 @@ use tokio::sync::watch;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-/// Pause after a link could not be opened. Datagrams for it are dropped meanwhile.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The delay after a link could not be opened. Datagrams for it are dropped meanwhile.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 struct KnownLinks {
     queues: BTreeMap<NodeId, (SocketAddr, FrameQueue)>,
     /// Members to which the last link could not be opened.
     unreached: BTreeSet<NodeId>,
-    /// For each app an epoch of which a member has said that it is over.
+    /// For each app, an epoch that a member has reported to be over.
     outdated: BTreeMap<ServiceName, u64>,
 }
 
@@ -58,6 +59,7 @@ impl MemberLinks {
         let is_outdated = known.outdated.get(&route.name) == Some(&route.epoch);
         let is_reached = |node: &NodeId| *node != self.link.node && !known.unreached.contains(node);
         let trusted = route.active.filter(|node| is_reached(node) && !is_outdated);
+
         for (&node, &address) in &routes.members {
             if node == self.link.node || trusted.is_some_and(|active| active != node) {
                 continue;
@@ -74,21 +76,23 @@ impl MemberLinks {
         let links = self.clone();
         let run = async move {
             let opened =
-                tokio::time::timeout(slowness::stretched(ANSWER_MAX), links.open(node, address)).await;
+                tokio::time::timeout(slowness::stretched(PEER_TIMEOUT), links.open(node, address)).await;
             match opened.unwrap_or(Err(ConnectError::Silent { node })) {
                 Ok(tls) => {
                     links.known.lock().unreached.remove(&node);
-                    let arrived = |head: DatagramHead, payload: &[u8]| links.take_reply(node, head, payload);
-                    let ended = exchange(tls, queued, &links.leases, arrived).await;
+                    let on_frame =
+                        |head: DatagramHead, payload: &[u8]| links.handle_reply(node, head, payload);
+                    let ended = exchange(tls, queued, &links.leases, on_frame).await;
                     tracing::debug!(node, ?ended, "the link for datagrams has ended");
                 }
                 Err(why) => {
                     links.known.lock().unreached.insert(node);
                     tracing::debug!(%why, "can't open a link for datagrams");
-                    tokio::time::sleep(AGAIN).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
             }
         };
+
         tokio::spawn(self.ending.clone().run_until_cancelled_owned(run));
         queue
     }
@@ -106,7 +110,7 @@ impl MemberLinks {
     }
 
     /// A reply from an older epoch than the table's is dropped.
-    fn take_reply(&self, node: NodeId, head: DatagramHead, payload: &[u8]) {
+    fn handle_reply(&self, node: NodeId, head: DatagramHead, payload: &[u8]) {
         let routes = self.table.borrow().clone();
         let is_current = routes
             .by_udp_port(head.ends.server.port())
@@ -114,6 +118,7 @@ impl MemberLinks {
         if !is_current || !routes.members.contains_key(&node) {
             return;
         }
+
         if head.has_moved {
             self.known.lock().outdated.insert(head.service, head.epoch);
         } else {

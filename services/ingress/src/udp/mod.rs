@@ -1,5 +1,5 @@
-//! UDP. A datagram goes to a flow on the radiator that runs its app; other radiators pass it there over one link each, and
-//! keep nothing about it.
+//! UDP. A datagram goes to a flow on the radiator that runs its app; other radiators pass it there over one link each,
+//! and keep nothing about it.
 
 mod byte_queue;
 mod flows;

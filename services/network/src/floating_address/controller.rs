@@ -9,24 +9,26 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// How often its lifetime is renewed; a quarter of that lifetime.
-const PROLONG: Duration = Duration::from_millis(500);
-/// Pause before a failed removal or addition is tried again.
-const RETRY: Duration = Duration::from_millis(100);
-/// How often, and at which interval, a new address is announced.
+/// How often the address's lifetime is renewed. This is a quarter of that lifetime.
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
+/// The delay before a failed removal or addition is tried again.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// How many times a new address is announced.
 const ANNOUNCEMENTS: u32 = 3;
-const ANNOUNCE_PAUSE: Duration = Duration::from_millis(100);
-/// Reports queued for the guard.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How many reports may be queued for the guard.
 const REPORTS_MAX: usize = 16;
 
 /// The state of the address on this radiator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AddressStatus {
-    /// It is on its interface and announced.
+    /// The address is on its interface and announced.
     There,
-    /// It is not on this radiator.
+    /// The address is not on this radiator.
     Gone,
-    /// It could not be added or removed, and why; the controller tries again.
+    /// The address could not be added or removed, for this reason. The controller tries again.
     Trouble(String),
 }
 
@@ -51,8 +53,8 @@ pub struct AddressController {
 }
 
 impl AddressController {
-    /// Starts with the address held in that epoch, or not held: then a leftover address is removed. The thread works in
-    /// the network namespace of the caller.
+    /// Starts with the address held in that epoch, or not held: then a leftover address is removed. The thread works
+    /// in the network namespace of the caller.
     pub fn start(address: Option<Floating>, epoch: Option<u64>) -> io::Result<Self> {
         let (wanted, follow) = watch::channel(DesiredAddress { address, epoch });
         let (report, reports) = mpsc::channel(REPORTS_MAX);
@@ -71,7 +73,7 @@ impl AddressController {
         });
     }
 
-    /// Sets the epoch in which the lease is held; `None`: it is not held, which is always followed by a report.
+    /// Sets the epoch in which the lease is held, or `None` if it is not held. `None` is always followed by a report.
     pub fn set_epoch(&self, epoch: Option<u64>) {
         self.wanted.send_if_modified(|wanted| {
             let changed = wanted.epoch != epoch || epoch.is_none();
@@ -92,25 +94,19 @@ async fn run(mut wanted: watch::Receiver<DesiredAddress>, report: mpsc::Sender<A
     let mut announced: Option<(IpAddr, u64)> = None;
     let mut last_round = None;
     loop {
-        let now = wanted.borrow_and_update().clone();
-        let pause = match apply(&now, &mut placed, &mut announced, &mut last_round).await {
-            Ok(kept) => {
-                let pause = if kept == AddressStatus::There { Some(PROLONG) } else { None };
-                if report.send(kept).await.is_err() {
-                    return;
-                }
-                pause
-            }
-            Err(e) => {
-                if report.send(AddressStatus::Trouble(e.to_string())).await.is_err() {
-                    return;
-                }
-                Some(RETRY)
-            }
+        let desired = wanted.borrow_and_update().clone();
+        let (status, delay) = match apply(&desired, &mut placed, &mut announced, &mut last_round).await {
+            Ok(AddressStatus::There) => (AddressStatus::There, Some(RENEW_INTERVAL)),
+            Ok(status) => (status, None),
+            Err(e) => (AddressStatus::Trouble(e.to_string()), Some(RETRY_DELAY)),
         };
+        if report.send(status).await.is_err() {
+            return;
+        }
+
         let changed = async {
-            match pause {
-                Some(pause) => tokio::time::timeout(pause, wanted.changed()).await.unwrap_or(Ok(())),
+            match delay {
+                Some(delay) => tokio::time::timeout(delay, wanted.changed()).await.unwrap_or(Ok(())),
                 None => wanted.changed().await,
             }
         };
@@ -120,6 +116,7 @@ async fn run(mut wanted: watch::Receiver<DesiredAddress>, report: mpsc::Sender<A
     }
 }
 
+/// Runs one round: removes the addresses that are not held, and adds or renews the one that is.
 async fn apply(
     wanted: &DesiredAddress,
     placed: &mut Option<IpAddr>,
@@ -131,10 +128,11 @@ async fn apply(
         Netlink::open()
             .map_err(|e| AddressError::Kernel { what: "open a netlink socket", why: e.to_string() })
     };
-    let is = wanted.address.as_ref().map(|floating| floating.ip);
+
+    let configured = wanted.address.as_ref().map(|floating| floating.ip);
     let held = wanted.address.as_ref().zip(wanted.epoch);
-    // A leftover of an earlier guard, a changed floating address, or a lost lease.
-    for ip in [*placed, is].into_iter().flatten() {
+    // An address that is not held is left over from an earlier guard, a changed floating address, or a lost lease.
+    for ip in [*placed, configured].into_iter().flatten() {
         if held.is_none_or(|(floating, _)| floating.ip != ip) {
             open()?.remove(ip).await?;
             *announced = None;
@@ -144,6 +142,7 @@ async fn apply(
         *placed = None;
         return Ok(AddressStatus::Gone);
     };
+
     let (interfaces, netlink) = match last {
         Some(LastRound { netlink, interfaces, .. }) => (netlink.refresh(interfaces).await?, netlink),
         None => {
@@ -151,6 +150,7 @@ async fn apply(
             (netlink.interfaces().await?, netlink)
         }
     };
+
     let interface = choose(floating, &interfaces)?;
     *placed = Some(floating.ip);
     netlink.add(interface, floating.ip).await?;
@@ -169,12 +169,13 @@ fn announce(interface: &Interface, ip: IpAddr) -> Result<(), AddressError> {
     let failed =
         |e: io::Error| AddressError::Kernel { what: "announce the floating address", why: e.to_string() };
     raw_socket::send(interface.index, ethertype, &frame).map_err(failed)?;
+
     let index = interface.index;
     let name = interface.name.clone();
     tracing::info!(%ip, interface = %name, "this radiator now holds the floating address");
     tokio::spawn(async move {
         for _ in 1..ANNOUNCEMENTS {
-            tokio::time::sleep(ANNOUNCE_PAUSE).await;
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
             if let Err(e) = raw_socket::send(index, ethertype, &frame) {
                 tracing::debug!(%ip, interface = %name, error = %e, "can't repeat the announcement of the floating address");
             }

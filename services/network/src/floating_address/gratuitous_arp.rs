@@ -9,6 +9,7 @@ const ETHERTYPE_ARP: u16 = 0x0806;
 const ETHERTYPE_IPV6: u16 = 0x86dd;
 /// The shortest Ethernet frame, without its checksum.
 const FRAME_MIN: usize = 60;
+
 const ICMPV6: u8 = 58;
 const NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 /// The override flag: neighbours replace their cached entry.
@@ -29,7 +30,7 @@ fn ethernet(to: Mac, from: Mac, ethertype: u16) -> Vec<u8> {
 /// An ARP announcement: a request for the sender's own address, which every neighbour receives.
 fn arp(ip: Ipv4Addr, mac: Mac) -> Vec<u8> {
     let mut frame = ethernet([0xff; 6], mac, ETHERTYPE_ARP);
-    // Ethernet, IPv4, address lengths 6 and 4, request.
+    // These fields mean Ethernet, IPv4, address lengths 6 and 4, and a request.
     frame.extend([0, 1, 8, 0, 6, 4, 0, 1]);
     frame.extend(mac);
     frame.extend(ip.octets());
@@ -44,11 +45,12 @@ fn advertisement(ip: Ipv6Addr, mac: Mac) -> Vec<u8> {
     let all_nodes = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
     let mut message = vec![NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, OVERRIDE, 0, 0, 0];
     message.extend(ip.octets());
-    // Option: target link-layer address, length 1 x 8 bytes.
+    // The one option is the target's link-layer address, with a length of 1 x 8 bytes.
     message.extend([2, 1]);
     message.extend(mac);
     let sum = checksum(ip.into(), all_nodes.into(), ICMPV6, &message);
     message[2..4].copy_from_slice(&sum.to_be_bytes());
+
     let mut frame = ethernet([0x33, 0x33, 0, 0, 0, 1], mac, ETHERTYPE_IPV6);
     frame.extend([0x60, 0, 0, 0]);
     frame.extend((message.len() as u16).to_be_bytes());
@@ -59,7 +61,7 @@ fn advertisement(ip: Ipv6Addr, mac: Mac) -> Vec<u8> {
     frame
 }
 
-/// The Internet checksum over pseudo-header and message (RFC 8200, 8.1). That of IPv4 has the same sum.
+/// The Internet checksum over pseudo-header and message (RFC 8200, 8.1). IPv4's pseudo-header gives the same sum.
 pub fn checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     let octets = |ip| match ip {
         IpAddr::V4(ip) => ip.octets().to_vec(),
@@ -67,6 +69,7 @@ pub fn checksum(from: IpAddr, to: IpAddr, protocol: u8, message: &[u8]) -> u16 {
     };
     let len = (message.len() as u32).to_be_bytes();
     let bytes = [&octets(from)[..], &octets(to), &len, &[0, 0, 0, protocol], message].concat();
+
     let mut sum: u32 = bytes
         .chunks(2)
         .map(|pair| u32::from(pair[0]) << 8 | u32::from(pair.get(1).copied().unwrap_or(0)))

@@ -12,29 +12,31 @@ const ARP_TABLE: &str = "/proc/thread-self/net/arp";
 
 /// The kernel asks three times, a second apart. A phone that sleeps may miss some of that, so there are two rounds.
 const ROUNDS: usize = 2;
-const ROUND: Duration = Duration::from_millis(3200);
+const ROUND_DURATION: Duration = Duration::from_millis(3200);
 
-/// Those of these addresses for which the kernel has asked in vain, in their order. It blocks for some seconds.
+/// Returns the addresses for which the kernel has asked in vain, in their order. It blocks for some seconds.
 pub fn unanswered(own: Ipv4Addr, addresses: &[Ipv4Addr]) -> io::Result<Vec<Ipv4Addr>> {
     let socket = UdpSocket::bind((own, 0))?;
-    let mut left = addresses.to_vec();
+    let mut remaining = addresses.to_vec();
     for _ in 0..ROUNDS {
-        if left.is_empty() {
+        if remaining.is_empty() {
             break;
         }
-        for address in &left {
+
+        for address in &remaining {
             socket.send_to(&[], (*address, DISCARD_PORT))?;
         }
+
         let before = ArpEntries::from_file(ARP_TABLE).map_err(io::Error::other)?.0;
-        std::thread::sleep(ROUND);
+        std::thread::sleep(ROUND_DURATION);
         let after = ArpEntries::from_file(ARP_TABLE).map_err(io::Error::other)?.0;
-        left.retain(|address| is_unanswered([&before, &after], *address));
+        remaining.retain(|address| is_unanswered([&before, &after], *address));
     }
-    Ok(left)
+    Ok(remaining)
 }
 
-/// An address without an entry was not asked for: it is this machine's own, or behind a router. The kernel may remove an
-/// entry as soon as it has given up.
+/// An address without an entry was not asked for: it is this machine's own, or behind a router. The kernel may remove
+/// an entry as soon as it has given up.
 fn is_unanswered([before, after]: [&[ARPEntry]; 2], address: Ipv4Addr) -> bool {
     let in_table = |table: &[ARPEntry]| {
         let entries = table.iter().filter(|entry| entry.ip_address == address);

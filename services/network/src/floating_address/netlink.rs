@@ -14,12 +14,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 use thermidor_host::ip_routes::IpRoute;
 
-/// How long the kernel keeps the address unless its lifetime is renewed, s.
+/// How long the kernel keeps the address unless its lifetime is renewed.
 pub const LIFETIME_S: u32 = 2;
 
-/// How often a list that changes while it is read is asked for, and the pause in between.
+/// How many times a list is requested if it changes while it is read.
 const DUMP_ATTEMPTS: u32 = 20;
-const DUMP_PAUSE: Duration = Duration::from_millis(5);
+const DUMP_RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Why the address cannot be held here.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +43,7 @@ pub enum AddressError {
 pub struct Interface {
     pub index: u32,
     pub name: String,
-    /// Its Ethernet address; `None` for loopback and tunnels.
+    /// The Ethernet address. Loopback and tunnels have none.
     pub mac: Option<Mac>,
     pub addresses: Vec<Assigned>,
 }
@@ -52,14 +52,14 @@ pub struct Interface {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Assigned {
     pub ip: IpAddr,
-    /// Prefix length of its network.
+    /// The prefix length of the address's network.
     pub prefix: u8,
-    /// It is the machine's own address, set by hand or given by the router, and never removed here. Those that
-    /// [`Netlink::add`] adds are known by their prefix and their short lifetime.
+    /// Whether this is the machine's own address, set by hand or given by the router, which is never removed here. The
+    /// addresses that [`Netlink::add`] adds are known by their prefix and their short lifetime.
     pub is_own: bool,
 }
 
-fn kernel(what: &'static str) -> impl Fn(rtnetlink::Error) -> AddressError {
+fn kernel_error(what: &'static str) -> impl Fn(rtnetlink::Error) -> AddressError {
     move |e| AddressError::Kernel { what, why: e.to_string() }
 }
 
@@ -69,25 +69,25 @@ async fn dump<T, S: Stream<Item = Result<T, rtnetlink::Error>>>(
     request: impl Fn() -> S,
 ) -> Result<Vec<T>, AddressError> {
     'attempts: for _ in 0..DUMP_ATTEMPTS {
-        let answers: Vec<_> = request().collect().await;
+        let responses: Vec<_> = request().collect().await;
         let mut entries = Vec::new();
-        for answer in answers {
-            match answer {
+        for response in responses {
+            match response {
                 Ok(entry) => entries.push(entry),
                 // One interface of an unusual kind must not hide the others.
                 Err(rtnetlink::Error::NetlinkProtoError(e @ NetlinkProtoError::MalformedMessage { .. })) => {
                     tracing::debug!(error = %e, "skipping an entry of the kernel's answer");
                 }
                 Err(e) if is_interrupted(&e) => {
-                    tokio::time::sleep(DUMP_PAUSE).await;
+                    tokio::time::sleep(DUMP_RETRY_DELAY).await;
                     continue 'attempts;
                 }
-                Err(e) => return Err(kernel(what)(e)),
+                Err(e) => return Err(kernel_error(what)(e)),
             }
         }
         return Ok(entries);
     }
-    Err(kernel(what)(rtnetlink::Error::IncompleteDump))
+    Err(kernel_error(what)(rtnetlink::Error::IncompleteDump))
 }
 
 /// The socket is busy until the kernel has sent the rest of an interrupted list.
@@ -117,17 +117,19 @@ pub fn choose<'a>(floating: &Floating, interfaces: &'a [Interface]) -> Result<&'
     if interfaces.iter().flat_map(|i| &i.addresses).any(|a| own(&a)) {
         return Err(AddressError::Own(*ip));
     }
-    let near = |a: &Assigned| a.ip != *ip && same_network(a.ip, *ip, *prefix);
+
+    let is_neighbour = |a: &Assigned| a.ip != *ip && same_network(a.ip, *ip, *prefix);
     let chosen = match interface {
         Some(name) => {
             interfaces.iter().find(|i| i.name == *name).ok_or_else(|| AddressError::Missing(name.clone()))?
         }
         None => interfaces
             .iter()
-            .filter(|i| i.addresses.iter().any(near))
+            .filter(|i| i.addresses.iter().any(is_neighbour))
             .min_by_key(|i| (i.mac.is_none(), i.index))
             .ok_or(AddressError::NoInterface { ip: *ip, prefix: *prefix })?,
     };
+
     if chosen.mac.is_none() { Err(AddressError::NoLan(chosen.name.clone())) } else { Ok(chosen) }
 }
 
@@ -166,18 +168,19 @@ impl Netlink {
     pub async fn interfaces(&self) -> Result<Vec<Interface>, AddressError> {
         let mut interfaces = Vec::new();
         for link in self.links().await? {
-            let lan = !link.header.flags.contains(LinkFlags::Loopback);
-            let mut found =
+            let is_lan = !link.header.flags.contains(LinkFlags::Loopback);
+            let mut parsed =
                 Interface { index: link.header.index, name: String::new(), mac: None, addresses: vec![] };
             for attribute in link.attributes {
                 match attribute {
-                    LinkAttribute::IfName(name) => found.name = name,
-                    LinkAttribute::Address(bytes) if lan => found.mac = bytes.try_into().ok(),
+                    LinkAttribute::IfName(name) => parsed.name = name,
+                    LinkAttribute::Address(bytes) if is_lan => parsed.mac = bytes.try_into().ok(),
                     _ => {}
                 }
             }
-            interfaces.push(found);
+            interfaces.push(parsed);
         }
+
         let mut addresses = self.addresses().await?;
         for interface in &mut interfaces {
             interface.addresses = addresses.remove(&interface.index).unwrap_or_default();
@@ -185,21 +188,22 @@ impl Netlink {
         Ok(interfaces)
     }
 
-    /// By the index of their interface.
+    /// Returns all addresses, by the index of their interface.
     async fn addresses(&self) -> Result<BTreeMap<u32, Vec<Assigned>>, AddressError> {
-        let mut found = BTreeMap::<u32, Vec<Assigned>>::new();
+        let mut addresses = BTreeMap::<u32, Vec<Assigned>>::new();
         for message in dump("list the addresses", || self.handle.address().dump().execute()).await? {
-            found.entry(message.header.index).or_default().extend(assigned(&message));
+            addresses.entry(message.header.index).or_default().extend(assigned(&message));
         }
-        Ok(found)
+        Ok(addresses)
     }
 
-    /// Whether the interface with this address has its carrier, or that of a default route. The address may be on a cable
-    /// that leads only to one other machine, and loses its carrier when that dies. DHCP clients remove the address of an
-    /// interface that has lost its carrier.
+    /// Whether the interface with this address has its carrier, or that of a default route. The address may be on a
+    /// cable that leads only to one other machine, and loses its carrier when that dies. DHCP clients remove the
+    /// address of an interface that has lost its carrier.
     pub async fn has_carrier(&self, ip: IpAddr) -> Result<bool, AddressError> {
         let addresses = self.addresses().await?;
         let own = addresses.iter().find(|(_, assigned)| assigned.iter().any(|it| it.ip == ip));
+
         let mut default_routes = IpRoute::all()
             .map_err(|e| AddressError::Kernel { what: "read the routes", why: e.to_string() })?;
         default_routes.retain(|route| route.prefix() == 0);
@@ -230,14 +234,17 @@ impl Netlink {
     pub async fn add(&self, interface: &Interface, ip: IpAddr) -> Result<(), AddressError> {
         let mut request = self.handle.address().replace_ip(interface.index, ip, host_prefix(ip));
         let mut life = AddressCacheInfo::default();
-        (life.ifa_preferred, life.ifa_valid) = (LIFETIME_S, LIFETIME_S);
+        life.ifa_preferred = LIFETIME_S;
+        life.ifa_valid = LIFETIME_S;
+
         let message = request.message_mut();
         message.attributes.push(AddressAttribute::CacheInfo(life));
         if ip.is_ipv6() {
             // The home decides who holds the address; duplicate address detection would only cost a second.
             message.header.flags |= AddressHeaderFlags::NoDad;
         }
-        request.execute().await.map_err(kernel("add the floating address to its interface"))
+
+        request.execute().await.map_err(kernel_error("add the floating address to its interface"))
     }
 
     /// Lists the floating addresses on this machine.
@@ -248,17 +255,18 @@ impl Netlink {
     /// Removes an address from every interface to which this module added it. Returns whether there was one.
     pub async fn remove(&self, ip: IpAddr) -> Result<bool, AddressError> {
         let what = "remove the floating address";
-        let mut found = Vec::new();
+        let mut matching = Vec::new();
         for message in dump(what, || self.handle.address().dump().execute()).await? {
             if assigned(&message).is_some_and(|a| a.ip == ip && !a.is_own) {
-                found.push(message);
+                matching.push(message);
             }
         }
-        let any = !found.is_empty();
-        for message in found {
-            self.handle.address().del(message).execute().await.map_err(kernel(what))?;
+
+        let was_there = !matching.is_empty();
+        for message in matching {
+            self.handle.address().del(message).execute().await.map_err(kernel_error(what))?;
         }
-        Ok(any)
+        Ok(was_there)
     }
 }
 
@@ -267,11 +275,13 @@ fn host_prefix(ip: IpAddr) -> u8 {
 }
 
 fn assigned(message: &AddressMessage) -> Option<Assigned> {
-    let of = |wanted: fn(&AddressAttribute) -> Option<IpAddr>| message.attributes.iter().find_map(wanted);
+    let find_ip =
+        |wanted: fn(&AddressAttribute) -> Option<IpAddr>| message.attributes.iter().find_map(wanted);
     // On a point-to-point link IFA_ADDRESS is the other end.
-    let local = of(|a| if let AddressAttribute::Local(ip) = a { Some(*ip) } else { None });
-    let address = of(|a| if let AddressAttribute::Address(ip) = a { Some(*ip) } else { None });
+    let local = find_ip(|a| if let AddressAttribute::Local(ip) = a { Some(*ip) } else { None });
+    let address = find_ip(|a| if let AddressAttribute::Address(ip) = a { Some(*ip) } else { None });
     let ip = local.or(address)?;
+
     let prefix = message.header.prefix_len;
     let is_short_lived = message.attributes.iter().any(|attribute| match attribute {
         AddressAttribute::CacheInfo(life) => life.ifa_valid <= LIFETIME_S,
@@ -284,13 +294,13 @@ fn assigned(message: &AddressMessage) -> Option<Assigned> {
 mod tests {
     use super::*;
 
-    fn interface(index: u32, name: &str, lan: bool, addresses: &[(&str, u8)]) -> Interface {
+    fn interface(index: u32, name: &str, is_lan: bool, addresses: &[(&str, u8)]) -> Interface {
         let assigned =
             |(ip, prefix): &(&str, u8)| Assigned { ip: ip.parse().unwrap(), prefix: *prefix, is_own: true };
         Interface {
             index,
             name: name.into(),
-            mac: lan.then_some([2, 0, 0, 0, 0, index as u8]),
+            mac: is_lan.then_some([2, 0, 0, 0, 0, index as u8]),
             addresses: addresses.iter().map(assigned).collect(),
         }
     }
@@ -308,6 +318,7 @@ mod tests {
             interface: interface.map(Into::into),
         };
         let name = |f: Floating| choose(&f, &here).map(|i| i.name.clone()).map_err(|e| e.to_string());
+
         assert_eq!(name(float("192.168.1.50", 24, None)).unwrap(), "lan");
         assert_eq!(name(float("2001:db8::50", 64, None)).unwrap(), "lan");
         assert_eq!(name(float("192.168.1.50", 24, Some("wan"))).unwrap(), "wan");

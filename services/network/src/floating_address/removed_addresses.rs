@@ -1,5 +1,5 @@
-//! Reports which floating addresses have left this machine, whoever removed them: the controller, or the kernel because
-//! the guard was frozen or dead.
+//! Reports which floating addresses have left this machine, whoever removed them: the controller, or the kernel
+//! because the guard was frozen or dead.
 
 use super::netlink::{AddressError, Netlink};
 use futures::{FutureExt, StreamExt};
@@ -9,10 +9,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Pause before subscribing again after the kernel closed the socket, as it does when a subscriber reads too slowly.
-const AGAIN: Duration = Duration::from_millis(100);
+/// The delay before subscribing again after the kernel closed the socket, as it does when a subscriber reads too
+/// slowly.
+const RESUBSCRIBE_DELAY: Duration = Duration::from_millis(100);
 /// An address that arrives is known here within this time.
-const NOTIFICATION_MAX: Duration = Duration::from_millis(200);
+const NOTIFICATION_DELAY_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 struct Addresses {
@@ -20,7 +21,7 @@ struct Addresses {
     left: BTreeSet<IpAddr>,
 }
 
-/// The floating addresses that are here, and those that were here and have left. Cheap to clone.
+/// The floating addresses that are here, and those that were here and have left. This is cheap to clone.
 #[derive(Clone)]
 pub struct RemovedAddresses(watch::Receiver<Addresses>);
 
@@ -28,7 +29,7 @@ impl RemovedAddresses {
     /// Returns an empty set, and the future that keeps it current. That future must run in the network namespace to
     /// follow.
     pub fn follow() -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let (sender, left) = watch::channel(Addresses::default());
+        let (sender, receiver) = watch::channel(Addresses::default());
         let following = async move {
             let mut is_logged = false;
             loop {
@@ -39,10 +40,10 @@ impl RemovedAddresses {
                     tracing::warn!(error = %e, "can't watch the floating address: clients may keep waiting on dead connections when it moves; trying again");
                 }
                 is_logged = result.is_err();
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RESUBSCRIBE_DELAY).await;
             }
         };
-        (Self(left), following)
+        (Self(receiver), following)
     }
 
     /// Returns once that address is here.
@@ -56,7 +57,7 @@ impl RemovedAddresses {
     pub async fn wait_for_removal(mut self, ip: IpAddr) {
         if self.0.borrow().left.contains(&ip) {
             // The address may have just come back, and the client may be faster than the kernel's notification.
-            tokio::time::sleep(NOTIFICATION_MAX).await;
+            tokio::time::sleep(NOTIFICATION_DELAY_MAX).await;
         }
         if self.0.wait_for(|known| known.left.contains(&ip)).await.is_err() {
             // The follower has ended, so the caller is ending too.
@@ -84,19 +85,23 @@ async fn listen(sender: &watch::Sender<Addresses>) -> Result<(), AddressError> {
         rtnetlink::new_multicast_connection(&[MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr])
             .map_err(failed)?;
     let mut connection = std::pin::pin!(connection);
-    // Queries use a socket of their own: notifications could be mistaken for answers.
-    let asked = Netlink::open().map_err(failed)?;
+
+    // Queries use a socket of their own, because notifications could be mistaken for responses.
+    let netlink = Netlink::open().map_err(failed)?;
+
     loop {
-        let now = asked.floating().await?;
+        let current = netlink.floating().await?;
         sender.send_if_modified(|Addresses { here, left }| {
-            left.extend(here.difference(&now));
-            left.retain(|ip| !now.contains(ip));
-            std::mem::replace(here, now) != *here
+            left.extend(here.difference(&current));
+            left.retain(|ip| !current.contains(ip));
+            std::mem::replace(here, current) != *here
         });
+
         tokio::select! {
             ended = &mut connection => return ended.map_err(|e| AddressError::Kernel { what, why: e.to_string() }),
             message = messages.next() => if message.is_none() { return Ok(()) },
         }
+        // The next listing covers all notifications that are queued by now.
         while messages.next().now_or_never().flatten().is_some() {}
     }
 }

@@ -24,18 +24,18 @@ pub enum Frontend {
 }
 
 impl Frontend {
-    /// What to do to open these ports.
+    /// Returns the advice for opening these ports.
+    #[deprecated = "opening=>advice_for_ports"]
     pub fn opening(&self, protocol: Protocol, ports: &BTreeSet<u16>) -> String {
         let protocol = protocol.name();
         let listed = port_range_texts(ports, "-");
         let for_each_rule = |command: &dyn Fn(String) -> String| {
             let ranges = port_range_texts(ports, ":");
-            ranges
-                .chunks(RANGES_PER_RULE)
-                .map(|some| command(some.join(",")))
-                .collect::<Vec<_>>()
-                .join(" && ")
+            let commands: Vec<_> =
+                ranges.chunks(RANGES_PER_RULE).map(|some| command(some.join(","))).collect();
+            commands.join(" && ")
         };
+
         self.advice(match self {
             Self::Ufw { .. } => for_each_rule(&|ports| format!("ufw allow {ports}/{protocol}")),
             Self::Firewalld => {
@@ -52,7 +52,8 @@ impl Frontend {
         })
     }
 
-    /// What to do to let the containers of services reach this machine.
+    /// Returns the advice for letting the containers of services reach this machine.
+    #[deprecated = "opening_for_containers=>advice_for_containers"]
     pub fn opening_for_containers(&self) -> Option<String> {
         Some(self.advice(match self {
             Self::Ufw { .. } => format!("ufw allow in on {BRIDGES}+"),
@@ -63,7 +64,8 @@ impl Frontend {
         }))
     }
 
-    /// What to do to let this machine reach those containers.
+    /// Returns the advice for letting this machine reach the containers of services.
+    #[deprecated = "opening_way_in=>advice_for_way_in"]
     pub fn opening_way_in(&self) -> Option<String> {
         Some(self.advice(match self {
             Self::Ufw { .. } => format!("ufw allow out on {BRIDGES}+"),
@@ -73,7 +75,9 @@ impl Frontend {
         }))
     }
 
-    /// What to do to let those containers reach the internet; `None`: the container engine has to add its rules.
+    /// Returns the advice for letting the containers of services reach the internet, or `None` if the container engine
+    /// has to add its rules.
+    #[deprecated = "opening_way_out=>advice_for_way_out"]
     pub fn opening_way_out(&self) -> Option<String> {
         Some(self.advice(match self {
             Self::Ufw { .. } => format!("ufw route allow in on {BRIDGES}+"),

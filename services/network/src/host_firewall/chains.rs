@@ -27,12 +27,12 @@ impl Protocol {
 pub struct Arrival<'a> {
     pub protocol: Protocol,
     pub port: u16,
-    /// [`BRIDGES`] stands for any bridge of a service; `None`: unknown.
+    /// The interface on which it arrives, if that is known. [`BRIDGES`] stands for any bridge of a service.
     pub interface: Option<&'a str>,
     pub from: Ipv4Addr,
 }
 
-/// The lowest of a rule's conditions counts for the rule.
+/// Whether a condition holds. A rule gets the lowest value of its conditions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Applies {
     No,
@@ -51,10 +51,10 @@ pub(super) enum Condition {
     Destinations(Vec<Subnet>),
     /// The packet comes from a port such as that of DNS.
     FromServerPort,
-    /// One of these holds in all of its fields, of which one is the port.
+    /// One of these tuples holds in all of its fields, of which one is the port.
     PortTuples(Vec<Vec<Condition>>),
     Not(Box<Condition>),
-    /// The same for every new connection.
+    /// The result is the same for every new connection.
     Constant(bool),
     /// The packet has a mark, as VPNs set it.
     Marked,
@@ -130,7 +130,7 @@ impl Condition {
         }
     }
 
-    /// `None`: it depends on something that is unknown here.
+    /// Whether the condition holds, or `None` if that depends on something that is unknown here.
     fn holds(&self, hook: Hook, arrival: &Arrival<'_>) -> Option<bool> {
         Some(match self {
             Self::Protocols(names) => names.iter().any(|name| name == arrival.protocol.name()),
@@ -182,13 +182,13 @@ fn is_interface(pattern: &str, interface: &str) -> bool {
 fn applies(conditions: &[Condition], hook: Hook, arrival: &Arrival<'_>) -> Applies {
     // Whoever has opened a port for some machines or for a VPN only has done so on purpose.
     let names_ports = conditions.iter().any(Condition::names_ports);
-    let of = |condition: &Condition| match condition.holds(hook, arrival) {
+    let applies_to = |condition: &Condition| match condition.holds(hook, arrival) {
         Some(true) => Applies::Yes,
         Some(false) if names_ports && condition.chooses_clients() => Applies::Maybe,
         Some(false) => Applies::No,
         None => Applies::Maybe,
     };
-    conditions.iter().map(of).min().unwrap_or(Applies::Yes)
+    conditions.iter().map(applies_to).min().unwrap_or(Applies::Yes)
 }
 
 impl Rule {
@@ -207,13 +207,16 @@ impl Table {
         self.bases.iter().filter(|base| base.hook == hook).find(closes).map(|base| &base.frontend)
     }
 
-    /// The kernel refuses chains that jump in a circle.
+    /// Follows a packet through a chain. The recursion ends, because the kernel refuses chains that jump in a circle.
     fn fate(&self, chain: &str, hook: Hook, arrival: &Arrival<'_>) -> Fate {
         let mut best = Fate::Dropped;
         for rule in self.chains.get(chain).into_iter().flatten() {
             let applies = applies(&rule.conditions, hook, arrival);
+            if applies == Applies::No {
+                continue;
+            }
+
             let fate = match &rule.action {
-                _ if applies == Applies::No => continue,
                 Action::Masquerade => continue,
                 Action::Accept => Fate::Accepted,
                 Action::Drop => Fate::Dropped,
@@ -224,6 +227,7 @@ impl Table {
                     fate => fate,
                 },
             };
+
             best = best.max(fate);
             if applies == Applies::Yes {
                 return best;
@@ -233,11 +237,11 @@ impl Table {
     }
 
     pub(super) fn masquerades(&self, arrival: &Arrival<'_>) -> bool {
-        let is_for_it = |condition: &Condition| match condition {
+        let may_hold = |condition: &Condition| match condition {
             Condition::Marked => false,
             _ => condition.holds(Hook::Forward, arrival) != Some(false),
         };
         let mut rules = self.chains.values().flatten();
-        rules.any(|rule| matches!(rule.action, Action::Masquerade) && rule.conditions.iter().all(is_for_it))
+        rules.any(|rule| matches!(rule.action, Action::Masquerade) && rule.conditions.iter().all(may_hold))
     }
 }

@@ -7,9 +7,10 @@ use crate::subnet::Subnet;
 use std::io;
 use std::ops::RangeInclusive;
 
-/// The table `filter` or `nat`.
+/// Reads the table `filter` or `nat`.
 pub(super) fn read(name: &str) -> io::Result<Table> {
     let listing = output("iptables", &["--wait", "5", "--table", name, "--list-rules"])?;
+
     let mut table = Table::default();
     let mut policies = Vec::new();
     for line in String::from_utf8_lossy(&listing).lines() {
@@ -19,12 +20,13 @@ pub(super) fn read(name: &str) -> io::Result<Table> {
             ["-P", "INPUT", policy] => policies.push(("INPUT", Hook::Input, policy == "DROP")),
             ["-P", "FORWARD", policy] => policies.push(("FORWARD", Hook::Forward, policy == "DROP")),
             ["-P", "OUTPUT", policy] => policies.push(("OUTPUT", Hook::Output, policy == "DROP")),
-            ["-A", chain, ref words @ ..] => {
-                table.chains.entry(chain.into()).or_default().extend(rule(words))
+            ["-A", chain, ref tokens @ ..] => {
+                table.chains.entry(chain.into()).or_default().extend(parse_rule(tokens))
             }
             _ => {}
         }
     }
+
     let denies_ports = |rule: &Rule| matches!(rule.action, Action::Drop) && rule.names_ports();
     let frontend = if table.chains.contains_key("ufw-before-input") {
         Frontend::Ufw {
@@ -33,16 +35,17 @@ pub(super) fn read(name: &str) -> io::Result<Table> {
     } else {
         Frontend::Iptables
     };
+
     for (name, hook, drops_by_default) in policies {
         table.bases.push(BaseChain { name: name.into(), hook, drops_by_default, frontend: frontend.clone() });
     }
     Ok(table)
 }
 
-/// `None` for a rule that only counts.
-fn rule(words: &[&str]) -> Option<Rule> {
-    let target = words.iter().position(|word| ["-j", "-g"].contains(word))?;
-    let action = match (words[target], *words.get(target + 1)?) {
+/// Parses a rule. Returns `None` for a rule that only counts.
+fn parse_rule(tokens: &[&str]) -> Option<Rule> {
+    let target = tokens.iter().position(|token| ["-j", "-g"].contains(token))?;
+    let action = match (tokens[target], *tokens.get(target + 1)?) {
         (_, "ACCEPT" | "NFQUEUE") => Action::Accept,
         (_, "DROP" | "REJECT") => Action::Drop,
         (_, "RETURN") => Action::Return,
@@ -51,12 +54,14 @@ fn rule(words: &[&str]) -> Option<Rule> {
         // A target such as LOG works like an empty chain.
         (_, chain) => Action::Jump(chain.into()),
     };
-    let options = (0..target).filter(|at| words[*at].starts_with('-'));
-    let of = |at: usize| condition(words[at], words[at + 1]).negated_if(words[..at].last() == Some(&"!"));
-    Some(Rule { conditions: options.map(of).collect(), action })
+
+    let options = (0..target).filter(|at| tokens[*at].starts_with('-'));
+    let condition_at =
+        |at: usize| parse_condition(tokens[at], tokens[at + 1]).negated_if(tokens[..at].last() == Some(&"!"));
+    Some(Rule { conditions: options.map(condition_at).collect(), action })
 }
 
-fn condition(option: &str, value: &str) -> Condition {
+fn parse_condition(option: &str, value: &str) -> Condition {
     let values = || value.split(',');
     let known = match option {
         "-m" | "--comment" => Some(Condition::Constant(true)),
@@ -65,9 +70,9 @@ fn condition(option: &str, value: &str) -> Condition {
         "-s" => Subnet::parse(value).map(|subnet| Condition::Sources(vec![subnet])),
         "-o" => Some(Condition::LeavingBy(vec![value.into()])),
         "-d" => Subnet::parse(value).map(|subnet| Condition::Destinations(vec![subnet])),
-        "--dport" | "--dports" => values().map(ports).collect::<Option<_>>().map(Condition::Ports),
+        "--dport" | "--dports" => values().map(parse_ports).collect::<Option<_>>().map(Condition::Ports),
         "--sport" | "--sports" => {
-            values().map(ports).collect::<Option<Vec<_>>>().as_deref().map(Condition::from_ports)
+            values().map(parse_ports).collect::<Option<Vec<_>>>().as_deref().map(Condition::from_ports)
         }
         "--ctstate" | "--state" => Some(Condition::Constant(values().any(|state| state == "NEW"))),
         "--dst-type" => Some(Condition::Constant(values().any(|kind| kind == "LOCAL"))),
@@ -77,7 +82,7 @@ fn condition(option: &str, value: &str) -> Condition {
     known.unwrap_or(Condition::Unknown)
 }
 
-fn ports(text: &str) -> Option<RangeInclusive<u16>> {
+fn parse_ports(text: &str) -> Option<RangeInclusive<u16>> {
     let (first, last) = text.split_once(':').unwrap_or((text, text));
     Some(first.parse().ok()?..=last.parse().ok()?)
 }
