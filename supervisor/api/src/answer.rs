@@ -7,19 +7,20 @@ use std::fmt;
 use std::marker::PhantomData;
 use thermidor_model::Outcome;
 
-/// The key of an answer with sentences about a command that was accepted, but will not do all that a person expects.
+/// The key under which a response has warnings: the command was accepted, but will not do all that a person expects.
 const COMMAND_WARNINGS: &str = "command_warnings";
 
-/// A request as its sender writes it.
+/// A request as its sender writes it, with the type of its response.
+#[deprecated = "Ask=>TypedRequest"]
 pub trait Ask {
-    /// The enum in which it travels.
+    /// The enum in which the request travels.
     type Table;
     type Answer: DeserializeOwned;
 
     fn into_table(self) -> Self::Table;
 }
 
-/// The part of a received request that makes its answer, and accepts only a `T` for that. It does not travel.
+/// The part of a received request that encodes its response, and accepts only a `T`. It is not serialised.
 pub struct Expected<T>(PhantomData<fn(T)>);
 
 impl<T: Serialize> Expected<T> {
@@ -27,7 +28,7 @@ impl<T: Serialize> Expected<T> {
         serde_json::to_value(answer).map(EncodedAnswer).map_err(|e| CommandError::new(e.to_string()))
     }
 
-    /// The same with warnings. Only an answer that is a JSON object has room for them.
+    /// Encodes a response with warnings. Only a response that is a JSON object has room for them.
     pub fn with_warnings(self, warned: Warned<T>) -> Result<EncodedAnswer, CommandError> {
         let mut encoded = self.with(warned.answer)?;
         if !warned.warnings.is_empty() {
@@ -57,16 +58,17 @@ impl<T> fmt::Debug for Expected<T> {
     }
 }
 
-/// An answer on its way. [`Expected`] makes it and the client reads it. A daemon that passes it on for another member
+/// A response in transit. [`Expected`] encodes it and the client decodes it. A daemon that relays it for another member
 /// keeps the fields that it does not know.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
+#[deprecated = "EncodedAnswer=>EncodedResponse"]
 pub struct EncodedAnswer(serde_json::Value);
 
 impl EncodedAnswer {
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
         let all = self.0.get(COMMAND_WARNINGS).and_then(|all| all.as_array());
-        all.into_iter().flatten().filter_map(|words| words.as_str())
+        all.into_iter().flatten().filter_map(|warning| warning.as_str())
     }
 
     pub fn decode<A: Ask>(self) -> serde_json::Result<A::Answer> {
@@ -74,21 +76,23 @@ impl EncodedAnswer {
     }
 }
 
-/// An answer, and what the command line prints as warnings beside it.
+/// A response, and the warnings that the command line prints beside it.
 #[derive(Debug)]
 pub struct Warned<T> {
+    #[deprecated = "answer=>response"]
     pub answer: T,
     pub warnings: Vec<String>,
 }
 
-/// The answer to a request that the home has carried out.
+/// The response to a request that the home has carried out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Done {
     done: String,
 }
 
 impl Done {
-    /// A member was removed.
+    /// Returns the response to the removal of a member.
+    #[deprecated = "left=>member_removed"]
     pub fn left() -> Self {
         Self { done: "left".into() }
     }
@@ -110,8 +114,9 @@ impl TryFrom<Outcome> for Done {
 }
 
 /// Declares a table of requests: the enum that travels, and for each row `Name { fields } -> Answer` a struct `Name`
-/// that implements [`Ask`]. The row's variant also has an [`Expected`]: as the field `reply`, or as its only value if the
-/// row has no fields. A row without an answer holds a request of another table, and becomes only a variant.
+/// that implements [`TypedRequest`]. The row's variant also has an [`Expected`]: as the field `reply`, or as its only
+/// value if the row has no fields. A row without a response holds a request of another table, and becomes only a
+/// variant.
 macro_rules! requests {
     ($(#[$meta:meta])* pub enum $table:ident { $($rows:tt)* }) => {
         requests!(@rows [$(#[$meta])*] $table [] $($rows)*);

@@ -14,11 +14,11 @@ use thermidor_model::spread::SpreadRecord;
 /// The output of `backup ls`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct BackupList {
-    /// One for each service, and for the home itself, at each friend.
+    /// One line for each service, and for the home itself, at each friend.
     pub items: Vec<BackupLine>,
     /// Radiators that did not report what they are doing, and why.
     pub silent: Vec<String>,
-    /// The last of each kind. A line's `ended` may be that of a later task.
+    /// The last requested task of each kind that has ended. A line's `ended` may belong to a later task.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended_requests: Vec<EndedRequest>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -44,7 +44,7 @@ pub struct PreparedPlace {
     pub device: Option<String>,
     pub free_bytes: Option<u64>,
     pub is_append_only: bool,
-    /// It is a bucket in which deleted files stay as old versions.
+    /// Whether the place is a bucket in which deleted files stay as old versions.
     #[serde(default)]
     pub keeps_versions: bool,
 }
@@ -214,7 +214,7 @@ impl From<BackupTask> for Task {
 }
 
 impl BackupLine {
-    /// The line of a subject at a friend, as far as the home's state tells it.
+    /// Returns the line of a subject at a friend, as far as the home's state knows it.
     pub fn in_state(state: &State, subject: &Subject, friend: &HomeName) -> Self {
         let record = state.backup_record(subject, friend);
         let by = record.by.map(|node| state.name_of(node));
@@ -242,6 +242,7 @@ impl BackupLine {
             BackupRecord { made, proven, .. } if proven >= made => BackupState::Proved,
             _ => BackupState::NotProved,
         };
+
         let failure = record.failure.as_ref();
         let asked = record.asked.as_ref();
         Self {
@@ -306,28 +307,28 @@ pub struct ServiceBackupStatus {
 }
 
 impl ServiceBackupStatus {
-    /// From what home.yaml asks for and what was done.
+    /// Compares the schedule in home.yaml with the backups that were made.
     pub fn of(
-        wish: &BackupSchedule,
+        schedule: &BackupSchedule,
         records: &std::collections::BTreeMap<thermidor_backup::schedule::JobKey, BackupRecord>,
         now: UnixMs,
     ) -> Self {
-        let stands = summarize(wish, records, now);
+        let summary = summarize(schedule, records, now);
         Self {
-            subject: wish.subject.to_string(),
-            age_ms: stands.age,
-            late: stands.late,
-            person: stands.person,
-            untried: stands.untried,
-            fragile: stands.fragile,
-            pending: (stands.late || stands.untried) && !stands.has_problem(),
-            spread: stands.spread,
+            subject: schedule.subject.to_string(),
+            age_ms: summary.age,
+            late: summary.late,
+            person: summary.person,
+            untried: summary.untried,
+            fragile: summary.fragile,
+            pending: (summary.late || summary.untried) && !summary.has_problem(),
+            spread: summary.spread,
             missing: Vec::new(),
-            text: stands.text,
+            text: summary.text,
         }
     }
 
-    /// Whether it is a warning. One friend may have lost something although the backups at the others are in time.
+    /// Whether the line is a warning. One friend may have lost something although the others' backups are in time.
     pub fn is_warning(&self) -> bool {
         !self.pending && (self.late || self.person || self.untried || self.fragile)
     }
@@ -337,7 +338,7 @@ impl ServiceBackupStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRequest {
     pub subject: Subject,
-    /// `None`: every friend that has backups of it.
+    /// The friend or place; `None` for every one that has backups of the subject.
     pub at: Option<HomeName>,
     pub change: BackupChange,
     /// Only check the request, and name the friends.
@@ -360,7 +361,7 @@ pub struct FoundBackup {
     /// The number and size of the wanted files in it.
     pub files: u64,
     pub bytes: u64,
-    /// About a later backup that is skipped; usually empty.
+    /// A remark about a later backup that is skipped; usually empty.
     pub remark: String,
 }
 
@@ -382,12 +383,12 @@ pub struct StoredBackupLine {
     pub made_ms: UnixMs,
     /// Whether every file could be read for it, and the home has signed it.
     pub complete: bool,
-    /// `None`: not counted yet.
+    /// The number of files; `None` if they are not counted yet.
     pub files: Option<u64>,
     pub bytes: Option<u64>,
     /// How many more files it has than the one before it at this friend.
     pub files_change: Option<i64>,
-    /// Its place among the backups at all friends; `None`: an earlier version made it.
+    /// Its position among the backups at all friends; `None` if an earlier version made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub order: Option<BackupOrder>,
     /// Whether it lacks files that `backup repair` could not heal.

@@ -13,7 +13,7 @@ const EXIT_FAILED: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_NO_QUORUM: u8 = 3;
 
-/// An error in its parts. Whoever adds to it uses [`Self::context`], which keeps the code and the hint.
+/// A command's error, split into code, text and hint. [`Self::context`] adds to the text, and keeps the other parts.
 ///
 /// ```text
 /// let error = CommandError::advised("cave is off", ": ", "run `thermidor on cave`");
@@ -23,10 +23,10 @@ const EXIT_NO_QUORUM: u8 = 3;
 /// Releases exchange it during an upgrade, so every field but `text` and `exit` may be missing.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CommandError {
-    /// [`Self::problem`] also takes `exit` into account.
+    /// The kind of error. Prefer [`Self::problem`], which also takes `exit` into account.
     #[serde(default = "default_code")]
     pub code: ProblemCode,
-    /// `None`: the whole home.
+    /// What the error is about; `None` for the whole home.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<Box<ProblemSubject>>,
     /// What happened, to what.
@@ -34,13 +34,13 @@ pub struct CommandError {
     /// What to do next, with the command to run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
-    /// The punctuation that joins text and hint where the error is one sentence, as in a log. `None`: that sentence is only
-    /// the text.
+    /// The punctuation that joins text and hint where the error is one sentence, as in a log. If it is `None`, that
+    /// sentence is only the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub separator: Option<char>,
-    /// 1 refused or failed, 2 wrong usage, 3 no majority.
+    /// The exit code: 1 if refused or failed, 2 for wrong usage, 3 without a majority.
     pub exit: u8,
-    /// The home's refusal, if it is one. The page has its own words for it.
+    /// The home's refusal, if the error is one. The page has its own wording for refusals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refusal: Option<Box<Refusal>>,
     /// The field of the page's form that is refused.
@@ -91,6 +91,7 @@ impl CommandError {
             EXIT_NO_QUORUM => ProblemCode::NoQuorum,
             _ => self.code.clone(),
         };
+
         let subject = self.subject.as_deref().cloned().unwrap_or(ProblemSubject::Home);
         let problem = Problem::new(code, &self.text).about(subject);
         match (&self.hint, &self.separator) {
@@ -107,7 +108,7 @@ impl CommandError {
         }
     }
 
-    /// One link of a chain of causes, with all the parts that it has.
+    /// Converts one link of a chain of causes, and keeps its code and hint if it has any.
     fn of_cause(cause: &(dyn Error + 'static)) -> Self {
         // An `io::Error` shows the error inside it, but does not name that as its source.
         if let Some(inner) = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
@@ -155,7 +156,7 @@ impl From<String> for CommandError {
     }
 }
 
-/// The text has all causes. The code and the hint are those of the last one.
+/// The text names all causes. The code and the hint are those of the root cause.
 impl From<&anyhow::Error> for CommandError {
     fn from(error: &anyhow::Error) -> Self {
         error.chain().rev().skip(1).fold(Self::of_cause(error.root_cause()), Self::context)
@@ -213,6 +214,7 @@ mod tests {
         let outcome = serving_home(3, 1).apply(&Proposal { at_ms: 0, command });
         let sent = serde_json::to_string(&outcome).unwrap();
         let Outcome::Refused(refusal) = serde_json::from_str(&sent).unwrap() else { panic!("{sent}") };
+
         let sent = serde_json::to_value(CommandError::from(refusal).context("can't stop it")).unwrap();
         let given = serde_json::from_value::<CommandError>(sent).unwrap().problem();
         assert_eq!(given.code, ProblemCode::UnknownName);
@@ -231,6 +233,7 @@ mod tests {
         let error = CommandError::advised("cave is off", ": ", "switch it on");
         assert_eq!(error.to_string(), "cave is off: switch it on");
         assert_eq!(parts(&error.clone().with_hint("wait")), ("cave is off: switch it on", Some("wait")));
+
         let error = error.context("mail can't move").nothing_changed();
         assert_eq!(
             parts(&error),

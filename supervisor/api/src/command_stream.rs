@@ -1,4 +1,4 @@
-//! The messages of `thermidor run` and `thermidor exec`, between the command line and the radiator that has the service.
+//! The messages of `thermidor run` and `thermidor exec`, between the command line and the service's radiator.
 
 use crate::CommandError;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
 use thermidor_services::docker::attached::UserCommand;
 
-/// The longest message, bytes.
+/// The longest message, in bytes.
 pub const STREAM_MESSAGE_MAX: usize = 4 << 20;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -20,9 +20,9 @@ pub struct CommandOrder {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CommandPlace {
-    /// In the container that runs.
+    /// The command runs in the service's running container.
     Exec,
-    /// In a container of its own.
+    /// The command runs in a container of its own.
     OneOff { with_dependencies: bool },
 }
 
@@ -52,7 +52,7 @@ pub enum StreamMessage {
 }
 
 impl StreamMessage {
-    /// Data are the number of their stream and their bytes; all else is JSON. On a socket, four bytes of length precede it.
+    /// Encodes data as the number of their stream followed by their bytes, and any other message as JSON.
     pub fn encode(&self) -> serde_json::Result<Vec<u8>> {
         let (stream, data) = match self {
             Self::Stdin(data) => (0_u8, data),
@@ -72,9 +72,11 @@ impl StreamMessage {
         }
     }
 
+    /// Writes the encoded message after its length in four bytes.
     pub fn write_to(&self, socket: &mut impl io::Write) -> io::Result<()> {
         let bytes = self.encode()?;
-        socket.write_all(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_be_bytes())?;
+        let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
+        socket.write_all(&length.to_be_bytes())?;
         socket.write_all(&bytes)
     }
 
@@ -85,6 +87,7 @@ impl StreamMessage {
         if length > STREAM_MESSAGE_MAX {
             return Err(io::Error::other("it may run another version than this command"));
         }
+
         let mut bytes = vec![0; length];
         socket.read_exact(&mut bytes)?;
         Ok(Self::decode(&bytes)?)

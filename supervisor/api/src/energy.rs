@@ -1,4 +1,4 @@
-//! The answer of `thermidor energy`, as `-o json` prints it. [`thermidor_model::energy`] defines its words.
+//! The response to `thermidor energy`, as `-o json` prints it. [`thermidor_model::energy`] defines its terms.
 
 use super::status::VERSION;
 use serde::{Deserialize, Serialize};
@@ -65,9 +65,11 @@ impl EnergyReport {
         counts_co2: bool,
     ) -> Self {
         let mut classes = ClassTallies::default();
-        let [mut radiators, mut services, mut months]: [BTreeMap<String, EnergyTally>; 3] =
-            Default::default();
+        let mut radiators = BTreeMap::<String, EnergyTally>::new();
+        let mut services = BTreeMap::<String, EnergyTally>::new();
+        let mut months = BTreeMap::<String, EnergyTally>::new();
         let mut friends = BTreeMap::<HomeName, SharedComputing>::new();
+
         for RadiatorLedger { radiator, ledger } in ledgers {
             for (its_month, record) in
                 ledger.months.iter().filter(|(its, _)| month.is_none_or(|asked| asked == **its))
@@ -85,6 +87,7 @@ impl EnergyReport {
                 }
             }
         }
+
         let line = |name: &str, tally: &EnergyTally| EnergyLine::of(name, tally, counts_co2);
         let lines = |sums: BTreeMap<String, EnergyTally>| -> Vec<EnergyLine> {
             sums.iter().map(|(name, tally)| line(name, tally)).collect()
@@ -116,8 +119,8 @@ mod tests {
     use thermidor_model::heat::ByClass;
     use thermidor_model::testing::mail;
 
-    /// One kWh, half of it for mail.
-    fn counted(radiator: &str, month: &str, price: Option<f64>) -> RadiatorLedger {
+    /// Returns a ledger with one kWh, half of it for mail.
+    fn ledger_with_one_kwh(radiator: &str, month: &str, price: Option<f64>) -> RadiatorLedger {
         let given = ByClass { services: 1000.0, ..ByClass::default() };
         let sample = EnergySample { seconds: 3600.0, given, price, ..EnergySample::default() };
         let mut ledger = Ledger::default();
@@ -128,17 +131,19 @@ mod tests {
     #[test]
     fn a_replaced_radiator_is_one_line_and_an_unknown_price_is_no_cost() {
         let ledgers = [
-            counted("salon", "2026-01", Some(0.25)),
-            counted("salon", "2026-02", Some(0.5)),
-            counted("cave", "2026-02", None),
+            ledger_with_one_kwh("salon", "2026-01", Some(0.25)),
+            ledger_with_one_kwh("salon", "2026-02", Some(0.5)),
+            ledger_with_one_kwh("cave", "2026-02", None),
         ];
         let sums = |lines: &[EnergyLine]| -> Vec<(f64, Option<f64>)> {
             lines.iter().map(|line| (line.given_kwh, line.cost)).collect()
         };
+
         let all = EnergyReport::of(ledgers.iter(), None, false);
         assert_eq!(sums(&all.radiators), [(1.0, None), (2.0, Some(0.75))]);
         assert_eq!(sums(&all.months), [(1.0, Some(0.25)), (2.0, Some(0.5))]);
         assert_eq!((all.total.given_kwh, all.total.unpriced_kwh, all.total.co2_kg), (3.0, 1.0, None));
+
         let january = EnergyReport::of(ledgers.iter(), "2026-01".parse().ok(), true);
         assert_eq!(sums(&january.services), [(0.5, Some(0.125))]);
         assert_eq!((january.radiators.len(), january.total.co2_kg), (1, Some(0.0)));

@@ -8,6 +8,7 @@ use thermidor_model::spec::AppSpec;
 use thermidor_model::{RadiatorName, VolumeName};
 
 #[derive(Serialize, Deserialize)]
+#[deprecated = "ExportAnswer=>ExportResponse"]
 pub enum ExportAnswer {
     /// The service is stopped or removed, but may still write on this radiator.
     Ending { radiator: String },
@@ -21,11 +22,11 @@ pub enum ExportAnswer {
 #[derive(PartialEq, Serialize, Deserialize)]
 pub struct ExportPlan {
     pub home: HomeName,
-    /// The one that was asked.
+    /// The radiator that has received the request.
     pub radiator: RadiatorName,
     pub volumes: BTreeMap<VolumeName, ExportSource>,
     /// Each part has its exact image and its variables in clear, and each path in a volume begins with that volume's
-    /// name. `None`: there is only data.
+    /// name. It is `None` if there is only data.
     pub project: Option<AppSpec>,
     pub warnings: Vec<String>,
 }
@@ -33,10 +34,10 @@ pub struct ExportPlan {
 #[derive(PartialEq, Serialize, Deserialize)]
 pub enum ExportSource {
     Snapshot {
-        /// The volume's epoch, unless the service may write. Two snapshots with the same one are equal.
+        /// The volume's epoch, unless the service may write. Two snapshots with the same epoch are equal.
         idle_epoch: Option<u64>,
     },
-    /// It is read in place. Its epoch changes if the service starts meanwhile.
+    /// A folder that is read in place. Its epoch changes if the service starts meanwhile.
     Folder { path: PathBuf, epoch: u64 },
 }
 

@@ -32,9 +32,11 @@ pub struct FriendList {
     /// The newest code.
     pub invitation: Option<InvitationLine>,
     /// Why the space that friends use here is unknown.
+    #[deprecated = "vault_trouble=>vault_error"]
     pub vault_trouble: Option<String>,
     /// Removed friends whose backups are still here.
     #[serde(default)]
+    #[deprecated = "left=>removed"]
     pub left: Vec<RemovedFriendLine>,
 }
 
@@ -42,7 +44,7 @@ pub struct FriendList {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedFriendLine {
     pub home: String,
-    /// Their size; `None`: the vault did not report it.
+    /// The size of the backups; `None` if the vault did not report it.
     pub used_bytes: Option<u64>,
     pub deleting: bool,
 }
@@ -72,20 +74,20 @@ pub struct FriendLine {
     pub confirmed: bool,
     /// The generation that was confirmed.
     pub generation: u64,
-    /// A higher generation that it reports.
+    /// A higher generation that the friend reports.
     pub claims: Option<u64>,
     /// New recovery kits that it reports, each with the words that its person must read.
     #[serde(default)]
     pub kit_claims: Vec<[String; 4]>,
     /// Whether it answered just now.
     pub reachable: Option<bool>,
-    /// The same as a sentence, with the reason if it did not.
+    /// `reachable` as a sentence, with the reason if the friend did not answer.
     pub reach: String,
-    /// Space lent to it, bytes.
+    /// The space that is lent to the friend.
     pub lent_bytes: Option<u64>,
-    /// Space that its backups use here, bytes.
+    /// The space that the friend's backups use here.
     pub used_bytes: Option<u64>,
-    /// Part of that space that will be deleted, bytes.
+    /// The part of `used_bytes` that will be deleted.
     pub waiting_bytes: Option<u64>,
     /// When it last connected to this home's vault.
     pub last_seen_ms: Option<UnixMs>,

@@ -1,19 +1,20 @@
-//! What a radiator's room and heat have been.
+//! The history of a radiator's temperatures and heat.
 
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::{Activity, ByClass};
 use thermidor_model::name::UnixMs;
 
-/// The home keeps one point for each such time, ms.
+/// The home keeps one point for each interval of this length.
 pub const STEP_MS: u64 = 300_000;
 
-/// One request covers this much at most, ms.
+/// The longest time span that one request covers.
+#[deprecated = "PIECE_MS=>CHUNK_MS"]
 pub const PIECE_MS: u64 = 31 * 86_400_000;
 
-/// The home keeps so many whole months, and the present one.
+/// The number of whole months that the home keeps, besides the present one.
 pub const KEPT_MONTHS: usize = 25;
 
-/// No point that is kept is older.
+/// An upper bound for the age of a point that is kept.
 pub const KEPT_MS: u64 = (KEPT_MONTHS as u64 + 1) * PIECE_MS;
 
 /// The means of a span of time. `None` was unknown for all of it.
@@ -31,14 +32,15 @@ pub struct HistoryPoint {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[deprecated = "HistoryPiece=>HistoryChunk"]
 pub struct HistoryPiece {
-    /// In the order of time. A time in which the radiator did not run has none.
+    /// The points in the order of time. There are none for a time in which the radiator did not run.
     pub points: Vec<HistoryPoint>,
-    /// The radiator itself has answered, so no later point exists.
+    /// Whether the radiator itself has answered, so that no later point exists.
     pub is_current: bool,
 }
 
-/// Makes one point of several.
+/// Accumulates the weighted mean of several points.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct PointMean {
     /// The sum and the weight of each of [`HistoryPoint::values`].
@@ -47,11 +49,19 @@ pub struct PointMean {
 }
 
 impl HistoryPoint {
-    /// Its three temperatures, then its five powers.
+    /// Returns the three temperatures, then the five powers.
     pub fn values(&self) -> [Option<f64>; 8] {
         let ByClass { services, useful_work, plain_load, element } = self.given_w;
-        let [a, b, c, d] = [services, useful_work, plain_load, element].map(Some);
-        [self.temperature_c, self.target_c, self.outdoor_c, self.demand_w, a, b, c, d]
+        [
+            self.temperature_c,
+            self.target_c,
+            self.outdoor_c,
+            self.demand_w,
+            Some(services),
+            Some(useful_work),
+            Some(plain_load),
+            Some(element),
+        ]
     }
 
     pub fn of_values(at_ms: UnixMs, values: [Option<f64>; 8], activity: Activity) -> Self {
@@ -66,13 +76,14 @@ impl PointMean {
     pub fn add(&mut self, point: &HistoryPoint, weight: f64) {
         for ((sum, weights), value) in self.sums.iter_mut().zip(point.values()) {
             if let Some(value) = value.filter(|value| value.is_finite()) {
-                (*sum, *weights) = (*sum + weight * value, *weights + weight);
+                *sum += weight * value;
+                *weights += weight;
             }
         }
         self.activity = point.activity;
     }
 
-    /// Rounded to hundredths.
+    /// Returns the mean, rounded to hundredths.
     pub fn point(&self, at_ms: UnixMs) -> HistoryPoint {
         let mean =
             |(sum, weights): (f64, f64)| (weights > 0.0).then(|| (100.0 * sum / weights).round() / 100.0);

@@ -1,7 +1,7 @@
-//! What commands and radiators say to the server of jobs (`services/jobs/jobs_server.py`).
+//! The protocol between commands, radiators and the server of jobs (`services/jobs/jobs_server.py`).
 //!
-//! After its greeting a caller sends [`JobsAccess::opening`], and reads a [`JobsReply`]. A friend's radiator sends only the
-//! [`JobsRequest`], to the daemon behind the vault, which passes it on.
+//! After its greeting a caller sends [`JobsAccess::opening`], and reads a [`JobsReply`]. A friend's radiator sends only
+//! the [`JobsRequest`], to the daemon behind the vault, which passes it on.
 
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
@@ -11,10 +11,10 @@ use thermidor_model::RadiatorName;
 use thermidor_model::energy::Computing;
 use thermidor_model::name::HomeName;
 
-/// Jobs have at most so many tasks.
+/// The most tasks that a job may have.
 pub const TASKS_MAX: usize = 100_000;
 
-/// This radiator's own ingress, so that the token never crosses the network in clear.
+/// How to reach the server: through this radiator's own ingress, so that the token never crosses the network in clear.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct JobsAccess {
     pub address: SocketAddr,
@@ -37,8 +37,8 @@ pub enum JobsReply<T> {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum JobsRequest {
-    /// After the reply come the image, the shared input and each task's own, as archives in pieces. Each piece follows its
-    /// length in four bytes, and an empty one ends an archive. A second reply has the job's number.
+    /// After the reply come the image, the shared input and each task's own input, as archives in chunks. Each chunk
+    /// follows its length in four bytes, and an empty chunk ends an archive. A second reply has the job's number.
     Submit {
         spec: JobSpec,
     },
@@ -49,7 +49,7 @@ pub enum JobsRequest {
         job: u64,
         except: Vec<String>,
     },
-    /// The same with logs.
+    /// Like `Results`, but with the tasks' logs.
     Logs {
         job: u64,
         task: Option<String>,
@@ -77,7 +77,7 @@ pub enum JobsRequest {
     Spent {
         job: u64,
         worker: RadiatorName,
-        /// Since the last time.
+        /// The energy that was used since the last such request.
         energy: Computing,
         is_paused: bool,
         /// The tasks whose sandboxes have ended under them, and whether for lack of memory.
@@ -89,14 +89,14 @@ pub enum JobsRequest {
 pub struct JobSpec {
     pub image: String,
     pub command: Vec<String>,
-    /// The image's, as `NAME=VALUE`.
+    /// The image's environment, as `NAME=VALUE`.
     pub environment: Vec<String>,
     pub architecture: String,
-    /// Their names.
+    /// The names of the tasks.
     pub tasks: Vec<String>,
     pub has_shared_input: bool,
     pub has_own_inputs: bool,
-    /// These three are for each task.
+    /// The processors of each task. `memory_bytes` and `disk_bytes` are per task too.
     pub cpus: f64,
     pub memory_bytes: u64,
     pub disk_bytes: u64,
@@ -108,7 +108,7 @@ pub struct JobSpec {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct JobLine {
     pub number: u64,
-    /// Unlike the number, no other home or volume has it.
+    /// A unique id: unlike the number, no other home or volume has it.
     pub id: String,
     pub image: String,
     pub tasks: u64,
@@ -117,7 +117,7 @@ pub struct JobLine {
     pub running: u64,
     /// The radiators that work on it; a friend's is `FRIEND/RADIATOR`.
     pub on: Vec<String>,
-    /// Empty while it runs at full speed, and once it is over.
+    /// What the job waits for. It is empty while the job runs at full speed, and once it is over.
     pub waits_for: String,
     /// Why the first of the failed tasks has failed.
     pub failure: String,
@@ -133,7 +133,7 @@ pub struct TaskFile {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct JobOffer {
     pub job: u64,
-    /// Unlike the number, no other home or volume has it.
+    /// A unique id: unlike the number, no other home or volume has it.
     pub id: String,
     pub waiting: u64,
     pub cpus: f64,
@@ -149,32 +149,39 @@ pub struct JobNews {
     pub is_wanted_elsewhere: bool,
 }
 
-/// Reads only so many bytes.
-pub struct Rationed<'a, R>(R, &'a Cell<u64>);
+/// A reader that fails once it has read more than its budget.
+pub struct LimitedReader<'a, R> {
+    inner: R,
+    budget_bytes: &'a Cell<u64>,
+}
 
-impl<R: Read> Read for Rationed<'_, R> {
+impl<R: Read> Read for LimitedReader<'_, R> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        let count = self.0.read(to)?;
-        let left = self.1.get().checked_sub(count as u64);
-        self.1.set(left.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "a header is too long"))?);
+        let count = self.inner.read(to)?;
+        let Some(remaining) = self.budget_bytes.get().checked_sub(count as u64) else {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "a header is too long"));
+        };
+        self.budget_bytes.set(remaining);
         Ok(count)
     }
 }
 
-/// Visits the entries of a stranger's archives. `tar` would read a long name into memory, however long it is. `visit` must
-/// read each file to its end.
+/// Visits the entries of untrusted archives, and limits their headers: `tar` would read a name of any length into
+/// memory. `visit` must read each file to its end.
 pub fn each_entry<R: Read>(
     archives: R,
-    mut visit: impl FnMut(tar::Entry<'_, Rationed<'_, R>>) -> io::Result<()>,
+    mut visit: impl FnMut(tar::Entry<'_, LimitedReader<'_, R>>) -> io::Result<()>,
 ) -> io::Result<()> {
     const HEADERS_MAX: u64 = 256 << 10;
-    let ration = Cell::new(HEADERS_MAX);
-    let mut archive = tar::Archive::new(Rationed(archives, &ration));
+
+    let budget = Cell::new(HEADERS_MAX);
+    let mut archive = tar::Archive::new(LimitedReader { inner: archives, budget_bytes: &budget });
     archive.set_ignore_zeros(true);
+
     for entry in archive.entries()? {
-        ration.set(u64::MAX);
-        visit(entry.map_err(|why| io::Error::new(io::ErrorKind::InvalidData, why))?)?;
-        ration.set(HEADERS_MAX);
+        budget.set(u64::MAX);
+        visit(entry.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?)?;
+        budget.set(HEADERS_MAX);
     }
     Ok(())
 }

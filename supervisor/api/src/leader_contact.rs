@@ -1,5 +1,6 @@
-//! When the daemon last knew everything that the home had agreed on, for a `rescue` after it has stopped. The file is in the
-//! run folder, so a machine that was off has none, and its time counts from the boot, so no clock can be wrong.
+//! Records when the daemon last knew everything that the home had agreed on, for a `rescue` after it has stopped. The
+//! file is in the run folder, so a machine that was off has none. Its time counts from the boot, so a wrong clock does
+//! no harm.
 
 use std::io;
 use std::path::PathBuf;
@@ -8,7 +9,7 @@ use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::{read_if_there, write_volatile};
 use thermidor_host::paths::Paths;
 
-/// Long enough to notice that the home is down and to rescue it.
+/// How long a contact counts as recent: long enough to notice that the home is down and to rescue it.
 const RECENT_MAX: Duration = Duration::from_secs(15 * 60);
 
 fn file(paths: &Paths) -> PathBuf {

@@ -14,13 +14,13 @@ pub struct LeaderView {
     pub leader: NodeId,
     /// The last report of each member that reported recently.
     pub reports: BTreeMap<NodeId, Report>,
-    /// Time since each member's last report, ms.
+    /// The time since each member's last report.
     pub silent_ms: BTreeMap<NodeId, u64>,
-    /// Time since this leader was elected, ms: a member without a report has been silent at least that long.
+    /// The time since this leader was elected. A member without a report has been silent at least that long.
     pub leading_ms: u64,
-    /// With the stand-in of a tie-breaker, which is no member.
+    /// The voters, including the stand-in of a tie-breaker, which is no member.
     pub voters: BTreeSet<NodeId>,
-    /// `None`: home.yaml names none.
+    /// The state of the tie-breaker; `None` if home.yaml names none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tie_breaker: Option<TieStatus>,
     /// Members that run an older version of this program than the leader does.
@@ -36,7 +36,7 @@ pub struct LeaderView {
 }
 
 impl LeaderView {
-    /// How long a member has been silent at least, ms.
+    /// Returns how long a member has been silent at least.
     pub fn silence_ms(&self, node: NodeId) -> u64 {
         match self.silent_ms.get(&node) {
             _ if node == self.leader => 0,
@@ -45,7 +45,7 @@ impl LeaderView {
         }
     }
 
-    /// The volumes whose devices can't grow to their declared size, and the size that they have, bytes.
+    /// Returns the volumes whose devices can't grow to their declared size, each with its actual size in bytes.
     pub fn undersized_volumes(&self, state: &State) -> BTreeMap<VolumeName, u64> {
         let known = |(name, volume): (&VolumeName, &Volume)| {
             Some((name.clone(), self.undersized_bytes(name.as_str(), volume)?))
@@ -53,15 +53,15 @@ impl LeaderView {
         state.volumes.iter().filter_map(known).collect()
     }
 
-    /// The size of a volume's device, if it can't grow to the declared one. The device is as long as the active replica;
-    /// while none is active, every replica has to be known.
+    /// Returns the size of a volume's device, if it can't grow to the declared size. The device is as long as the
+    /// active replica; while none is active, every replica has to be known.
     pub(super) fn undersized_bytes(&self, name: &str, volume: &Volume) -> Option<u64> {
         let bytes = |node: &NodeId| Some(self.reports.get(node)?.replicas.get(name)?.not_grown_bytes);
         let known = |node| bytes(node).filter(|bytes| *bytes > 0);
-        let has_bytes = match &volume.active {
+        let actual_bytes = match &volume.active {
             Some(active) => known(active),
             None => volume.replicas.keys().map(known).try_fold(0, |most, bytes| Some(bytes?.max(most))),
         };
-        has_bytes.filter(|bytes| *bytes < volume.size_bytes && !volume.driver.is_folder())
+        actual_bytes.filter(|bytes| *bytes < volume.size_bytes && !volume.driver.is_folder())
     }
 }

@@ -1,5 +1,23 @@
-//! Requests of the command line to the local daemon, and its replies: one JSON line each way over a Unix socket, and
-//! several lines back for a request that is followed.
+//! The daemon's interface: the requests of the command line and the web page, their responses, and the wording that
+//! people read. A request is one JSON line over a Unix socket. One line comes back, or several for a request that is
+//! followed, such as logs.
+//!
+//! - [`request`] lists every request with the type of its response, and [`client`] sends them.
+//! - [`status`] is the state of the home as `-o json` prints it, and [`verdict`] judges it.
+//! - [`events`] words events for the terminal and the page, and [`digest`] words them for a phone.
+//! - [`page`] has the requests of the web page's process, and the rights that they need.
+//!
+//! ```no_run
+//! use thermidor_api::{client, request};
+//!
+//! # fn show(paths: &thermidor_host::paths::Paths) -> Result<(), thermidor_api::CommandError> {
+//! let home = client::call(paths, request::Status)?;
+//! for service in &home.services {
+//!     println!("{}: {}", service.name, service.state);
+//! }
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -46,18 +64,18 @@ pub use request::{Request, RestoreRequest, SnapshotCommand};
 
 use serde::{Deserialize, Serialize};
 
-/// Longest line that either side accepts, bytes: a declaration with its build contexts fits.
+/// The longest line that either side accepts, in bytes. A declaration with its build contexts fits.
 pub const LINE_MAX: usize = 32 << 20;
 
 /// A reply of the daemon; a request that is followed has several.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Reply {
-    /// The result; the last reply.
+    /// The result, which is the last reply.
     Ok(EncodedAnswer),
     /// One line of a log, or of progress.
     Line(String),
-    /// What is missing among the lines.
+    /// A warning that something is missing among the lines.
     Warning(String),
     Refused(CommandError),
 }

@@ -20,6 +20,6 @@ pub enum Channel {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ChannelTest {
     pub channel: Channel,
-    /// `None`: its server has accepted the message.
+    /// Why the test has failed; `None` if the channel's server has accepted the message.
     pub error: Option<String>,
 }

@@ -6,7 +6,7 @@ use thermidor_raft::PeerCheck;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct PeerReport {
-    /// The daemon's wall clock, ms since 1970.
+    /// The daemon's wall clock, in milliseconds since 1970.
     pub now_ms: u64,
     /// The members that have answered.
     pub peers: Vec<PeerLine>,
@@ -15,9 +15,9 @@ pub struct PeerReport {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PeerLine {
     pub name: String,
-    /// How far its clock is ahead of this machine's, ms.
+    /// How far the peer's clock is ahead of this machine's.
     pub ahead_ms: i64,
-    /// Ports of this machine that it does not reach.
+    /// The ports of this machine that the peer does not reach.
     pub blocked: Vec<u16>,
 }
 

@@ -1,5 +1,5 @@
-//! The ports that a member's firewall must let in, and those of them that it closes. `status` and all commands that check
-//! the firewall use this one list.
+//! The ports that a member's firewall must let in, and those of them that it closes. `status` and all commands that
+//! check the firewall use this one list.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_network::{Arrival, BRIDGES, Frontend, HostFirewall, Protocol, port_range_texts};
 use thermidor_services::recipe::publications::{PortKind, publications};
 
-/// Volumes get their ports from here on. The first stands for all of them, and a household needs no more than these.
+/// The ports of volumes. The first stands for all of them, and a household needs no more than these.
 const VOLUME_PORTS: RangeInclusive<u16> = 7500..=7599;
 
 /// An address from the first subnet that services get.
@@ -24,7 +24,7 @@ const CONTAINER: Ipv4Addr = Ipv4Addr::new(172, 16, 240, 2);
 pub struct NeededPorts {
     /// TCP ports for the other members.
     members: BTreeSet<u16>,
-    /// Each member's address with each port that it uses; empty: any machine in the LAN may become one.
+    /// Each member's address with each port that it uses. If it is empty, any machine in the LAN may become a member.
     peers: Vec<(Ipv4Addr, u16)>,
     /// TCP ports for clients: published ones, and that of the web page.
     tcp: BTreeSet<u16>,
@@ -36,19 +36,22 @@ pub struct NeededPorts {
 }
 
 impl NeededPorts {
-    /// Those of a member whose home has no services yet.
+    /// Returns the ports of a member whose home has no services yet.
     pub fn of_new_member(home_port: u16, is_witness: bool) -> Self {
-        let more = [TUNNEL_PORT, *VOLUME_PORTS.start()].into_iter().filter(|_| !is_witness);
-        // With port 0 the system has chosen one.
-        Self { members: more.chain([home_port]).filter(|port| *port != 0).collect(), ..Self::default() }
+        let mut members = BTreeSet::from([home_port]);
+        if !is_witness {
+            members.extend([TUNNEL_PORT, *VOLUME_PORTS.start()]);
+        }
+        // With port 0 the system has chosen a port.
+        members.remove(&0);
+        Self { members, ..Self::default() }
     }
 
     pub fn of_services<'a>(services: impl IntoIterator<Item = &'a ServiceSpec>) -> Self {
         let mut needed = Self::default();
         for port in services.into_iter().flat_map(publications) {
-            needed
-                .targets
-                .push((if port.kind == PortKind::Udp { Protocol::Udp } else { Protocol::Tcp }, port.target));
+            let protocol = if port.kind == PortKind::Udp { Protocol::Udp } else { Protocol::Tcp };
+            needed.targets.push((protocol, port.target));
             match port.kind {
                 PortKind::Tcp => needed.tcp.insert(port.published),
                 PortKind::Udp => needed.udp.insert(port.published),
@@ -58,14 +61,17 @@ impl NeededPorts {
         needed
     }
 
-    /// All that a member of this home needs now. The only member needs none for others.
+    /// Returns all ports that a member of this home needs now. A sole member needs none for other members.
     pub fn of_member(state: &State, home_port: u16, is_witness: bool) -> Self {
         let mut needed = Self::default();
         if !is_witness {
             needed = Self::of_services(state.spec().into_iter().flat_map(|spec| spec.services.values()));
             needed.tcp.extend(state.page_port());
-            needed.containers.extend(state.senders_through_gateway().first().map(|_| OUTGOING_PORT));
+            if !state.senders_through_gateway().is_empty() {
+                needed.containers.insert(OUTGOING_PORT);
+            }
         }
+
         if state.members.len() > 1 {
             needed.members = Self::of_new_member(home_port, is_witness).members;
             for member in state.members.values() {
@@ -77,7 +83,7 @@ impl NeededPorts {
         needed
     }
 
-    /// The ports that other members can try, their own first.
+    /// Returns the ports that other members can try: first those for members, then those for clients.
     pub fn to_try(&self) -> Vec<u16> {
         self.members.iter().chain(&self.tcp).copied().collect()
     }
@@ -87,17 +93,23 @@ impl NeededPorts {
         !self.udp.is_empty() || !self.containers.is_empty()
     }
 
-    /// The TCP ports that the rules close on the member with this address, which also stands for the clients in its network.
+    /// Reports the TCP ports that the firewall closes. The member's `own` address also stands for the clients in its
+    /// network.
     pub fn closed_tcp(&self, firewall: &HostFirewall, own: IpAddr) -> Option<Problem> {
         let own = ipv4(own)?;
         let routes = Routes::read();
-        let of_any = self.members.iter().filter(|_| self.peers.is_empty());
-        let from_lan = of_any.chain(&self.tcp).map(|port| (own, *port));
+
+        let mut from_lan: Vec<_> = Vec::new();
+        if self.peers.is_empty() {
+            from_lan.extend(self.members.iter().map(|port| (own, *port)));
+        }
+        from_lan.extend(self.tcp.iter().map(|port| (own, *port)));
+
         let all = self.peers.iter().copied().filter(|(peer, _)| *peer != own).chain(from_lan);
         closed(firewall, all.map(|(from, port)| routes.arrival(from, Protocol::Tcp, port)))
     }
 
-    /// Whether the rules for outgoing connections keep the ingress from the containers.
+    /// Returns a problem if the rules for outgoing connections keep the ingress from the containers.
     pub fn closed_targets(&self, firewall: &HostFirewall) -> Option<Problem> {
         let closed_by = |&(protocol, port)| firewall.way_in_closed_by(CONTAINER, protocol, port);
         let advice = self.targets.iter().find_map(closed_by)?.opening_way_in()?;
@@ -111,6 +123,7 @@ impl NeededPorts {
         let by_udp = ipv4(own).and_then(|own| {
             closed(firewall, self.udp.iter().map(|port| routes.arrival(own, Protocol::Udp, *port)))
         });
+
         let of_container = |port: &u16| Arrival {
             protocol: Protocol::Tcp,
             port: *port,
@@ -158,7 +171,8 @@ impl Routes {
         )
     }
 
-    /// Its interface is unknown if only the default route leads back: a VPN may have routes in a table of its own.
+    /// Describes a packet's arrival. Its interface is unknown if only the default route leads back, because a VPN may
+    /// have routes in a table of its own.
     fn arrival(&self, from: Ipv4Addr, protocol: Protocol, port: u16) -> Arrival<'_> {
         let back = self.0.iter().filter(|route| route.prefix() > 0 && route.leads_to(from));
         let interface =
@@ -167,11 +181,12 @@ impl Routes {
     }
 }
 
-/// All arrivals have the same protocol.
+/// Reports the closed ports among these arrivals, which must all have the same protocol.
 fn closed<'a>(firewall: &HostFirewall, arrivals: impl Iterator<Item = Arrival<'a>>) -> Option<Problem> {
     let closed: Vec<_> =
         arrivals.filter_map(|arrival| Some((arrival, firewall.closed_by(&arrival)?))).collect();
     let (Arrival { protocol, .. }, frontend) = *closed.first()?;
+
     let ports = closed.iter().map(|(arrival, _)| arrival.port).collect();
     let ports = if protocol == Protocol::Tcp { with_volume_ports(ports) } else { ports };
     let name = protocol.name().to_uppercase();

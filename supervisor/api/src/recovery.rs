@@ -116,7 +116,7 @@ pub struct RestoreLine {
     pub source: Option<RestoreSource>,
 }
 
-/// Scripts read the remarks as sentences.
+/// Turns the remarks into sentences, which is how scripts read them.
 fn with_worded_remarks(service: &ServiceName, source: &RestoreSource) -> RestoreSource {
     let worded = |remark| Remark::Worded(Wording::of_remark(service, source, remark).to_string());
     RestoreSource { remarks: source.remarks.iter().map(worded).collect(), ..source.clone() }
@@ -161,6 +161,7 @@ pub fn kit_claims(state: &State) -> Vec<Problem> {
                 claims.len()
             ),
         };
+
         let hint = format!(
             "call its admin, but don't ask by mail, then run `thermidor friend confirm {home}`; until then nothing changes"
         );
@@ -188,9 +189,10 @@ pub fn unconfirmed_kit_text(line: &UnconfirmedKitLine) -> String {
              `thermidor friend rm` in both homes, then pair again"
         );
     }
-    let told = if announced_ms.is_some() { "" } else { " (not announced there yet)" };
+
+    let announced_remark = if announced_ms.is_some() { "" } else { " (not announced there yet)" };
     format!(
-        "{friend} must confirm the new kit{told}: its admin runs `thermidor friend confirm {home}`, which must show: \
+        "{friend} must confirm the new kit{announced_remark}: its admin runs `thermidor friend confirm {home}`, which must show: \
          {}",
         words.join(" ")
     )
@@ -201,7 +203,7 @@ pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
         service: service.to_string(),
         from: restore.wish.from.as_ref().map(ToString::to_string),
         begun_ms: restore.begun_ms,
-        state: words_of(restore, state.blocked_by_restore(service).is_some()).into(),
+        state: stage_description(restore, state.blocked_by_restore(service).is_some()).into(),
         held: restore.stage.holds(),
         waits_for_a_person: restore.stage == RestoreStage::Swapped,
         undone: restore.is_undone(),
@@ -212,11 +214,11 @@ pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
         left_s: None,
         source: restore.source.as_ref().map(|source| with_worded_remarks(service, source)),
     };
-    // One whose service is out of home.yaml goes on when that comes back.
+    // The restore of a service that has left home.yaml goes on when the service comes back.
     state.restores.iter().filter(|(service, _)| state.services.contains_key(*service)).map(line).collect()
 }
 
-fn words_of(restore: &Restore, is_held: bool) -> &'static str {
+fn stage_description(restore: &Restore, is_held: bool) -> &'static str {
     match restore.stage {
         RestoreStage::Filling { .. } if is_held => "copying files; the service starts when they are complete",
         RestoreStage::Filling { .. } => "copying files; the service keeps running",
@@ -253,7 +255,8 @@ pub fn restore_text(line: &RestoreLine) -> String {
     }
 }
 
-/// `37 %, 1.2 GiB of 3.2 GiB, about 5 min left`. Never 100 %, because the files are still synced at the end.
+/// Returns a text such as `37 %, 1.2 GiB of 3.2 GiB, about 5 min left`. It never says 100 %, because the files are
+/// still synced at the end.
 pub fn progress_text(done: u64, total: u64, left_s: Option<u64>) -> String {
     let percent = (u128::from(done) * 100 / u128::from(total.max(1))).min(99);
     let left = left_s.map(|seconds| format!(", about {} left", rounded_time(seconds))).unwrap_or_default();
@@ -297,6 +300,7 @@ mod tests {
         let mut line = restore_lines(&state).remove(0);
         assert_eq!((line.brings, line.progress), (true, None));
         assert_eq!(restore_text(&line), "restore of mail: copying files; the service keeps running");
+
         line.progress = Some((3 << 29, 4 << 30));
         assert_eq!(
             restore_text(&line),
@@ -306,6 +310,7 @@ mod tests {
             serde_json::to_value(&line).unwrap()["progress"],
             serde_json::json!([3u64 << 29, 4u64 << 30])
         );
+
         let friend = "alice".parse().unwrap();
         let snapshot = "0123abcd".into();
         line.source = Some(RestoreSource { friend, snapshot, made_ms: 1_795_629_600_000, remarks: vec![] });
@@ -316,6 +321,7 @@ mod tests {
              keeps running, 37 %, 1.5 GiB of 4.0 GiB, about 25 h 00 min left"
         );
         assert_eq!([0, 59, 100, 5400].map(rounded_time), ["1 s", "59 s", "2 min", "1 h 30 min"]);
+
         // A restore that is stopped by a problem copies nothing.
         line.trouble = "alice can't be reached".into();
         assert!(!restore_text(&line).contains('%'), "{}", restore_text(&line));

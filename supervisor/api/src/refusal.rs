@@ -1,5 +1,5 @@
-//! What to say on a machine that its home refuses. The daemon ends when it learns of that, and then no command reaches
-//! it: it leaves the reason in a file.
+//! The error of commands on a machine that its home refuses. The daemon ends when it learns of the refusal, and no
+//! command reaches it afterwards, so it leaves the reason in a file.
 
 use super::CommandError;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 use tracing::warn;
 
-/// The way out: the same for every command.
+/// The hint, which is the same for every command.
 const JOIN_AGAIN: &str = "to let it join again, run `thermidor invite` on a radiator of the home, and `thermidor join` \
                           here. It keeps its data";
 
@@ -16,13 +16,14 @@ fn file(paths: &Paths) -> PathBuf {
 }
 
 /// The error of a command on a machine that the home refuses.
-pub fn error(why: &str) -> CommandError {
-    CommandError::new(format!("the home refuses this machine: {why}")).with_hint(JOIN_AGAIN)
+pub fn error(reason: &str) -> CommandError {
+    CommandError::new(format!("the home refuses this machine: {reason}")).with_hint(JOIN_AGAIN)
 }
 
 /// Keeps the reason for the commands that find no daemon.
-pub fn note(paths: &Paths, why: &str) {
-    if let Err(e) = durable_file::write_atomic(&file(paths), why.as_bytes()) {
+#[deprecated = "note=>record"]
+pub fn note(paths: &Paths, reason: &str) {
+    if let Err(e) = durable_file::write_atomic(&file(paths), reason.as_bytes()) {
         warn!("can't note that the home refuses this machine: {e}");
     }
 }
@@ -39,7 +40,7 @@ pub fn reason(paths: &Paths) -> Option<String> {
     Some(std::fs::read_to_string(file(paths)).ok()?.trim().to_owned())
 }
 
-/// The same as an error.
+/// Returns the recorded reason as an error.
 pub fn recorded(paths: &Paths) -> Option<CommandError> {
     reason(paths).as_deref().map(error)
 }
@@ -53,10 +54,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
         assert_eq!(recorded(&paths), None);
+
         note(&paths, "it has left");
         let refused = recorded(&paths).unwrap();
         assert_eq!(refused.text, "the home refuses this machine: it has left");
         assert!(refused.hint.unwrap().contains("`thermidor join`"));
+
         forget(&paths);
         assert_eq!(recorded(&paths), None);
     }

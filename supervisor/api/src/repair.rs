@@ -21,7 +21,7 @@ pub struct RepairProgress {
     pub health: Health,
     /// `None`: the volume is not mounted.
     pub lost_and_found: Option<LostAndFound>,
-    /// Of the last repair whose snapshot is still there; `None`: there is no list.
+    /// The losses of the last repair whose snapshot is still there; `None` if there is no list.
     pub losses: Option<RepairLosses>,
 }
 
@@ -48,6 +48,7 @@ pub fn damage_problem(volume: &VolumeName, service: &ServiceName, damage: &Damag
         let under_way = problem(format!("is being checked and repaired, and {service} is stopped meanwhile"));
         return Problem { severity: Severity::Notice, ..under_way.about(volume) };
     };
+
     let full_check = format!(
         "run `thermidor volume repair {volume}`, which may delete damaged files. It lists them, and says how to bring \
          them back from a backup"
@@ -71,8 +72,8 @@ pub fn damage_problem(volume: &VolumeName, service: &ServiceName, damage: &Damag
     problem(format!("is damaged, and {obstacle}")).about(volume).advise(". ", hint).without_command()
 }
 
-/// A repair may have cost files, and its snapshot takes room. A snapshot that was given up is a further problem: if it
-/// replaced the first, people would get an all-clear for that.
+/// Returns the problems about a repair's snapshot: the repair may have cost files, and the snapshot takes room. A
+/// snapshot that was given up is a further problem: if it replaced the first, people would get an all-clear for that.
 pub fn snapshot_problems(
     state: &State,
     volume: &VolumeName,
@@ -94,9 +95,9 @@ pub fn snapshot_problems(
         losses_text(losses, radiator)
     );
     let mut problems = vec![problem(last, text, losses)];
-    for (name, why) in &health.given_up {
+    for (name, reason) in &health.given_up {
         let text = format!(
-            "the snapshot {name} from before a repair of the volume {volume} was given up ({why}), so no file can be \
+            "the snapshot {name} from before a repair of the volume {volume} was given up ({reason}), so no file can be \
              fetched from it"
         );
         let its_losses = if name == last { losses } else { None };
@@ -110,8 +111,12 @@ pub(crate) fn failing_disks(state: &State, leader: &LeaderView) -> Vec<Problem> 
         .volumes
         .iter()
         .filter_map(|(name, volume)| leader.reports.get(&volume.active?)?.replicas.get(name)?.scrub.as_ref());
+
     let problem = |(node, count): (NodeId, usize)| {
-        let name = &state.members.get(&node).filter(|_| count > 1)?.name;
+        if count <= 1 {
+            return None;
+        }
+        let name = &state.members.get(&node)?.name;
         let text =
             format!("the disk of {name} keeps damaging data: {count} places had to be repaired lately");
         let hint = format!("run `thermidor leave {name}`, replace the disk, and let the machine join again");
@@ -127,10 +132,9 @@ fn recent_repairs<'a>(records: impl Iterator<Item = &'a ScrubRecord>) -> BTreeMa
         let recent =
             record.repairs.iter().filter(|it| it.at_ms + REPAIRS_WITHIN_DAYS * 86_400_000 > record.ended_ms);
         // Of several replicas that were wrong, all but one have probably only copied the damage.
-        recent
-            .filter(|it| it.wrong.len() == 1)
-            .flat_map(|it| &it.wrong)
-            .for_each(|node| *counts.entry(*node).or_default() += 1);
+        for node in recent.filter(|it| it.wrong.len() == 1).flat_map(|it| &it.wrong) {
+            *counts.entry(*node).or_default() += 1;
+        }
     }
     counts
 }
@@ -158,11 +162,11 @@ mod tests {
 
         assert_eq!(still.id(), kept.id());
         assert_ne!(given_up.id(), kept.id());
-        let said = format!("{given_up:?}");
+        let text = format!("{given_up:?}");
         for part in
             ["given up (the disk became full)", "thermidor restore mail", "rm-snapshot box before-repair-1"]
         {
-            assert!(said.contains(part), "{said}");
+            assert!(text.contains(part), "{text}");
         }
     }
 

@@ -9,10 +9,11 @@ use thermidor_model::lost_files::{LossKind, LostFile, LostFiles, RestoreAdvice};
 use thermidor_model::name::UnixMs;
 use thermidor_model::{State, VolumeName};
 
-/// So many names are sent to a command.
+/// The most lost files that are sent to a command.
 const SENT_MAX: usize = 1000;
-/// So many are named in a problem or an event.
+/// The most lost files that are named in a problem or an event.
 const NAMED_MAX: usize = 3;
+
 /// Postfix's folder in a mail volume. An older queue would deliver its messages again.
 const MAIL_QUEUE: &str = "queue";
 
@@ -68,7 +69,7 @@ fn folder_of(lost: &LostFile) -> Vec<String> {
     parts.into_iter().take_while(is_plain).map(str::to_owned).collect()
 }
 
-/// A sentence about what was lost, without its full stop. `None`: there is no list.
+/// Returns a sentence about what was lost, without its full stop. `losses` is `None` if there is no list.
 pub fn losses_text(losses: Option<&RepairLosses>, radiator: &str) -> String {
     lost_files_text(losses.map(RepairLosses::summary).as_ref(), radiator)
 }
@@ -90,7 +91,7 @@ pub(crate) fn lost_files_text(lost: Option<&LostFiles>, radiator: &str) -> Strin
     }
 }
 
-/// `None`: no backup from before the repair is kept.
+/// Returns `None` if no backup from before the repair is kept.
 pub fn how_to_restore(
     state: &State,
     volume: &VolumeName,
@@ -100,6 +101,7 @@ pub fn how_to_restore(
     let all = state.releasable_backups(service);
     let kept = Vec::from_iter(all.iter().filter(|kept| kept.is_for_repair_of(volume)));
     let last = kept.last()?;
+
     // An attempt that has failed may have deleted files already, and the backups since then lack those.
     let before_failures = first_failure_before(state, volume, last.since_ms)
         .and_then(|failed_ms| kept.iter().rfind(|kept| kept.since_ms <= failed_ms));
@@ -110,7 +112,7 @@ pub fn how_to_restore(
     Some(RestoreAdvice { service: service.clone(), backup, has_earlier_backups: kept.len() > 1, paths })
 }
 
-/// When the first of the attempts failed that led up to the repair which began at that time.
+/// Returns the time of the first of the failed attempts that led up to the repair which began at `began_ms`.
 fn first_failure_before(state: &State, volume: &VolumeName, began_ms: UnixMs) -> Option<UnixMs> {
     let mut failed_ms = None;
     for event in state.events.iter().rev().filter(|event| event.at_ms < began_ms) {
@@ -134,7 +136,7 @@ pub fn restore_advice(state: &State, volume: &VolumeName, losses: Option<&Repair
     Some(text)
 }
 
-/// The same, beginning in lower case.
+/// Like [`restore_advice`], but begins in lower case.
 pub(crate) fn restore_text(advice: &RestoreAdvice) -> String {
     let RestoreAdvice { service, backup, has_earlier_backups, paths } = advice;
     let mut kept = backup.describe(service);
@@ -203,6 +205,7 @@ mod tests {
             |state: &State, lost: &[&str]| paths_to_restore(state, &box_volume(), Some(&losses(lost)));
         assert_eq!(paths(&state, &["a/1", "b/2"]), ["box/."]);
         assert_eq!(paths(&state, &["a/it's/1"]), ["box/a"]);
+
         state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
         let lost = ["boxes/marie/Maildir/cur/1", "queue/active/2", "calendars/marie/3"];
         assert_eq!(paths(&state, &lost), ["box/boxes", "box/calendars"]);

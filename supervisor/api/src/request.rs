@@ -1,4 +1,4 @@
-//! The table of the command line's requests, each with the type of its answer.
+//! The table of the command line's requests, each with the type of its response.
 
 use crate::answer::{Ask, Done, requests};
 use crate::backups::{self, BackupList, BackupTask, ChangeRequest, FoundBackup, PreparedPlace, StartedTasks};
@@ -42,16 +42,16 @@ requests! {
         Usage -> crate::usage::HomeUsage,
         /// How the workers of this member's daemon are doing.
         Workers -> Vec<thermidor_worker::WorkerStatus>,
-        /// What fills the disks of a radiator; `None`: of this one.
+        /// What fills the disks of a radiator, or of this one if none is given.
         Disks { radiator: Option<RadiatorName> } -> crate::usage::DiskSurvey,
         /// Why a service runs where it does.
         Explain { service: ServiceName } -> Explanation,
         /// What the heat was good for and what it cost.
         Energy {
-            /// `None`: all that are kept.
+            /// `None` for all months that are kept.
             month: Option<CalendarMonth>,
         } -> EnergyReport,
-        /// A radiator's temperatures and heat from a time on, for [`crate::history::PIECE_MS`] at most.
+        /// A radiator's temperatures and heat from a time on, for [`crate::history::CHUNK_MS`] at most.
         History { radiator: RadiatorName, from_ms: u64, until_ms: u64 } -> crate::history::HistoryPiece,
         /// The replicated state as applied on this member, with the declaration opened as far as this member can.
         State -> thermidor_model::State,
@@ -88,10 +88,10 @@ requests! {
         } -> (),
         /// Creates a token with which a machine can join.
         Invite {
-            /// How long the token is valid, s.
+            /// How long the token is valid.
             ttl_s: u64,
         } -> String,
-        /// The same for a machine that may only be a witness.
+        /// Like `Invite`, for a machine that may only be a witness.
         InviteWitness { ttl_s: u64 } -> String,
         /// Compares clocks with the other members, which also try these ports of this machine.
         CheckPeers { ports: Vec<u16> } -> PeerReport,
@@ -118,9 +118,9 @@ requests! {
             /// °C; `None` clears it.
             celsius: Option<f64>,
         } -> Done,
-        /// The same for a while.
+        /// Overrides a radiator's target temperature for a while.
         TargetUntil { radiator: RadiatorName, celsius: f64, until_ms: u64 } -> Done,
-        /// The same until the schedule's next step. Without a schedule it stays.
+        /// Overrides a radiator's target temperature until the schedule's next step. Without a schedule it stays.
         Dial { radiator: RadiatorName, celsius: f64 } -> SetTarget,
         /// Makes a room or a tank warmer for a while.
         Boost { radiator: RadiatorName, until_ms: u64 } -> SetTarget,
@@ -143,7 +143,7 @@ requests! {
         RepeatJobs { app: ServiceName, jobs: Vec<String> } -> Done,
         /// Stops a service until a person starts it again, or starts it.
         SetStopped { service: ServiceName, stopped: bool } -> Done,
-        /// The same for one part.
+        /// Like `SetStopped`, for one part of an app.
         SetPartStopped { app: ServiceName, part: String, stopped: bool } -> Done,
         /// Takes an app's folders under `host:` as they are on this radiator. Answered with a sentence for each change.
         AcceptFolders { app: ServiceName } -> Vec<String>,
@@ -180,20 +180,20 @@ requests! {
         PreparePlace {
             name: HomeName,
             place: Box<BackupPlaceSpec>,
-            /// `None`: the sealed one.
+            /// `None` to use the sealed password.
             password: Option<String>,
         } -> PreparedPlace,
         /// Tests from every radiator that is on whether a place can break a tie.
         TestTieBreaker {
             place: TiePlace,
-            /// `None`: the sealed one.
+            /// `None` to use the sealed password.
             password: Option<String>,
         } -> (),
         /// Makes a backup, reads part of one back, or tests its restore.
         RunBackup {
-            /// `None`: everything that home.yaml backs up.
+            /// `None` for everything that home.yaml backs up.
             subject: Option<Subject>,
-            /// `None`: all friends that home.yaml names for it.
+            /// `None` for all friends that home.yaml names for the subject.
             to: Option<HomeName>,
             task: BackupTask,
         } -> StartedTasks,
@@ -226,13 +226,13 @@ requests! {
         /// Lists or changes the snapshots of a volume.
         Snapshot {
             volume: VolumeName,
-            /// `None`: the daemon chooses the radiator.
+            /// `None` lets the daemon choose the radiator.
             on: Option<RadiatorName>,
             order: SnapshotCommand,
         } -> SnapshotList,
         /// Creates a code with which another home becomes a friend.
         InviteFriend {
-            /// How long the code is valid, s.
+            /// How long the code is valid.
             ttl_s: u64,
             /// What this home will call the other one; `None`: by its own name.
             #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -282,7 +282,7 @@ requests! {
         } -> Done,
         /// All backups of a service, as the friends list them.
         BackupHistory { subject: Subject } -> backups::BackupHistory,
-        /// The backup that a restore would use; `None`: that can't be told now.
+        /// The backup that a restore would use; `None` if that can't be determined now.
         FindBackup { service: ServiceName, wish: RestoreOptions } -> Option<FoundBackup>,
         /// Starts a restore of a service, or decides about one.
         Restore { service: ServiceName, ask: RestoreRequest } -> Done,
@@ -306,7 +306,7 @@ requests! {
         /// A service's log, line by line.
         Logs {
             service: ServiceName,
-            /// Of an app; `None`: all its parts.
+            /// One part of an app; `None` for all its parts.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             part: Option<String>,
             follow: bool,
@@ -369,7 +369,7 @@ impl<A: Ask<Table = UpdateRequest>> Ask for Update<A> {
 /// One step of an upgrade: one of [`crate::upgrade`].
 #[derive(Debug, Clone)]
 pub struct Upgrade<A> {
-    /// `None`: this member.
+    /// The member to upgrade; `None` for this one.
     pub radiator: Option<RadiatorName>,
     pub step: A,
 }

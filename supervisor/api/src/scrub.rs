@@ -45,7 +45,7 @@ pub struct ScrubStatus {
 }
 
 impl ScrubStatus {
-    /// From the record of the volume's primary.
+    /// Builds the status from the record of the volume's primary.
     pub fn of(state: &State, volume: &Volume, record: &ScrubRecord) -> Self {
         let name = |node| state.name_of(node);
         let left_out = volume.replicas.keys().filter(|node| !record.compared.contains(node));
@@ -76,7 +76,7 @@ impl ScrubStatus {
     }
 }
 
-/// A problem for each extent that still differs. They do not name the volume.
+/// Returns a problem for each extent that still differs. The problems do not name the volume.
 pub(crate) fn differences(state: &State, record: &ScrubRecord) -> Vec<Problem> {
     let mut all = Vec::new();
     for (extent, finding) in &record.open {
@@ -87,6 +87,7 @@ pub(crate) fn differences(state: &State, record: &ScrubRecord) -> Vec<Problem> {
             None => problem,
         });
     }
+
     if record.open_more > 0 {
         all.push(Problem::new(
             ProblemCode::ReplicasDiffer,
@@ -115,12 +116,14 @@ mod tests {
         };
         let checked = ScrubStatus::of(&state, volume, &record);
         assert!(checked.all_identical() && checked.progress() == "MiB 3 of 8", "{checked:?}");
+
         record.compared.remove(&2);
         assert_eq!(ScrubStatus::of(&state, volume, &record).left_out, ["bureau"]);
+
         record.compared.insert(2);
-        let found =
+        let scan =
             |hash| ExtentScan { hash: Some([hash; 32]), checksum: ChecksumState::Absent, is_copy: false };
-        let finding = Finding::new(0, &[(1, found(1)), (2, found(2))].into(), true);
+        let finding = Finding::new(0, &[(1, scan(1)), (2, scan(2))].into(), true);
         record.open.insert(5, finding);
         let checked = ScrubStatus::of(&state, volume, &record);
         assert!(!checked.all_identical());

@@ -7,19 +7,19 @@ use thermidor_model::RadiatorName;
 pub struct RadiatorSensors {
     pub radiator: RadiatorName,
     pub sensors: Vec<SensorTest>,
-    /// Why it could not be asked.
+    /// Why the radiator could not be queried.
     pub error: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SensorTest {
-    /// In home.yaml, such as `air.window`.
+    /// The sensor's key in home.yaml, such as `air.window`.
     pub key: String,
     pub source: String,
     /// The first 4 KiB of its last message.
     pub message: Option<String>,
-    /// The age of that message, s.
+    /// The age of the last message.
     pub age_s: Option<u64>,
     /// The reading that counts now, in words.
     pub value: Option<String>,
@@ -28,6 +28,7 @@ pub struct SensorTest {
     /// Why the message was ignored.
     pub ignored: Option<String>,
     /// What `status` says about the sensor.
+    #[deprecated = "trouble=>problem"]
     pub trouble: Option<String>,
     /// Why the reading may be wrong, although it counts.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use thermidor_model::spec::UsedVariables;
 
-/// Most bytes of [`SourceFiles`] as JSON: they are part of the home's state.
+/// The largest size of [`SourceFiles`] as JSON. It is limited because they are part of the home's state.
 pub const SOURCES_MAX_BYTES: usize = 2 << 20;
 
-/// Build contexts and the files that apps mount are not among them: the radiators keep those by their hashes.
+/// The files that `apply` has read. Build contexts and the files that apps mount are not among them: the radiators
+/// keep those by their hashes.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SourceFiles {

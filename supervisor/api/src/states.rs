@@ -47,14 +47,14 @@ open_enum! {
 }
 
 impl RadiatorState {
-    /// For people; programs get the older word.
+    /// Returns the word that people read. JSON says `silent` where this says `unreachable`.
     pub fn word(&self) -> String {
         if *self == Self::Silent { "unreachable".to_owned() } else { self.to_string() }
     }
 }
 
 impl VolumeState {
-    /// For people; programs get the older word.
+    /// Returns the word that people read. JSON says `whole` where this says `healthy`.
     pub fn word(&self) -> String {
         if *self == Self::Whole { "healthy".to_owned() } else { self.to_string() }
     }
@@ -111,7 +111,7 @@ impl fmt::Display for ReplicaCondition {
             Self::CatchingUp => "catching up",
             Self::Waiting => "waiting",
             Self::NotHeard => "not heard",
-            Self::Failed(why) => return f.pad(&format!("{FAILED}{why}")),
+            Self::Failed(reason) => return f.pad(&format!("{FAILED}{reason}")),
             Self::Other(word) => word,
         })
     }
@@ -121,7 +121,7 @@ impl From<String> for ReplicaCondition {
     fn from(word: String) -> Self {
         let plain = [Self::Active, Self::Following, Self::CatchingUp, Self::Waiting, Self::NotHeard];
         match word.strip_prefix(FAILED) {
-            Some(why) => Self::Failed(why.to_owned()),
+            Some(reason) => Self::Failed(reason.to_owned()),
             None => plain.into_iter().find(|known| known.to_string() == word).unwrap_or(Self::Other(word)),
         }
     }

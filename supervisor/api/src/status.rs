@@ -26,7 +26,7 @@ use thermidor_planner::placement::Reason;
 use thermidor_services::recipe::publications::publications;
 pub use tie_breaker::TieBreakerStatus;
 
-/// Version of every view.
+/// The version of every JSON view.
 pub const VERSION: u32 = 1;
 
 /// The state of the whole home, as `status` shows it.
@@ -278,13 +278,14 @@ pub struct EventLine {
 }
 
 impl HomeStatus {
-    /// From the state as applied here and, if a leader answered, what it knows.
+    /// Builds the status from the state as applied on this member and, if a leader has answered, from its view.
     pub fn of(state: &State, leader: Option<&LeaderView>) -> Self {
         let address = address_line(state, leader);
         let volumes: Vec<_> =
             state.volumes.iter().map(|(n, v)| volume_line(state, leader, n.as_str(), v)).collect();
         let services: Vec<_> =
             state.services.iter().map(|(n, s)| service_line(state, leader, n, s)).collect();
+
         let mut home = Self {
             version: VERSION,
             home: state.home.as_ref().map(|h| h.to_string()).unwrap_or_default(),
@@ -312,6 +313,7 @@ impl HomeStatus {
             missing_voter: None,
             own_secret_channels: Vec::new(),
         };
+
         home.add_problems(problems::of_home(state, leader, &home));
         home
     }
@@ -325,13 +327,15 @@ impl HomeStatus {
 fn address_line(state: &State, leader: Option<&LeaderView>) -> Option<AddressLine> {
     let declared = state.spec()?.address?;
     let trouble = state.address.holder.and_then(|node| {
-        let why = leader?.reports.get(&node)?.address_trouble.as_ref()?;
+        let reason = leader?.reports.get(&node)?.address_trouble.as_ref()?;
         let member = state.members.get(&node)?;
-        Some(format!("{} ({}) can't add it: {why}", member.name, member.address.ip()))
+        Some(format!("{} ({}) can't add it: {reason}", member.name, member.address.ip()))
     });
+
+    let holder = if trouble.is_none() { state.address.holder } else { None };
     Some(AddressLine {
         address: format!("{}/{}", declared.ip, declared.prefix),
-        holder: state.address.holder.filter(|_| trouble.is_none()).map(|node| state.name_of(node)),
+        holder: holder.map(|node| state.name_of(node)),
         trouble,
     })
 }
@@ -353,21 +357,20 @@ fn blocked_at_address(state: &State, leader: &LeaderView, name: &ServiceName) ->
     Some(blocked.describe(&format!("{}, which has the floating address", state.name_of(holder))))
 }
 
-fn service_line(
+/// Decides a service's state from its `instance` on the active radiator.
+fn service_state(
     state: &State,
-    leader: Option<&LeaderView>,
     name: &ServiceName,
     service: &Service,
-) -> ServiceLine {
-    let instance = service.active.and_then(|n| leader?.reports.get(&n)?.instances.get(name));
+    instance: Option<&Instance>,
+    facts: ServiceFacts,
+) -> ServiceState {
     let degraded = state.volumes_of(name).any(|(_, volume)| volume.stops_its_service());
-    let declared = state.declared_service(name);
-    let stays_ended = instance.zip(declared).is_some_and(|(i, spec)| i.stays_ended(spec, service.epoch));
-    let blocked = leader.and_then(|leader| blocked_at_address(state, leader, name));
-    let condition = match (service.active, service.phase, instance) {
+
+    match (service.active, service.phase, instance) {
         (None, ..) => ServiceState::Down,
-        // No lease is renewed.
-        _ if leader.is_none() => ServiceState::Down,
+        // Without a leader no lease is renewed.
+        _ if !facts.has_leader => ServiceState::Down,
         (_, Phase::Stop { .. }, _) => ServiceState::Stops,
         _ if state.overrides.stopped.contains(name) && state.is_held(name) => ServiceState::Down,
         (_, _, Some(Instance { running: true, epoch, healthy, .. })) if *epoch == service.epoch => {
@@ -375,25 +378,58 @@ fn service_line(
                 _ if instance.is_some_and(apps::is_unsteady) => ServiceState::Sick,
                 None if instance.is_some_and(apps::is_coming_up) => ServiceState::Starts,
                 Some(false) => ServiceState::Sick,
-                _ if blocked.is_some() => ServiceState::Sick,
+                _ if facts.is_blocked => ServiceState::Sick,
                 _ => ServiceState::Runs,
             }
         }
-        _ if stays_ended => ServiceState::Down,
+        _ if facts.stays_ended => ServiceState::Down,
         _ if degraded || state.awaits_data(name) || state.awaited_folder_text(name).is_some() => {
             ServiceState::Waits
         }
         _ => ServiceState::Starts,
-    };
+    }
+}
+
+/// What decides a service's state besides the replicated state and its instance.
+#[derive(Clone, Copy)]
+struct ServiceFacts {
+    has_leader: bool,
+    /// Whether one of its ports is blocked on the radiator with the floating address.
+    is_blocked: bool,
+    /// Whether it has ended, and is not started again.
+    stays_ended: bool,
+}
+
+fn service_line(
+    state: &State,
+    leader: Option<&LeaderView>,
+    name: &ServiceName,
+    service: &Service,
+) -> ServiceLine {
+    let instance = service.active.and_then(|n| leader?.reports.get(&n)?.instances.get(name));
+    let declared = state.declared_service(name);
+    let stays_ended = instance.zip(declared).is_some_and(|(i, spec)| i.stays_ended(spec, service.epoch));
+    let blocked = leader.and_then(|leader| blocked_at_address(state, leader, name));
+    let facts = ServiceFacts { has_leader: leader.is_some(), is_blocked: blocked.is_some(), stays_ended };
+    let condition = service_state(state, name, service, instance, facts);
+
     let ready = leader.into_iter().flat_map(|l| &l.reports);
     let ready = ready.filter(|(_, r)| r.images.get(name) == Some(&Readiness::Ready));
     let reason = leader.and_then(|l| l.reasons.get(name));
     let probe = service.active.and_then(|n| leader?.reports.get(&n)?.probes.get(name));
+
     let ranks = reason.into_iter().flat_map(|reason| &reason.ranks);
-    let has_heir = ranks.filter(|it| it.rank.is_some()).any(|it| Some(it.node) != service.active);
-    let needs_all = |volume: &Volume| {
+    let has_successor = ranks.filter(|it| it.rank.is_some()).any(|it| Some(it.node) != service.active);
+    let needs_every_replica = |volume: &Volume| {
         volume.on_degraded == OnDegraded::Stop && volume.in_sync.len() <= volume.durability as usize
     };
+
+    let is_up = instance.is_some_and(|it| it.running && it.healthy != Some(false));
+    let detail = match blocked {
+        Some(blocked) if is_up => blocked,
+        _ => instance.map(|it| it.detail.clone()).unwrap_or_default(),
+    };
+
     ServiceLine {
         name: name.to_string(),
         active: service.active.map(|n| state.name_of(n)),
@@ -403,10 +439,7 @@ fn service_line(
         ready: ready.map(|(n, _)| state.name_of(*n)).collect(),
         reason: reason.map(|r| r.sentence.clone()).unwrap_or_default(),
         power_w: service.active.and_then(|n| leader?.reports.get(&n)?.service_w.get(name)).copied(),
-        detail: blocked
-            .filter(|_| instance.is_some_and(|i| i.running && i.healthy != Some(false)))
-            .or_else(|| instance.map(|i| i.detail.clone()))
-            .unwrap_or_default(),
+        detail,
         probe: probe.cloned(),
         crawler: instance.filter(|it| it.running).and_then(|it| it.serving.crawler),
         down_on_purpose: stays_ended || state.overrides.stopped.contains(name),
@@ -431,16 +464,19 @@ fn service_line(
             .is_some_and(|(matched, declared)| matched < declared.revision),
         unchanged_ms: instance.map_or(0, |it| it.serving.unchanged_ms),
         has_ports: declared.is_some_and(|spec| !publications(spec).is_empty()),
-        can_fail_over: has_heir && !state.volumes_of(name).any(|(_, volume)| needs_all(volume)),
+        can_fail_over: has_successor
+            && !state.volumes_of(name).any(|(_, volume)| needs_every_replica(volume)),
         app: apps::line(state, name, instance),
     }
 }
 
 fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &Volume) -> VolumeLine {
-    let of = |node: &NodeId| leader.and_then(|l| l.reports.get(node)).and_then(|r| r.replicas.get(name));
-    let served = volume.active.as_ref().and_then(of);
+    let replica_report =
+        |node: &NodeId| leader.and_then(|l| l.reports.get(node)).and_then(|r| r.replicas.get(name));
+    let active_report = volume.active.as_ref().and_then(replica_report);
+
     let replicas = volume.replicas.keys().map(|node| {
-        let report = of(node);
+        let report = replica_report(node);
         ReplicaLine {
             radiator: state.name_of(*node),
             in_sync: volume.in_sync.contains(node),
@@ -454,10 +490,11 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
             },
             behind_bytes: report.map_or(0, |r| r.behind_bytes),
             used_bytes: report.map_or(0, |r| r.used_bytes),
-            resync: served.and_then(|r| r.resyncs.get(node)).copied(),
+            resync: active_report.and_then(|r| r.resyncs.get(node)).copied(),
         }
     });
-    let scrub = served.and_then(|r| r.scrub.as_ref());
+
+    let scrub = active_report.and_then(|r| r.scrub.as_ref());
     let in_sync = volume.in_sync.len() as u32;
     let condition = match in_sync {
         0 => VolumeState::New,
@@ -467,6 +504,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
         n if n < volume.replicas_wanted => VolumeState::Behind,
         _ => VolumeState::Whole,
     };
+
     VolumeLine {
         name: name.into(),
         service: volume.service.to_string(),
@@ -485,7 +523,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
 /// The result of `leave --stolen`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RemovedStolenRadiator {
-    /// Version of this structure.
+    /// The version of this structure.
     pub version: u32,
     /// Names of the secrets that can be read from the stolen disk.
     pub secrets: Vec<String>,
@@ -500,8 +538,11 @@ pub struct RemovedStolenRadiator {
 
 /// Members that do not have the home's current keys yet.
 pub fn members_without_keys(state: &State) -> Vec<String> {
+    if state.keys.number == 0 {
+        return Vec::new();
+    }
     let missing = state.members.iter().filter(|(id, _)| !state.keys.holders.contains(id));
-    missing.filter(|_| state.keys.number > 0).map(|(_, m)| m.name.to_string()).collect()
+    missing.map(|(_, member)| member.name.to_string()).collect()
 }
 
 mod apps;

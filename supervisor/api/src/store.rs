@@ -36,7 +36,7 @@ pub struct StoreOffer {
 }
 
 impl StoreOffer {
-    /// An entry may have no version.
+    /// Joins the title and the version, which an entry may lack.
     pub fn title_and_version(&self) -> String {
         format!("{} {}", self.app.title, self.version).trim_end().to_owned()
     }
@@ -50,7 +50,7 @@ pub struct StoreQuestion {
     pub default: String,
     pub is_required: bool,
     pub is_secret: bool,
-    /// Each possible value with its label; empty: any text.
+    /// Each possible value with its label. If it is empty, any text is allowed.
     pub choices: Vec<(String, String)>,
 }
 
@@ -59,13 +59,13 @@ pub struct StoreQuestion {
 #[serde(default)]
 pub struct AppOrder {
     pub id: String,
-    /// That of the offer which was shown.
+    /// The fingerprint of the offer that was shown.
     pub fingerprint: String,
     pub name: String,
     pub web: String,
     /// The name of the shared folder with its media.
     pub media: String,
-    /// By variable.
+    /// The person's answers, by variable.
     pub answers: BTreeMap<String, String>,
 }
 

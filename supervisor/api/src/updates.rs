@@ -11,13 +11,13 @@ use thermidor_model::state::ImageVersion;
 use thermidor_model::update::{Update, UpdateEnd, UpdateOrder, UpdateStage, UpdateWish, VersionChange};
 use thermidor_model::{ServiceName, State};
 
-/// How long `status` shows how an update has ended, ms.
+/// How long `status` shows how an update has ended.
 const SHOWN_MS: u64 = 24 * 3_600_000;
 
 requests! {
     #[serde(rename_all = "kebab-case")]
     pub enum UpdateRequest {
-        /// Asks the registries. `None`: for all apps and services.
+        /// Queries the registries for one service, or for all apps and services if none is given.
         Check { service: Option<ServiceName>, skips_backup: bool } -> Vec<UpdateOffer>,
         Begin { service: ServiceName, wish: UpdateWish } -> UpdateLine,
         Cancel { service: ServiceName } -> UpdateLine,
@@ -34,7 +34,7 @@ requests! {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct UpdateOffer {
     pub service: ServiceName,
-    /// By part; a service has the empty name.
+    /// The changes by part. A service that is no app has one part with the empty name.
     pub changes: BTreeMap<PartName, VersionChange>,
     /// Images that are left out, and data that would not go back.
     pub notes: Vec<String>,
@@ -68,6 +68,7 @@ impl UpdateLine {
                 UpdateEnd::StaysNew => UpdateState::StaysNew,
             },
         };
+
         Self {
             service: service.to_string(),
             number: update.number,
@@ -89,7 +90,9 @@ impl UpdateLine {
 
 /// What happens or has happened, for a terminal.
 fn description(service: &ServiceName, update: &Update) -> String {
-    if let Some(backup) = update.backup_to_go_back_to().filter(|_| update.undo.is_restoring) {
+    if let Some(backup) = update.backup_to_go_back_to()
+        && update.undo.is_restoring
+    {
         return format!(
             "{service} goes back to the version and the data from before its update, by the backup {}",
             backup.named
@@ -143,7 +146,8 @@ fn as_sentences(Wording { text, advice }: Wording) -> String {
     format!("{text}. {advice}")
 }
 
-/// The updates that are under way, or have ended lately. That one `apply` has changed nothing is stale after the next.
+/// Returns the updates that are under way, or have ended lately. The news that an `apply` has changed nothing is
+/// stale after the next `apply`.
 pub(super) fn update_lines(state: &State, now_ms: UnixMs) -> Vec<UpdateLine> {
     let is_stale = |update: &Update| {
         update.applied.is_some()
@@ -153,6 +157,7 @@ pub(super) fn update_lines(state: &State, now_ms: UnixMs) -> Vec<UpdateLine> {
     let is_shown = |update: &Update| {
         !update.stage.is_over() || now_ms.abs_diff(update.since_ms) < SHOWN_MS && !is_stale(update)
     };
+
     let shown =
         state.updates.iter().filter(|(name, update)| state.services.contains_key(*name) && is_shown(update));
     shown.map(|(service, update)| UpdateLine::of(service, update)).collect()

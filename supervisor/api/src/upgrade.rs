@@ -1,5 +1,5 @@
-//! The steps of `thermidor upgrade`, and what members tell one another about a switch of versions. Programs of different
-//! releases exchange these, from 0.2.0 on, so only optional fields may be added.
+//! The steps of `thermidor upgrade`, and what members report to one another about a switch of versions. Programs of
+//! different releases exchange these, from 0.2.0 on, so only optional fields may be added.
 
 use crate::CommandError;
 use crate::answer::requests;
@@ -26,7 +26,7 @@ requests! {
         Install {
             /// BLAKE3 of the package, hex.
             hash: String,
-            /// How long the services may take to stop, s.
+            /// How long the services may take to stop.
             patience_s: u64,
             /// The members for which the home does not wait.
             #[serde(default)]
@@ -42,14 +42,14 @@ requests! {
 /// The Thermidor of one member.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Software {
-    /// What dpkg has installed, which may only be staged. `None`: its program does not come from the package.
+    /// What dpkg has installed, which may only be staged; `None` if the program does not come from the package.
     pub package: Option<InstalledPackage>,
-    /// What its daemon runs. 0.2.0 does not say.
+    /// The release that the member's daemon runs. Version 0.2.0 does not report it.
     #[serde(default)]
     pub running: Option<Release>,
     /// Set while apt installs a package that was sent. 0.2.0 keeps it afterwards.
     pub installation: Option<Installation>,
-    /// Its last switch. Ask [`Self::progress`], because 0.2.0 has it elsewhere.
+    /// The member's last switch. Read it with [`Self::progress`], because 0.2.0 has it elsewhere.
     #[serde(default)]
     pub switch: Option<Progress>,
 }
@@ -96,7 +96,7 @@ pub struct Release {
 pub struct Progress {
     pub release: Release,
     pub phase: Phase,
-    /// The members for which it does not wait.
+    /// The members for which this member does not wait.
     pub left_out: BTreeSet<String>,
     /// Why it stays [`Phase::Ready`].
     pub obstacle: Option<Obstacle>,
@@ -142,7 +142,8 @@ pub enum Obstacle {
 }
 
 impl Software {
-    /// Its last switch. 0.2.0 shows only its record of an installation, so the switcher puts this into that.
+    /// Returns the member's last switch. Version 0.2.0 shows only its record of an installation, so the switcher puts
+    /// the progress into that record.
     pub fn progress(&self) -> Option<Progress> {
         let carried = || serde_json::from_str(&self.installation.as_ref()?.previous).ok();
         self.switch.clone().or_else(carried)
@@ -167,7 +168,7 @@ impl Installation {
 }
 
 impl Release {
-    /// Members with and without the package may share a home.
+    /// Whether both are the same program. Members with and without the package may share a home.
     pub fn matches(&self, other: &Self) -> bool {
         let packages = self.package.as_ref().zip(other.package.as_ref());
         self.commit == other.commit && packages.is_none_or(|(own, others)| own == others)
@@ -185,7 +186,7 @@ impl Phase {
         matches!(self, Self::Done | Self::Failed { .. })
     }
 
-    /// Whether services may be stopped because of it.
+    /// Whether services may be stopped because of the switch.
     pub fn is_under_way(&self) -> bool {
         !self.is_over() && !matches!(self, Self::Rehearsing | Self::Ready)
     }
@@ -231,7 +232,8 @@ impl fmt::Display for Obstacle {
     }
 }
 
-/// Fails while this machine switches between versions. Its daemon restarts then, and the services that ran are started again.
+/// Fails while this machine switches between versions. Its daemon restarts then, and the services that ran are
+/// started again.
 pub fn ensure_not_switching(paths: &Paths) -> Result<(), CommandError> {
     #[derive(Deserialize)]
     struct Record {
@@ -239,8 +241,8 @@ pub fn ensure_not_switching(paths: &Paths) -> Result<(), CommandError> {
     }
 
     let path = paths.switch_record();
-    let unreadable = |why: &dyn fmt::Display| {
-        CommandError::new(format!("can't read {}: {why}", path.display()))
+    let unreadable = |error: &dyn fmt::Display| {
+        CommandError::new(format!("can't read {}: {error}", path.display()))
             .with_hint("it records the last switch of versions. If none is under way, delete it")
     };
     let bytes = match std::fs::read(&path) {
@@ -249,6 +251,7 @@ pub fn ensure_not_switching(paths: &Paths) -> Result<(), CommandError> {
         Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => return Ok(()),
         Err(e) => return Err(unreadable(&e)),
     };
+
     let Record { progress } = serde_json::from_slice(&bytes).map_err(|e| unreadable(&e))?;
     if !progress.phase.is_under_way() {
         return Ok(());

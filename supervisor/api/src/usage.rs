@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// What is missing here is unknown: it does not run, or its radiator has not answered.
+/// What the home's services use. A missing entry is unknown: its service does not run, or its radiator has not
+/// answered.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HomeUsage {
@@ -17,7 +18,7 @@ pub struct HomeUsage {
     pub counting: BTreeSet<String>,
 }
 
-/// Of a service, or of all parts of an app.
+/// What a service uses, or all parts of an app together.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub struct ServiceUsage {
     /// Processor time in the last moments; 100 is one core.
@@ -25,7 +26,7 @@ pub struct ServiceUsage {
     pub memory_bytes: Option<u64>,
 }
 
-/// The same with its disk space, for people.
+/// A service's usage and its disk space, formatted for people.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsageTexts {
     pub cpu: Option<String>,
@@ -34,7 +35,8 @@ pub struct UsageTexts {
 }
 
 impl HomeUsage {
-    /// Of a volume that is not mounted, only the size of its image is known. That also has the file system's own records.
+    /// Returns the space that a volume uses. If it is not mounted, only the size of its image is known, which includes
+    /// the file system's own records.
     pub fn used_bytes(&self, volume: &VolumeLine) -> Option<u64> {
         let images = volume.replicas.iter().filter(|it| it.in_sync).map(|it| it.used_bytes);
         self.volume_bytes.get(&volume.name).copied().or_else(|| images.filter(|bytes| *bytes > 0).min())
@@ -72,13 +74,13 @@ pub struct SurveyedDisk {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskContent {
     pub kind: ContentKind,
-    /// Of a volume, a service or an image.
+    /// The name of the volume, service or image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<PathBuf>,
     pub bytes: u64,
-    /// Some of what it has, the largest first.
+    /// Some of its contents, the largest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub within: Vec<DiskContent>,
 }
@@ -88,7 +90,7 @@ pub struct DiskContent {
 pub enum ContentKind {
     Volume,
     Snapshots,
-    /// By a restore or an update, from a container that was replaced, or as a replica that is no longer used.
+    /// Data set aside by a restore or an update, from a replaced container, or as a replica that is no longer used.
     SetAside,
     FormerHome,
     Engine,
@@ -97,7 +99,7 @@ pub enum ContentKind {
     Backups,
     /// The rest of the data folder.
     HomeFiles,
-    /// Not Thermidor's.
+    /// Files that are not Thermidor's.
     Other,
 }
 
@@ -116,7 +118,10 @@ impl DiskContent {
             ContentKind::HomeFiles => "the home's other files",
             ContentKind::Other => "other files on this disk",
         };
-        self.name.as_ref().map_or_else(|| kind.to_owned(), |name| format!("{kind} {name}"))
+        match &self.name {
+            Some(name) => format!("{kind} {name}"),
+            None => kind.to_owned(),
+        }
     }
 }
 

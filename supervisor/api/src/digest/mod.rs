@@ -1,5 +1,5 @@
-//! The message that a phone or a mailbox gets about the events in the home's outbox. A phone shows only the first lines, so
-//! each cause comes first, with its consequences in the same paragraph and its details last.
+//! The message that a phone or a mailbox gets about the events in the home's outbox. A phone shows only the first
+//! lines, so each cause comes first, with its consequences in the same paragraph and its details last.
 
 #[cfg(test)]
 mod tests;
@@ -33,7 +33,7 @@ pub struct Digest {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Headline {
     pub urgency: Urgency,
-    /// `None`: it is about no problem.
+    /// The title of the problem; `None` if the message is about no problem.
     pub title: Option<String>,
 }
 
@@ -53,10 +53,10 @@ impl Urgency {
 }
 
 impl Digest {
-    /// `present` is what is wrong now. A problem that is among these is described more exactly.
+    /// Words the events of an outbox. A problem that is still among the `present` ones is described more exactly.
     pub fn of(home: &str, outbox: &[Event], present: &[Problem]) -> Self {
         let paragraphs = Outbox::new(outbox, present).paragraphs();
-        // The first of equally urgent ones counts.
+        // Among equally urgent paragraphs, the first one gives the headline.
         let headline = paragraphs.iter().rev().map(|it| &it.headline).max_by_key(|it| it.urgency);
         let subject = match &paragraphs[..] {
             [one] => format!("[{home}] {}", one.text),
@@ -88,15 +88,18 @@ impl Digest {
     }
 }
 
-/// The events of the outbox that go into the next message. All-clears leave first and by themselves, so that none hides in an
-/// alarm, unless the outbox also has the beginning of one of their problems.
+/// Returns the events of the outbox that go into the next message. All-clears leave first and by themselves, so that
+/// none hides in an alarm, unless the outbox also has the beginning of one of their problems.
 pub fn next_events(outbox: &[Event]) -> Vec<Event> {
     let ended = |event: &Event| match &event.fact {
         Fact::Problem(ProblemEvent::Ended { id, .. }) => Some(id.clone()),
         _ => None,
     };
     let ended_ids: Vec<ProblemId> = outbox.iter().filter_map(ended).collect();
-    let is_their_beginning = |event: &Event| matches!(&event.fact, Fact::Problem(ProblemEvent::Began { id, .. }) if ended_ids.contains(id));
+    let is_their_beginning = |event: &Event| match &event.fact {
+        Fact::Problem(ProblemEvent::Began { id, .. }) => ended_ids.contains(id),
+        _ => false,
+    };
 
     if ended_ids.is_empty() || outbox.iter().any(is_their_beginning) {
         return outbox.to_vec();
@@ -115,7 +118,7 @@ struct Beginning<'a> {
     details: &'a str,
 }
 
-/// The events of one message by their sorts.
+/// The events of one message, sorted by kind.
 struct Outbox<'a> {
     beginnings: Vec<Beginning<'a>>,
     ends: Vec<(&'a ProblemId, &'a Fact)>,
@@ -129,7 +132,7 @@ impl<'a> Outbox<'a> {
         for event in events {
             match &event.fact {
                 Fact::Problem(ProblemEvent::Began { id, cause, details, .. }) => {
-                    // It has come back while no channel worked, so its earlier events are out of date.
+                    // The problem may have come back while no channel worked, so its earlier events are out of date.
                     outbox.beginnings.retain(|earlier| earlier.id != id);
                     outbox.ends.retain(|(ended, _)| *ended != id);
                     outbox.beginnings.push(Beginning { id, cause: cause.as_ref(), details });
@@ -149,6 +152,7 @@ impl<'a> Outbox<'a> {
         for beginning in self.beginnings.iter().filter(|it| !has_paragraph(it.cause)) {
             by_code.entry(&beginning.id.code).or_default().push(beginning);
         }
+
         let mut paragraphs = Vec::new();
         for same_code in by_code.values() {
             let is_crowd = same_code.len() > NAMED_MAX;
@@ -205,12 +209,14 @@ impl<'a> Outbox<'a> {
         } else {
             consequences.iter().map(|it| Urgency::of(&it.code)).fold(Urgency::of(&id.code), Ord::max)
         };
+
         let sentences: Vec<_> = sentences.iter().map(|it| with_full_stop(it)).collect();
         Paragraph { text: sentences.join(" "), headline: Headline { urgency, title: Some(title(id)) } }
     }
 }
 
-/// The end of an outage is the all-clear of what a radiator without a majority has sent. Nobody was told of a power cut.
+/// The end of an outage is the all-clear for the alarm that a radiator without a majority has sent. A power cut had
+/// no alarm.
 fn news_headline(fact: &Fact) -> Headline {
     match fact {
         Fact::Outage(OutageEvent::Ended { cause: OutageCause::PowerCut, .. }) => Headline::default(),
@@ -235,8 +241,9 @@ fn event_sentences(events: &[&Fact]) -> Vec<String> {
         }
     }
 
-    sentences
-        .extend(failovers.iter().map(|(to, services)| format!("{to} has taken over {}", some_of(services))));
+    sentences.extend(
+        failovers.iter().map(|(to, services)| format!("{to} has taken over {}", abbreviated_list(services))),
+    );
     sentences
 }
 
@@ -250,10 +257,10 @@ fn title_with_others(id: &ProblemId, others: &[&ProblemId]) -> String {
     let mut names: Vec<&str> = others.iter().filter_map(|other| other.subject.name()).collect();
     names.retain(|name| Some(*name) != id.subject.name());
     names.dedup();
-    if names.is_empty() { title(id) } else { format!("{} (also {})", title(id), some_of(&names)) }
+    if names.is_empty() { title(id) } else { format!("{} (also {})", title(id), abbreviated_list(&names)) }
 }
 
-fn some_of(names: &[&str]) -> String {
+fn abbreviated_list(names: &[&str]) -> String {
     if names.len() <= NAMED_MAX {
         return listed(names);
     }

@@ -23,7 +23,7 @@ enum Step {
 }
 use Step::*;
 
-/// Lives through ten hours, and returns each message with its second and its priority.
+/// Simulates ten hours, and returns each message with its second and its priority.
 fn messages(steps: &[(u64, Step)]) -> Vec<String> {
     let mut state = serving_home(3, 1);
     state.notified = state.next_event - 1;
@@ -46,8 +46,14 @@ fn messages(steps: &[(u64, Step)]) -> Vec<String> {
         let at_ms = (1000 * HOUR + second) * 1000;
         for (_, step) in steps.iter().filter(|(at, _)| *at == second) {
             match step.clone() {
-                Sees(problems) => (seen, is_unknown) = (problems, false),
-                Unknown => (seen, is_unknown) = (Vec::new(), true),
+                Sees(problems) => {
+                    seen = problems;
+                    is_unknown = false;
+                }
+                Unknown => {
+                    seen = Vec::new();
+                    is_unknown = true;
+                }
                 Happens(fact) => record(&mut state, at_ms, fact),
                 Does(change) => change(&mut state),
                 ChannelsWork(work) => channels_work = work,
@@ -59,6 +65,7 @@ fn messages(steps: &[(u64, Step)]) -> Vec<String> {
             // Each review may be a new leader's, which has only the stored state.
             state = serde_json::from_str(&serde_json::to_string(&state).unwrap()).unwrap();
         }
+
         while channels_work && !state.outbox.is_empty() {
             let events = next_events(&state.outbox);
             let digest = Digest::of("maison", &events, &seen);
@@ -139,9 +146,9 @@ fn each_sequence_of_faults_has_its_messages() {
     };
     let sick = || service(ServiceSick, "mail");
     let down = || service(ServiceDown, "mail");
-    let flapping = |every: u64, times: u64, first: Step, second: Step| -> Vec<(u64, Step)> {
+    let flapping = |interval: u64, times: u64, first: Step, second: Step| -> Vec<(u64, Step)> {
         (0..times)
-            .flat_map(|n| [(2 * n * every, first.clone()), ((2 * n + 1) * every, second.clone())])
+            .flat_map(|n| [(2 * n * interval, first.clone()), ((2 * n + 1) * interval, second.clone())])
             .collect()
     };
 

@@ -23,7 +23,7 @@ pub(super) fn wording(event: &BackupEvent) -> Wording {
             .advise(format!("`{}` lets it expire", kept.release_command(service))),
         BackupEvent::FoundBeforeRescue { service, backup, made_ms } => {
             let id = &backup.snapshot;
-            Wording::new(format!("the last backup of {service} from before the rescue, {backup}, is of {}", date(*made_ms)))
+            Wording::new(format!("the last backup of {service} from before the rescue, {backup}, is of {}", local_time_text(*made_ms)))
                 .advise(format!(
                     "`thermidor restore {service} --snapshot {id} --to FOLDER` fetches its files. It is kept until you run \
                      `thermidor backup release {service} {id}`"
@@ -45,7 +45,7 @@ pub(super) fn wording(event: &BackupEvent) -> Wording {
                 DeletedBackups::All => format!("all backups of {subject}"),
                 DeletedBackups::FullCopies => format!("all full copies of {subject}"),
                 DeletedBackups::Before(time) => {
-                    format!("the backups of {subject} from before {}, except the newest and kept ones,", date(*time))
+                    format!("the backups of {subject} from before {}, except the newest and kept ones,", local_time_text(*time))
                 }
             };
             Wording::new(format!("{which} at {place} were deleted, as requested"))
@@ -75,17 +75,18 @@ fn test_result(test: &TestRestore) -> String {
     }
 }
 
-fn date(at: UnixMs) -> String {
-    let local = timestamp(at).map(|at| at.to_zoned_datetime(thermidor_host::time_zone::get()));
-    local.map_or_else(|| "an unknown time".into(), |at| at.strftime("%Y-%m-%d %H:%M").to_string())
+fn local_time_text(at: UnixMs) -> String {
+    let Some(time) = timestamp(at) else { return "an unknown time".into() };
+    time.to_zoned_datetime(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M").to_string()
 }
 
-/// How many backups there are, and of when, as far as their times are known.
+/// Returns the number of backups, with the range of their dates as far as those are known.
 fn count_with_dates(times: &[Option<UnixMs>]) -> String {
-    let when = match Vec::from_iter(times.iter().flatten().copied())[..] {
+    let known: Vec<_> = times.iter().flatten().copied().collect();
+    let when = match known[..] {
         [] => String::new(),
-        [one] => format!(", of {}", date(one)),
-        [first, .., last] => format!(", from {} to {}", date(first), date(last)),
+        [one] => format!(", of {}", local_time_text(one)),
+        [first, .., last] => format!(", from {} to {}", local_time_text(first), local_time_text(last)),
     };
     format!("{}{when}", times.len())
 }
@@ -109,6 +110,7 @@ mod tests {
                 result: Box::new(record.drill.unwrap()),
             }
         };
+
         for (event, sentence) in [
             (tested(None), "test restore of mail from usb passed: 0 files, 0 MiB"),
             (tested(Some(FailureEnds::ByItself)), "test restore of mail from usb was inconclusive: no room"),

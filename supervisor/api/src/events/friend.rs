@@ -59,8 +59,8 @@ pub(super) fn wording(event: &FriendEvent) -> Wording {
     }
 }
 
-fn pairing_failed(why: &PairingFailure) -> Wording {
-    match why {
+fn pairing_failed(failure: &PairingFailure) -> Wording {
+    match failure {
         PairingFailure::WrongCode => Wording::new(
             "somebody tried a wrong code, so the code is no longer valid. Anybody who reaches the vault can do that",
         )
@@ -87,6 +87,7 @@ fn kit_claimed(friend: &HomeName, words: &str, is_rival: bool) -> Wording {
         );
         return Wording::new(text).advise(format!("ask its person which words they see, {confirm}"));
     }
+
     Wording::new(format!(
         "{friend} reports that its recovery kit was replaced. Its person must see these words: {words}"
     ))

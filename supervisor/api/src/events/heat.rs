@@ -8,7 +8,7 @@ pub(super) fn wording(event: &HeatEvent) -> Wording {
     match event {
         HeatEvent::RadiatorIsSilent { silent, .. } => Wording::of_silent_radiator(silent),
         HeatEvent::RadiatorIsBack { radiator, is_tank, .. } => {
-            Wording::new(format!("{radiator} answers again, and looks after its {}", place(*is_tank)))
+            Wording::new(format!("{radiator} answers again, and looks after its {}", heated_space(*is_tank)))
         }
         HeatEvent::AssistantFound => Wording::new("Home Assistant seems to use the MQTT broker").advise(
             "to show it the radiators and let it control them, add `home_assistant: true` to `mqtt` with `thermidor edit`",
@@ -17,14 +17,14 @@ pub(super) fn wording(event: &HeatEvent) -> Wording {
             Wording::new(Omission::HomeAssistant.text()).advise(Omission::HomeAssistant.hint())
         }
         HeatEvent::AssistantCommandFailed { failure, .. } => {
-            let (why, advice) = match failure {
+            let (reason, advice) = match failure {
                 CommandFailure::Refused(refusal) => {
                     let problem = refusal.problem();
                     (problem.text, problem.hint)
                 }
                 CommandFailure::Failed { error } => (error.clone(), None),
             };
-            Wording { text: format!("a command from Home Assistant failed: {why}"), advice }
+            Wording { text: format!("a command from Home Assistant failed: {reason}"), advice }
         }
         HeatEvent::ScheduleMoved { radiator, home_zone } => Wording::new(format!(
             "the schedule of {radiator} now follows {home_zone}, the home's time zone, and no longer that of its machine"
@@ -38,13 +38,14 @@ pub(super) fn wording(event: &HeatEvent) -> Wording {
 }
 
 impl Wording {
-    /// The event and the problem about a silent radiator say the same.
+    /// Words a silent radiator, so that the event and the problem about it say the same.
     pub fn of_silent_radiator(SilentRadiator { name, is_tank, heater }: &SilentRadiator) -> Self {
-        let cold = format!("{name} is silent, so its {} has no frost protection", place(*is_tank));
-        let may_be_on = |why: &str| {
-            Self::new(format!("{cold}. Its heater may still be on, because {why}"))
+        let cold = format!("{name} is silent, so its {} has no frost protection", heated_space(*is_tank));
+        let may_be_on = |reason: &str| {
+            Self::new(format!("{cold}. Its heater may still be on, because {reason}"))
                 .advise("unplug the heater")
         };
+
         match heater {
             SilentHeater::Absent => Self::new(cold),
             SilentHeater::SwitchedOff => {
@@ -56,7 +57,7 @@ impl Wording {
     }
 }
 
-fn place(is_tank: bool) -> &'static str {
+fn heated_space(is_tank: bool) -> &'static str {
     if is_tank { "tank" } else { "room" }
 }
 
@@ -74,6 +75,7 @@ mod tests {
             is_sent: true,
         };
         let failed = |failure| HeatEvent::AssistantCommandFailed { radiator: salon(), failure };
+
         let events = [
             silent(true, SilentHeater::Absent),
             silent(false, SilentHeater::SwitchedOff),
@@ -91,6 +93,7 @@ mod tests {
                 home_zone: "UTC".into(),
             },
         ];
+
         let sentences = "\
 salon is silent, so its tank has no frost protection
 salon is silent, so its room has no frost protection. Another radiator has sent `off` to its heater

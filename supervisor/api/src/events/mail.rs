@@ -12,8 +12,9 @@ use thermidor_model::mail::send_limit::LimitRefusal;
 pub(super) fn wording(event: &MailEvent) -> Wording {
     let service = &event.service;
     let of_service = |wording: Wording| Wording { text: format!("{service}: {}", wording.text), ..wording };
+
     let text = match &event.kind {
-        MailEventKind::People(event) => format!("{service}: {}", people(event)),
+        MailEventKind::People(event) => format!("{service}: {}", people_text(event)),
         MailEventKind::Dkim(event) => return of_service(dkim(event)),
         MailEventKind::Import { account, user, host, step } => {
             return import(&import_title(user, host, account), account, step);
@@ -21,8 +22,8 @@ pub(super) fn wording(event: &MailEvent) -> Wording {
         MailEventKind::SecurityUpdate(event) => return security_update(service, event),
         MailEventKind::SendLimitReached(refusal) => return of_service(send_limit(refusal)),
         MailEventKind::ChangedOnPage { address, client, change } => {
-            let deed = crate::mail::people::deed(change);
-            format!("{service}: on the page, somebody at {client} {deed} for {address}")
+            let action = crate::mail::people::deed(change);
+            format!("{service}: on the page, somebody at {client} {action} for {address}")
         }
         MailEventKind::Relayed { domain, relay, error } => format!(
             "{service}: mail for {domain} now goes through {relay}, since it is not taken from this home's address: {error}"
@@ -52,7 +53,7 @@ fn joined<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
 }
 
-fn people(event: &PeopleEvent) -> String {
+fn people_text(event: &PeopleEvent) -> String {
     match event {
         PeopleEvent::AliasChanged { alias, accounts } if accounts.is_empty() => {
             format!("the alias {alias} was deleted")
@@ -144,12 +145,13 @@ fn security_update(service: &ServiceName, event: &SecurityUpdateEvent) -> Wordin
         let more = if packages.has_more { ", and others" } else { "" };
         format!("{}{more}", joined(&packages.first))
     };
-    let missed = |why: &str| {
+    let missed = |reason: &str| {
         Wording::new(format!(
-            "{service} did not get its security updates: {why}. It runs as before, and the home tries again next week"
+            "{service} did not get its security updates: {reason}. It runs as before, and the home tries again next week"
         ))
         .advise(format!("`thermidor update {service}` does so now"))
     };
+
     match event {
         SecurityUpdateEvent::UpToDate => Wording::new(format!("{service} has Debian's newest packages")),
         SecurityUpdateEvent::Prepared(packages) => Wording::new(format!(

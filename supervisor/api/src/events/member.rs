@@ -27,14 +27,14 @@ pub(super) fn wording(event: &MemberEvent) -> Wording {
         }
         MemberEvent::Resealed => "the secrets are sealed under the new home key".into(),
         MemberEvent::Applied { revision, added, changed, removed } => {
-            applied(*revision, [("adds", added), ("changes", changed), ("removes", removed)])
+            applied_text(*revision, [("adds", added), ("changes", changed), ("removes", removed)])
         }
     })
 }
 
-fn applied(revision: u64, changes: [(&str, &[ServiceName]); 3]) -> String {
+fn applied_text(revision: u64, changes: [(&str, &[ServiceName]); 3]) -> String {
     let changes = changes.iter().filter(|(_, names)| !names.is_empty());
-    let clauses = Vec::from_iter(changes.map(|(verb, names)| format!("{verb} {}", joined(*names))));
+    let clauses: Vec<_> = changes.map(|(verb, names)| format!("{verb} {}", joined(*names))).collect();
     if clauses.is_empty() {
         return format!("version {revision} of home.yaml was applied");
     }
@@ -65,6 +65,7 @@ mod tests {
                 "version 3 of home.yaml was applied; it adds wiki and changes mail",
             ),
         ];
+
         for (event, sentence) in table {
             assert_eq!(wording(&event).to_string(), sentence);
             assert!(!wording(&event).text.contains("thermidor "), "{sentence}");

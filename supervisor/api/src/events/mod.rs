@@ -26,7 +26,7 @@ use thermidor_model::event::Fact;
 /// What a person reads of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wording {
-    /// What has happened, without a full stop. It names no command, so it fits every place.
+    /// What has happened, without a full stop. It names no command, so it fits the page as well as a terminal.
     pub text: String,
     /// What to do about it in a terminal, beginning in lower case.
     pub advice: Option<String>,
@@ -63,7 +63,7 @@ impl Wording {
     }
 }
 
-/// The line for a terminal.
+/// Formats the line for a terminal.
 impl fmt::Display for Wording {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.advice {

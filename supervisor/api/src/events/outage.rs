@@ -18,6 +18,7 @@ pub(super) fn wording(event: &OutageEvent) -> Wording {
                     format!("{from} could not reach {}", listed(voters))
                 }
             };
+
             let were = if *were_only_paused { "paused" } else { "down" };
             let lasted = rounded_duration(*lasted_ms);
             Wording::new(format!(

@@ -16,7 +16,7 @@ pub(super) fn wording(event: &PageEvent) -> Wording {
                 .advise(how_to_end(number))
         }
         PageEvent::Invited { by, person } => Wording::new(format!("{by} has invited {person} on the page")),
-        // This command is no advice: it is what has happened, and the page shows it under its button too.
+        // This command belongs to the text: it is what has happened, and the page shows it under its button too.
         PageEvent::Ran { person, arguments, .. } => {
             Wording::new(format!("{person} ran `{}` on the page", command_line(arguments)))
         }

@@ -25,13 +25,13 @@ pub(super) fn wording(event: &RadiatorEvent) -> Wording {
             further_crashes(series, radiator, *count, exit_codes, *last_ms)
         }
         Restarted { service, radiator, cause } => {
-            let why = match cause {
+            let reason = match cause {
                 RestartCause::Silent { silent_ms } => {
                     format!("has not answered for {}", rounded_duration(*silent_ms))
                 }
                 RestartCause::StaleMount { path } => format!("still has an earlier mount of {path}"),
             };
-            Wording::new(format!("{service} {why}, so {radiator} restarts it"))
+            Wording::new(format!("{service} {reason}, so {radiator} restarts it"))
         }
         NetworkHolderStopped { service, radiator } => Wording::new(format!(
             "{service} restarts on {radiator}, because the container that holds its network was stopped"
@@ -114,6 +114,7 @@ fn further_crashes(
     let often = if count == 1 { "once more".into() } else { format!("{count} more times") };
     let plural = if exit_codes.len() > 1 { "s" } else { "" };
     let codes = listed(&Vec::from_iter(exit_codes.iter().map(i64::to_string)));
+
     Wording::new(format!(
         "{} has {what} {often} on {radiator} with exit code{plural} {codes}, last at {}",
         container_name(series),
@@ -140,6 +141,7 @@ fn pause(services: &[ServiceName], radiator: &str, lasted_ms: u64) -> Wording {
         ..=NAMED_MAX => format!("{} were", listed(&names)),
         many => format!("{many} services were"),
     };
+
     let lasted = rounded_duration(lasted_ms.max(1000));
     Wording::new(format!(
         "{subject} paused on {radiator} for {lasted} while no leader answered, and went on without a restart"
@@ -172,6 +174,7 @@ mod tests {
             services: names.iter().map(|name| name.parse().unwrap()).collect(),
             lasted_ms,
         };
+
         let events = [
             Crashed { series: series(false), radiator: radiator(), exit_code: 3, noticed_ms: Some(0) },
             Crashed { series: series(true), radiator: radiator(), exit_code: 137, noticed_ms: None },
@@ -203,6 +206,7 @@ mod tests {
             ForeignImagesKept { volume: box_volume(), radiator: radiator(), paths: vec!["/a/image".into()] },
             RootCertificateExtended,
         ];
+
         let expected = "\
 mail/db has crashed on salon with exit code 3 (noticed at TIME)
 mail/db has run out of memory on salon, and was killed with exit code 137; raise its `mem_limit`

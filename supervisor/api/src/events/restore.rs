@@ -56,21 +56,21 @@ fn of_step(service: &ServiceName, step: &RestoreStep) -> Wording {
         RestoreStep::Begun { from } => {
             Wording::new(format!("{service} is being restored from {}", from.as_ref().map_or("a backup", HomeName::as_str)))
         }
-        RestoreStep::Swapped { source, keeps_earlier: false } => ended(service, source.as_ref(), Wording::new("it is restored")),
+        RestoreStep::Swapped { source, keeps_earlier: false } => with_source(service, source.as_ref(), Wording::new("it is restored")),
         RestoreStep::Swapped { source, keeps_earlier: true } => {
             let result = Wording::new("it is restored; its earlier files, with everything newer than that backup, are kept")
                 .advise(format!("`thermidor restore {service} --undo` puts them back, `--keep` deletes them"));
-            ended(service, source.as_ref(), result)
+            with_source(service, source.as_ref(), result)
         }
-        RestoreStep::Merged { source, summary } => ended(service, source.as_ref(), merged(service, summary)),
+        RestoreStep::Merged { source, summary } => with_source(service, source.as_ref(), merged(service, summary)),
         RestoreStep::NothingMissing(SearchSummary { part, places }) => Wording::new(format!(
             "{service}: nothing was missing: no file is missing from {}, compared with {} since that time",
             part.as_deref().unwrap_or("all mailboxes"),
             backups_of(places)
         )),
-        RestoreStep::Impossible(why) => {
-let why = Wording::of_impossible(service, why);
-Wording { text: format!("the restore of {service} ended and has changed nothing: {}", why.text), ..why }
+        RestoreStep::Impossible(reason) => {
+let reason = Wording::of_impossible(service, reason);
+Wording { text: format!("the restore of {service} ended and has changed nothing: {}", reason.text), ..reason }
 }
         RestoreStep::Cancelled => Wording::new(format!("the restore of {service} was cancelled; its data is unchanged")),
         RestoreStep::MergeCancelled => {
@@ -95,8 +95,8 @@ Wording { text: format!("the restore of {service} ended and has changed nothing:
     }
 }
 
-/// The result of a restore, with its backup and the remarks about that.
-fn ended(service: &ServiceName, source: Option<&RestoreSource>, result: Wording) -> Wording {
+/// Adds to the result of a restore the backup that was used, and the remarks about that backup.
+fn with_source(service: &ServiceName, source: Option<&RestoreSource>, result: Wording) -> Wording {
     let Some(source) = source else {
         return Wording { text: format!("{service}: {}", result.text), ..result };
     };
@@ -127,7 +127,7 @@ fn merged(service: &ServiceName, summary: &MergeSummary) -> Wording {
     left_alone.chain(more).fold(Wording::new(text), followed_by)
 }
 
-/// `None`: nothing has come back.
+/// Describes what a merge has restored. Returns `None` if nothing has come back.
 fn merged_files(counts: MergeCounts) -> Option<String> {
     let back = match (counts.messages, counts.added) {
         (_, 0) => None,
@@ -136,6 +136,7 @@ fn merged_files(counts: MergeCounts) -> Option<String> {
         (1, _) => Some("1 message is back".into()),
         (count, _) => Some(format!("{count} messages are back")),
     };
+
     let beside = match counts.beside {
         0 => None,
         1 => Some("1 file differs, so its version from the backup is beside it as NAME.restored-DATE".into()),
@@ -151,7 +152,7 @@ impl Wording {
     pub fn of_remark(service: &ServiceName, source: &RestoreSource, remark: &Remark) -> Self {
         match remark {
             Remark::PlaceAway(absence) => Self::new(absence.to_string()),
-            Remark::FolderSkipped { folder, why } => skipped_folder(service, source, folder, *why),
+            Remark::FolderSkipped { folder, why: reason } => skipped_folder(service, source, folder, *reason),
             Remark::OlderImage { image } => Self::new(format!("It runs {image} again"))
                 .advise("put that into your files, or the next `apply` updates it"),
             Remark::ImageGone { wanted, image, error } => {
@@ -164,14 +165,14 @@ impl Wording {
 }
 
 /// The command names the snapshot, because later ones have the folder as it is now.
-fn skipped_folder(service: &ServiceName, source: &RestoreSource, folder: &str, why: Skipped) -> Wording {
+fn skipped_folder(service: &ServiceName, source: &RestoreSource, folder: &str, reason: Skipped) -> Wording {
     let RestoreSource { friend, snapshot, .. } = source;
     let command =
         format!("thermidor restore {service} {} --from {friend} --snapshot {snapshot}", shell_word(folder));
     let merge = format!("`{command}` adds what is missing");
     let copy = format!("`{command} --to FOLDER` gets a copy");
 
-    let (why, remedy) = match why {
+    let (reason, remedy) = match reason {
         Skipped::NotInBackup => {
             ("is not in that backup", format!("`thermidor backup ls {service}` lists the others"))
         }
@@ -181,7 +182,7 @@ fn skipped_folder(service: &ServiceName, source: &RestoreSource, folder: &str, w
         Skipped::HasFiles => ("already has files", merge),
         Skipped::OtherRestore => ("is in use by the restore of another app", format!("after that, {merge}")),
     };
-    Wording::new(format!("{folder} {why}, so it was not restored with {service}")).advise(remedy)
+    Wording::new(format!("{folder} {reason}, so it was not restored with {service}")).advise(remedy)
 }
 
 #[cfg(test)]
@@ -197,6 +198,7 @@ mod tests {
         };
         let counts = Some(MergeCounts { added: 1, messages: 0, beside: 1 });
         let skipped = Remark::FolderSkipped { folder: "/mnt/a".into(), why: Skipped::NotInBackup };
+
         for (step, sentence) in [
             (
                 RestoreStep::Merged { source: source(Vec::new()), summary: MergeSummary::default() },

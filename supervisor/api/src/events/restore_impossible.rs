@@ -7,10 +7,10 @@ use thermidor_model::restore_impossible::{FolderObstacle, Impossible, Listed, Pa
 use thermidor_model::restore_result::{Absence, Names, backups_of};
 
 impl Wording {
-    pub fn of_impossible(service: &ServiceName, why: &Impossible) -> Self {
+    pub fn of_impossible(service: &ServiceName, reason: &Impossible) -> Self {
         let at = |places: &[HomeName]| Vec::from_iter(places.iter().map(HomeName::as_str)).join(" and ");
         let list = format!("`thermidor backup ls {service}` lists them");
-        match why {
+        match reason {
             Impossible::NoSnapshot { id, places } => {
                 Self::new(format!("there is no backup {id} of {service} at {}", at(places))).advise(list)
             }
@@ -55,9 +55,10 @@ impl Wording {
 
 fn path_not_found(missing: &PathNotFound) -> Wording {
     let PathNotFound { source, path, nearest, searched, is_since, absent } = missing;
-    let content = nearest
-        .as_ref()
-        .map_or_else(|| "It has no files at all".into(), |(listed, names)| listing(listed, names));
+    let content = match nearest {
+        Some((listed, names)) => listing(listed, names),
+        None => "It has no files at all".into(),
+    };
     let text = format!("{source} has nothing at {path}. {content}");
     if searched.is_empty() {
         return Wording::new(text + &absences(absent))
@@ -78,7 +79,7 @@ fn listing(listed: &Listed, names: &Names) -> String {
     if names.first.is_empty() { format!("{start}: none") } else { format!("{start}: {names}") }
 }
 
-/// Each sentence with the full stop before it.
+/// Returns a sentence for each absence, each preceded by the full stop that ends the sentence before it.
 fn absences(absent: &[Absence]) -> String {
     absent.iter().map(|absence| format!(". {absence}")).collect()
 }

@@ -60,6 +60,7 @@ mod tests {
             next: next.map(str::to_owned),
             reason,
         };
+
         let table = [
             (started(None), "mail starts on cave"),
             (started(Some(80)), "mail starts on cave, which is expected to want 80 W"),
@@ -88,6 +89,7 @@ mod tests {
                 "mail/db was stopped by command",
             ),
         ];
+
         for (event, sentence) in table {
             assert_eq!(wording(&event).to_string(), sentence);
             assert!(!wording(&event).text.contains("thermidor "), "{sentence}");

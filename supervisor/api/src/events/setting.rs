@@ -7,7 +7,7 @@ pub(super) fn wording(event: &SettingEvent) -> Wording {
     Wording::new(match event {
         SettingEvent::ModeSet { mode, lasts_ms: None } => format!("mode set to {}", mode.word()),
         SettingEvent::ModeSet { mode, lasts_ms: Some(ms) } => {
-            format!("mode set to {} for {}", mode.word(), length(*ms))
+            format!("mode set to {} for {}", mode.word(), duration_text(*ms))
         }
         SettingEvent::TargetSet { radiator, celsius } => {
             format!("target temperature of {radiator} set to {celsius} °C")
@@ -20,8 +20,8 @@ pub(super) fn wording(event: &SettingEvent) -> Wording {
     })
 }
 
-/// It rounds up, because a command takes a moment to arrive.
-fn length(ms: u64) -> String {
+/// Rounds up to whole minutes first, because a command takes a moment to arrive.
+fn duration_text(ms: u64) -> String {
     match ms.div_ceil(60_000) {
         minutes @ 0..120 => format!("{minutes} min"),
         minutes @ 120..2880 => format!("{} h", (minutes + 30) / 60),

@@ -24,13 +24,15 @@ pub(super) fn wording(event: &UpdateEvent) -> Wording {
                 .advise(IF_FULL)
         }
         UpdateEvent::NightMissed { app, because, .. } => {
-            let why = match because {
+            let reason = match because {
                 NightlyObstacle::Refused(refusal) => refusal.problem().text,
-                NightlyObstacle::NoRollback(why) => format!("it could not be rolled back, because {why}"),
-                NightlyObstacle::GivenUp(why) => why.to_string(),
+                NightlyObstacle::NoRollback(reason) => {
+                    format!("it could not be rolled back, because {reason}")
+                }
+                NightlyObstacle::GivenUp(reason) => reason.to_string(),
                 NightlyObstacle::Failed { error } => error.clone(),
             };
-            Wording::new(format!("{app} missed its nightly update: {why}. The home tries again tomorrow"))
+            Wording::new(format!("{app} missed its nightly update: {reason}. The home tries again tomorrow"))
                 .advise(format!("`thermidor update {app}` does so now"))
         }
         UpdateEvent::Upgraded { member, release } => {
@@ -139,6 +141,7 @@ mod tests {
                 "mail gets the newest version of notes:1 instead of sha256:a",
             ),
         ];
+
         for (event, sentence) in table {
             assert_eq!(wording(&event).to_string(), sentence);
             assert!(!wording(&event).text.contains("thermidor "), "{sentence}");

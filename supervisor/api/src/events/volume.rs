@@ -8,6 +8,7 @@ pub(super) fn wording(event: &VolumeEvent) -> Wording {
     let left_behind = |volume, later: &[LaterImage]| {
         later_copies(volume, later).map(|text| format!("; {text}")).unwrap_or_default()
     };
+
     match event {
         VolumeEvent::InSync { volume, radiator, copies, wanted } => Wording::new(format!("{volume} is in sync on {radiator} ({copies} of {wanted} replicas)")),
         VolumeEvent::OutOfDate { volume, radiator, copies, wanted } => Wording::new(format!(
@@ -30,15 +31,19 @@ pub(super) fn wording(event: &VolumeEvent) -> Wording {
     }
 }
 
-/// Where the writes stay that a promoted replica lacks; `None`: nowhere.
+/// Says where the writes stay that a promoted replica lacks. Returns `None` if no copy has them.
 pub fn later_copies(volume: &VolumeName, images: &[LaterImage]) -> Option<String> {
+    if images.is_empty() {
+        return None;
+    }
+
     let file = |LaterImage { radiator, id }: &LaterImage| {
         format!("{radiator} (`volumes/{volume}/image.{id}.aside`)")
     };
-    let files = Vec::from_iter(images.iter().map(file)).join(" and of ");
-    (!images.is_empty()).then(|| {
-        format!("a later copy stays in the data folder of {files}, named just `image` until its radiator gets a new replica")
-    })
+    let files = images.iter().map(file).collect::<Vec<_>>().join(" and of ");
+    Some(format!(
+        "a later copy stays in the data folder of {files}, named just `image` until its radiator gets a new replica"
+    ))
 }
 
 #[cfg(test)]
@@ -74,6 +79,7 @@ mod tests {
                 "volume box was deleted: it had no data",
             ),
         ];
+
         for (event, sentence) in table {
             assert_eq!(wording(&event).to_string(), sentence);
             assert!(!wording(&event).text.contains("thermidor "), "{sentence}");

@@ -10,7 +10,7 @@ use thermidor_model::spec::MailSpec;
 requests! {
     pub enum DnsRequest {
         Show -> DnsReport,
-        /// `turn_mx`: also what takes mail away from the old provider.
+        /// Writes the records. With `turn_mx`, that includes those that take mail away from the old provider.
         Write { turn_mx: bool } -> DnsReport,
         Check -> Vec<CheckFinding>,
         /// The findings about the line and the domains of a service that is not declared yet.

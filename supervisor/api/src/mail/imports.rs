@@ -17,7 +17,7 @@ requests! {
         Start { account: String, source: ImportSource, password: String, again: bool } -> u32,
         /// Ends the account's imports.
         Stop { account: String } -> (),
-        /// A way in, by which the command itself stores messages.
+        /// Returns access to the mailbox, with which the command itself stores messages.
         Access { account: String, again: bool } -> MailboxAccess,
     }
 }
@@ -25,9 +25,9 @@ requests! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ImportPhase {
-    /// It has not been through all folders yet.
+    /// The import has not been through all folders yet.
     Copying,
-    /// It fetches what arrives.
+    /// The import fetches new messages as they arrive.
     Following,
     Paused,
     Ended,
@@ -49,19 +49,21 @@ pub struct ImportView {
     pub copied_bytes: u64,
     pub here_before: u64,
     pub left_behind: u64,
-    /// The first of those, each with the reason.
+    /// The first of the messages that were left behind, each with the reason.
     pub named: Vec<String>,
 }
 
 impl From<&ImportJob> for ImportView {
     fn from(job: &ImportJob) -> Self {
-        let (progress, counts) = (&job.progress, &job.progress.counts);
+        let progress = &job.progress;
+        let counts = &progress.counts;
         let state = match (&job.ended, &progress.paused) {
             (Some(_), _) => ImportPhase::Ended,
             (None, Some(_)) => ImportPhase::Paused,
             (None, None) if progress.rounds == 0 => ImportPhase::Copying,
             (None, None) => ImportPhase::Following,
         };
+
         Self {
             id: job.id,
             host: job.source.host.clone(),

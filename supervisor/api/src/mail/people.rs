@@ -9,16 +9,16 @@ requests! {
     pub enum PeopleRequest {
         Aliases -> Vec<AliasLine>,
         AddAlias { alias: String, accounts: BTreeSet<String> } -> Done,
-        /// Takes these accounts out of an alias; without any, all.
+        /// Takes these accounts out of an alias, or all accounts if none is given.
         RemoveAlias {
             alias: String,
             #[serde(default)]
             accounts: BTreeSet<String>,
         } -> Done,
         SetQuota { account: String, bytes: Option<u64> } -> Done,
-        /// Bytes by account. Only a service with a quota counts them.
+        /// The bytes that each account uses. Only a service with a quota counts them.
         UsedSpace -> BTreeMap<String, u64>,
-        /// Answered once the server follows the accounts and addresses that the home has now. `false`: it is not running.
+        /// Answered once the server has the home's present accounts and addresses; `false` if it is not running.
         AwaitChanges -> bool,
         AppPasswords -> Vec<AppPasswordLine>,
         /// Answered with the password.
@@ -71,19 +71,20 @@ pub enum MailboxChange {
 pub enum MailboxOutcome {
     Changed,
     AppPassword(String),
-    /// The account or the password.
+    /// The account or the password is wrong.
     Wrong,
-    /// After too many wrong passwords.
+    /// Logins are paused after too many wrong passwords.
     Paused {
         seconds: u64,
     },
-    /// The person can fix it, and may read why.
+    /// The change is refused for this reason, which the person may read and can fix.
     Unfit(String),
     /// The home can't do it now.
     Failed,
 }
 
-/// What somebody has done on the page, as it follows "somebody".
+/// Describes a change on the page, as the text that follows "somebody".
+#[deprecated = "deed=>change_text"]
 pub fn deed(change: &MailboxChangeKind) -> String {
     match change {
         MailboxChangeKind::Password => "changed the password".to_owned(),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 requests! {
     pub enum QueueRequest {
         List -> MailQueue,
-        /// Without ids, all. Answered with what the queue's tool has printed.
+        /// Retries these messages, or all if no id is given. Answered with what the queue's tool has printed.
         Retry { ids: Vec<String> } -> String,
         Remove { ids: Vec<String> } -> String,
         SendTest { to: String, from: Option<String> } -> SentTest,
@@ -54,7 +54,7 @@ pub struct SentTest {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeliveryAttempt {
-    /// `None`: none was reached.
+    /// The receiving server; `None` if none was reached.
     pub server: Option<String>,
     pub end: AttemptEnd,
     pub answer: String,

@@ -1,5 +1,5 @@
-//! What a button of the web page does. Each is a command of the command line, which the daemon runs as a script would, so
-//! the command that the page shows is the one that was run, and refusals have the same words.
+//! The actions behind the buttons of the web page. Each is a command that the daemon runs as a script would, so the
+//! command that the page shows is the one that was run, and refusals have the same wording as on the command line.
 
 use super::Right;
 use crate::CommandError;
@@ -16,8 +16,9 @@ pub const SPANS_MAX: usize = 42;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
+#[deprecated = "Deed=>PageAction"]
 pub enum Deed {
-    /// Without `until` it ends at the schedule's next step, or after four hours where there is none.
+    /// Sets a target. Without `until` it ends at the schedule's next step, or after four hours where there is none.
     Target {
         radiator: RadiatorName,
         celsius: f64,
@@ -73,7 +74,7 @@ pub enum Deed {
     UndoUpdate {
         service: ServiceName,
     },
-    /// `None`: everything.
+    /// Backs up a service, or everything if `service` is `None`.
     BackUp {
         service: Option<ServiceName>,
     },
@@ -126,7 +127,7 @@ pub enum Deed {
     },
     TestNotifications,
     Doctor,
-    /// A login's number, or a person.
+    /// Ends the logins of `who`, which is a login's number or a person.
     Revoke {
         who: String,
     },
@@ -138,12 +139,12 @@ pub enum Deed {
     ShowOffer {
         id: String,
     },
-    /// Without `apply` the plan is only shown.
+    /// Adds an app from a store. Without `apply` the plan is only shown.
     AddApp {
         order: Box<AppOrder>,
         apply: bool,
     },
-    /// Its volume is kept. Without `apply` the plan is only shown.
+    /// Removes an app, but keeps its volume. Without `apply` the plan is only shown.
     RemoveApp {
         service: ServiceName,
         apply: bool,
@@ -171,7 +172,8 @@ pub struct DeedReport {
 }
 
 impl Deed {
-    /// With only [`Right::Heat`] the daemon also checks the radiator and the temperature.
+    /// Returns the right that the action needs. With only [`Right::Heat`], the daemon also checks the radiator and the
+    /// temperature.
     pub fn needs(&self) -> Right {
         match self {
             Self::SetMode { mode: Mode::Summer, .. } => Right::Manage,
@@ -183,7 +185,7 @@ impl Deed {
         }
     }
 
-    /// Whether it changes the home, so that an event says who did it.
+    /// Whether the action changes the home, so that an event says who did it.
     pub fn is_change(&self) -> bool {
         !matches!(
             self,
@@ -201,14 +203,14 @@ impl Deed {
         )
     }
 
-    /// The words after `thermidor`. No text of a person can become an option.
+    /// Returns the arguments after `thermidor`. No text that a person has typed can become an option.
     pub fn arguments(&self) -> Vec<String> {
         let mut option = None;
-        let mut last = None;
+        let mut operand = None;
         let fixed = match self {
             Self::Target { radiator, celsius, until } => {
                 option = until.as_ref().map(|time| ("until", time));
-                // A sign would make it a change.
+                // A sign would turn the temperature into a relative change.
                 format!("target {radiator} {}", celsius.max(0.0).abs())
             }
             Self::FollowSchedule { radiator } => format!("target {radiator} auto"),
@@ -233,7 +235,8 @@ impl Deed {
             Self::BackUp { service: None } => "backup run".to_owned(),
             Self::Restore { service, path, as_of, deleted_since } => {
                 let since = deleted_since.as_ref().map(|time| ("deleted-since", time));
-                (option, last) = (as_of.as_ref().map(|time| ("as-of", time)).or(since), Some(path));
+                option = as_of.as_ref().map(|time| ("as-of", time)).or(since);
+                operand = Some(path);
                 format!("restore {service} --yes")
             }
             Self::UndoRestore { service } => format!("restore {service} --undo --yes"),
@@ -243,33 +246,36 @@ impl Deed {
                 option = Some(("snapshot", snapshot));
                 format!("restore {service} --yes")
             }
-            Self::CheckMail { service } => format!("{} check", mail(service)),
-            Self::RetryQueue { service } => format!("{} queue retry", mail(service)),
+            Self::CheckMail { service } => format!("{} check", mail_command(service)),
+            Self::RetryQueue { service } => format!("{} queue retry", mail_command(service)),
             Self::ShowImports { service, account } => {
-                last = Some(account);
-                format!("{} import --status", mail(service))
+                operand = Some(account);
+                format!("{} import --status", mail_command(service))
             }
             Self::AddMailAccount { service, account, .. } => {
-                last = Some(account);
-                format!("{} account add", mail(service))
+                operand = Some(account);
+                format!("{} account add", mail_command(service))
             }
             Self::SetNtfy { .. } => format!("secret set {}", thermidor_model::spec::PAGE_NTFY_SECRET),
             Self::TestNotifications => "notify test".to_owned(),
             Self::Doctor => "doctor".to_owned(),
             Self::Revoke { who } => {
-                last = Some(who);
+                operand = Some(who);
                 "page rm".to_owned()
             }
             Self::SearchStores { text } => {
-                last = Some(text);
+                operand = Some(text);
                 "add --list".to_owned()
             }
             Self::ShowOffer { id } => {
-                last = Some(id);
+                operand = Some(id);
                 "add --dry-run".to_owned()
             }
             Self::AddApp { order, .. } => {
-                (option, last) = ((!order.name.is_empty()).then_some(("name", &order.name)), Some(&order.id));
+                if !order.name.is_empty() {
+                    option = Some(("name", &order.name));
+                }
+                operand = Some(&order.id);
                 "add".to_owned()
             }
             Self::Edit { .. }
@@ -277,18 +283,23 @@ impl Deed {
             | Self::AddBackup { .. }
             | Self::RemoveApp { .. } => "edit --keep-overrides".to_owned(),
         };
-        let mut words: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
+
+        let mut arguments: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
         match option {
-            Some((name, value)) if value.starts_with('-') => words.push(format!("--{name}={value}")),
-            Some((name, value)) => words.extend([format!("--{name}"), value.clone()]),
+            Some((name, value)) if value.starts_with('-') => arguments.push(format!("--{name}={value}")),
+            Some((name, value)) => arguments.extend([format!("--{name}"), value.clone()]),
             None => {}
         }
-        words.extend(last.filter(|word| word.starts_with('-')).map(|_| "--".to_owned()));
-        words.extend(last.cloned());
-        words
+        if let Some(operand) = operand {
+            if operand.starts_with('-') {
+                arguments.push("--".to_owned());
+            }
+            arguments.push(operand.clone());
+        }
+        arguments
     }
 
-    /// As a person would type it into a shell.
+    /// Returns the command as a person would type it into a shell.
     pub fn command(&self) -> String {
         command_line(&self.arguments())
     }
@@ -298,7 +309,7 @@ pub fn command_line(arguments: &[String]) -> String {
     arguments.iter().fold("thermidor".to_owned(), |line, word| line + " " + &shell_word(word))
 }
 
-/// It changes with a room's schedule, and with nothing else in home.yaml.
+/// Returns a hash that changes with a room's schedule, and with nothing else in home.yaml.
 pub fn schedule_revision(comfort: &ComfortSpec) -> String {
     thermidor_model::page::secret_hash(&serde_json::json!(comfort).to_string())
 }
@@ -308,7 +319,7 @@ pub fn in_field(field: &str, error: impl Into<CommandError>) -> CommandError {
     CommandError { field: Some(field.into()), ..error.into() }
 }
 
-fn mail(service: &ServiceName) -> String {
+fn mail_command(service: &ServiceName) -> String {
     if service.as_str() == "mail" { "mail".to_owned() } else { format!("mail --service {service}") }
 }
 

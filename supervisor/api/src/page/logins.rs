@@ -6,21 +6,22 @@ use std::net::{IpAddr, SocketAddr};
 use thermidor_model::name::UnixMs;
 use thermidor_model::page::{PageLink, PageLogin, PageRole};
 
-/// How long an admin's link works, s.
+/// How long an admin's link works.
 pub const ADMIN_LINK_S: u64 = 15 * 60;
 
-/// The same for an invitation, and the longest for any link.
+/// How long an invitation works. No link works longer.
 pub const INVITATION_S: u64 = 7 * 86_400;
 
 /// A new link or token, and where it works.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PageInvitation {
     pub secret: String,
-    /// `Read` in place of the one that was asked for, if the home has no majority.
+    /// The role that the link grants. Without a majority it is `Read`, whichever was requested.
     pub role: PageRole,
     /// `None` for a token.
     pub expires_ms: Option<UnixMs>,
-    /// Without a majority only the radiator that has made it knows it: it is the only address of the site.
+    /// Whether only the radiator that has made the link knows it, as happens without a majority. That radiator is
+    /// then the only address of the site.
     pub is_local: bool,
     pub site: SiteFacts,
 }
@@ -29,14 +30,16 @@ pub struct PageInvitation {
 pub struct LoginList {
     /// The oldest first.
     pub logins: Vec<PageLogin>,
-    /// Those that wait to be used.
+    /// The links that have not been used yet.
     pub links: Vec<PageLink>,
 }
 
 impl SiteFacts {
-    /// `https://maison.local:7472`; `None` without a certificate.
+    /// Returns a URL such as `https://maison.local:7472`, or `None` without a certificate.
     pub fn secure_url(&self) -> Option<String> {
-        self.tls.as_ref().and(self.names.first()).map(|name| format!("https://{name}:{}", self.port))
+        self.tls.as_ref()?;
+        let name = self.names.first()?;
+        Some(format!("https://{name}:{}", self.port))
     }
 
     pub fn plain_url(&self, ip: IpAddr) -> String {
@@ -46,10 +49,13 @@ impl SiteFacts {
 
 impl PageInvitation {
     pub fn secure_link(&self) -> Option<String> {
-        self.site.secure_url().filter(|_| !self.is_local).map(|url| self.link_at(&url))
+        if self.is_local {
+            return None;
+        }
+        self.site.secure_url().map(|url| self.link_at(&url))
     }
 
-    /// It needs neither a name nor a certificate.
+    /// Returns a link that needs neither a host name nor a certificate.
     pub fn plain_link(&self) -> Option<String> {
         self.site.addresses.first().map(|ip| self.link_at(&self.site.plain_url(*ip)))
     }

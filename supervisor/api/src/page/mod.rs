@@ -21,7 +21,7 @@ use thermidor_model::page::{PageLink, PageRole};
 use thermidor_model::{Problem, ProblemCode, RadiatorName};
 use view::{HomeGlance, HomeView, MailboxView};
 
-/// The longest call, bytes: a whole home.yaml fits.
+/// The longest call, in bytes. A whole home.yaml fits.
 pub const CALL_MAX: usize = 4 << 20;
 
 /// The socket's name in the folder to which the page's process is confined.
@@ -33,8 +33,9 @@ pub const POINTS_MAX: u64 = 10_000;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PageCall {
     pub token: Option<String>,
-    /// The visitor's connection has TLS.
+    /// Whether the visitor's connection has TLS.
     pub is_secure: bool,
+    #[deprecated = "ask=>request"]
     pub ask: PageRequest,
 }
 
@@ -46,7 +47,7 @@ requests! {
         /// Signs a TLS handshake with the key of the page's certificate, which stays in the daemon.
         Sign { message: SharedBytes } -> SharedBytes,
         Glance -> HomeGlance,
-        /// Leaves the link as it is.
+        /// Returns a link without using it up.
         PeekLink { secret: String } -> PageLink,
         /// Answered with the device's token.
         UseLink { secret: String, device: String } -> String,
@@ -90,13 +91,13 @@ pub struct SiteFacts {
     pub addresses: Vec<IpAddr>,
     /// The first four groups of the LAN's public IPv6 addresses.
     pub lan_prefixes: Vec<[u16; 4]>,
-    /// `None`: the home has no root certificate yet.
+    /// The certificates; `None` if the home has no root certificate yet.
     pub tls: Option<SiteCertificates>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SiteCertificates {
-    /// DER. Its key is for ECDSA with P-256.
+    /// The page's certificate in DER. Its key is for ECDSA with P-256.
     pub leaf: SharedBytes,
     pub root_pem: String,
     pub root_name: String,
@@ -118,7 +119,7 @@ impl<A: crate::Ask<Table = Request>> crate::Ask for Relayed<A> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Right {
-    /// It takes no login.
+    /// Anybody has this right, even without a login.
     Visit,
     /// Rooms, their history and the status.
     Look,
@@ -131,7 +132,7 @@ pub enum Right {
     /// One's own mailbox.
     Mail,
     Manage,
-    /// Only the command line has it.
+    /// Only the command line has this right.
     Root,
 }
 
@@ -140,7 +141,7 @@ pub enum Right {
 pub struct Viewer {
     pub person: String,
     pub role: PageRole,
-    /// The login was made over TLS, and so was this call.
+    /// Whether both the login and this call were made over TLS.
     pub is_secure: bool,
 }
 
@@ -232,6 +233,7 @@ mod tests {
             let viewer = Viewer { person: "paul".into(), role, is_secure };
             Vec::from_iter([Look, Inspect, Heat, Mail, Manage, Root].into_iter().filter(|it| viewer.has(*it)))
         };
+
         assert_eq!(rights(PageRole::Admin, true), [Look, Inspect, Heat, Mail, Manage]);
         assert_eq!(rights(PageRole::Family, true), [Look, Heat, Mail]);
         for role in [PageRole::Admin, PageRole::Family] {

@@ -26,11 +26,11 @@ pub struct HomeView {
     pub settings: PageSpec,
     /// Whether home.yaml has `mqtt:`.
     pub has_broker: bool,
-    /// Of each radiator in home.yaml.
+    /// The plan of each radiator in home.yaml.
     pub rooms: BTreeMap<String, RoomPlan>,
-    /// Of each service and app in home.yaml.
+    /// The facts about each service and app in home.yaml.
     pub apps: BTreeMap<String, AppFacts>,
-    /// Empty for the family.
+    /// The backups of the home and its services. Empty for the family.
     pub backups: Vec<BackupRow>,
     /// The places and friends that take backups. Empty for the family.
     pub backup_places: Vec<HomeName>,
@@ -51,7 +51,7 @@ pub struct HomeView {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RoomPlan {
     pub comfort: Option<ComfortSpec>,
-    /// The target that a person has set, °C.
+    /// The target that a person has set, in °C.
     pub held_c: Option<f64>,
     pub has_sensor: bool,
     pub element_w: f64,
@@ -74,10 +74,10 @@ pub struct AppFacts {
     pub url: Option<String>,
     /// Its published ports, such as `8081` and `53/udp`.
     pub ports: Vec<String>,
-    /// It is a project under `apps:`.
+    /// Whether it is a project under `apps:`.
     pub is_project: bool,
     pub is_backed_up: bool,
-    /// `update --undo` would be accepted.
+    /// Whether `update --undo` would be accepted.
     #[serde(default)]
     pub can_undo_update: bool,
 }
@@ -85,7 +85,7 @@ pub struct AppFacts {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct BackupRow {
     pub line: BackupLine,
-    /// Whether one was made on each of the last days; `None` before the first that the home has noted.
+    /// Whether a backup was made on each of the last days; `None` before the first day that the home has recorded.
     pub days: [Option<bool>; DAYS_SHOWN],
 }
 
@@ -112,7 +112,7 @@ pub struct MailboxView {
     pub own: Option<AccountLine>,
     /// The labels of its app passwords.
     pub app_passwords: Vec<String>,
-    /// Empty for the family.
+    /// All accounts. Empty for the family.
     pub accounts: Vec<AccountLine>,
 }
 
@@ -127,14 +127,15 @@ pub enum Health {
 
 /// What anybody in the LAN may know. It has no temperature and no mode, which tell whether somebody is at home.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[deprecated = "HomeGlance=>HomeSummary"]
 pub struct HomeGlance {
     pub level: Level,
     pub quorum: bool,
     pub machines: usize,
     pub unreachable: usize,
-    /// The worst of the mail services; `None`: there is none.
+    /// The worst health among the mail services; `None` if there is none.
     pub mail: Option<Health>,
-    /// The worst of all others, and how many are so.
+    /// The worst health among all other services, and how many have it.
     pub apps: Option<(Health, usize)>,
 }
 
@@ -157,6 +158,7 @@ impl HomeGlance {
             let lines = home.services.iter().filter(|line| is_mail(&line.name) == of_mail);
             Vec::from_iter(lines.map(|line| Health::from(Condition::of(home, line))))
         };
+
         let members = home.radiators.iter().filter(|line| line.address.is_some());
         let others = healths(false);
         Self {
@@ -182,22 +184,25 @@ impl HomeView {
             };
             (name.to_string(), plan)
         });
+
         let certificates = state.mail_services().filter_map(|(name, mail)| {
             let chain =
                 mail.certificate.as_ref().map(|own| own.chain_pem.as_str()).or(state.acme_chain(name))?;
             Some((name.to_string(), thermidor_services::recipe::certificate::ends_ms(chain).ok()?))
         });
+
         let places = state.friends_and_places().filter(|name| state.takes_backups(name));
         let may_inspect = viewer.has(super::Right::Inspect);
         let kept =
             state.volumes.iter().filter(|(_, volume)| state.declared_service(&volume.service).is_none());
+
         Self {
             kept_volumes: kept.map(|(name, _)| name.clone()).collect(),
             pending_restores: if may_inspect { pending_restores(state) } else { BTreeMap::new() },
             backup_questions: if may_inspect { backup_questions(state) } else { BTreeMap::new() },
-            backup_places: places.filter(|_| viewer.has(super::Right::Inspect)).cloned().collect(),
+            backup_places: if may_inspect { places.cloned().collect() } else { Vec::new() },
             services_with_data: spec.into_iter().flat_map(|it| it.services_with_data()).cloned().collect(),
-            backups: if viewer.has(super::Right::Inspect) { backup_rows(state, now_ms) } else { Vec::new() },
+            backups: if may_inspect { backup_rows(state, now_ms) } else { Vec::new() },
             viewer,
             own_login: None,
             now_ms,
@@ -212,6 +217,7 @@ impl HomeView {
         }
     }
 
+    #[deprecated = "glance=>summary"]
     pub fn glance(&self) -> HomeGlance {
         HomeGlance::of(&self.status, &self.apps, self.now_ms)
     }
@@ -245,10 +251,12 @@ fn backup_rows(state: &State, now_ms: UnixMs) -> Vec<BackupRow> {
         let friends = service.backup.iter().flat_map(|backup| backup.places());
         pairs.extend(friends.map(|friend| (Subject::Service(name.clone()), friend)));
     }
+
     let of_home = state.backups.iter().filter(|(subject, _)| !matches!(subject, Subject::Service(_)));
     pairs.extend(
         of_home.flat_map(|(subject, records)| records.keys().map(|friend| (subject.clone(), friend.clone()))),
     );
+
     let row = |(subject, friend): (Subject, HomeName)| {
         let days = state.backup_days.of(&subject, &friend, now_ms);
         BackupRow { line: BackupLine::in_state(state, &subject, &friend), days }
@@ -274,6 +282,7 @@ impl AppFacts {
             Some(_) => AppKind::Background,
             None => AppKind::Other,
         };
+
         let ports = home.web_server().into_iter().flat_map(|(_, server, _)| &server.ports);
         let port = ports.filter(|port| port.target == WEB_HTTPS).map(|port| port.published).next();
         let port = port.filter(|port| *port != WEB_HTTPS).map(|port| format!(":{port}")).unwrap_or_default();
@@ -282,10 +291,12 @@ impl AppFacts {
             .iter()
             .min_by_key(|site| site.path.len())
             .map(|site| format!("https://{}{port}{}/", site.name, site.path));
+
         let ports = published(service)
             .into_iter()
             .map(|(_, it)| format!("{}{}", it.published, if it.udp { "/udp" } else { "" }));
         let is_project = service.app.as_ref().is_some_and(|app| !app.is_folder);
+
         Self {
             kind,
             url,

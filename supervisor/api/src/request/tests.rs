@@ -36,6 +36,7 @@ fn requests_are_sent_as_released_versions_send_them() {
         },
         r#"{"do":"logs","service":"mail","follow":true,"tail":5}"#,
     );
+
     let subject = Subject::Service(mail());
     let change = BackupChange::ForgetBefore(7);
     let request = ChangeRequest { subject, at: None, change, dry_run: true };
@@ -48,10 +49,12 @@ fn requests_inside_others_are_sent_as_released_versions_send_them() {
     let line = |ask: &str| format!(r#"{{"do":"mail","service":"mail","ask":{ask}}}"#);
     assert_sent_as(Mail { service: mail(), ask: people::Aliases }, &line(r#"{"People":"Aliases"}"#));
     assert_sent_as(Mail { service: mail(), ask: queue::List }, &line(r#"{"Queue":"List"}"#));
+
     let write = dns::Write { turn_mx: true };
     assert_sent_as(Mail { service: mail(), ask: write }, &line(r#"{"Dns":{"Write":{"turn_mx":true}}}"#));
     let stop = imports::Stop { account: "lea".into() };
     assert_sent_as(Mail { service: mail(), ask: stop }, &line(r#"{"Imports":{"Stop":{"account":"lea"}}}"#));
+
     assert_sent_as(
         Update(updates::Show { service: mail() }),
         r#"{"do":"update","ask":{"show":{"service":"mail"}}}"#,
@@ -75,6 +78,7 @@ fn a_command_that_was_carried_out_is_answered_as_released_versions_answer_it() {
         let answer = Expected::default().with_warnings(Warned { answer, warnings }).unwrap();
         serde_json::to_string(&Reply::Ok(answer)).unwrap()
     };
+
     for (outcome, done) in [
         (Outcome::Done, "Done"),
         (Outcome::Joined(3), "Joined(3)"),
@@ -83,6 +87,7 @@ fn a_command_that_was_carried_out_is_answered_as_released_versions_answer_it() {
     ] {
         assert_eq!(line(outcome.try_into().unwrap(), vec![]), format!(r#"{{"ok":{{"done":"{done}"}}}}"#));
     }
+
     assert_eq!(
         line(Done::left(), vec!["why".into()]),
         r#"{"ok":{"command_warnings":["why"],"done":"left"}}"#

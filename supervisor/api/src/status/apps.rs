@@ -24,15 +24,16 @@ pub struct PartLine {
     pub report: PartReport,
 }
 
-/// `None`: the service is no app.
+/// Returns `None` if the service is no app.
 pub(super) fn line(state: &State, name: &ServiceName, instance: Option<&Instance>) -> Option<AppLine> {
     let app = state.declared_app(name)?;
     let active = state.active_radiator(name).and_then(|node| state.members.get(&node));
     let parts = instance.into_iter().flat_map(|instance| &instance.parts);
     let awaits_data = state.awaits_data(name) || state.awaited_folder_text(name).is_some();
+    let host = if app.uses_host_network() { active } else { None };
     Some(AppLine {
         parts: parts.map(|(name, report)| part_line(name, report, awaits_data)).collect(),
-        host_address: active.filter(|_| app.uses_host_network()).map(|member| member.address.ip()),
+        host_address: host.map(|member| member.address.ip()),
     })
 }
 
@@ -46,20 +47,25 @@ fn part_line(name: &str, report: &PartReport, awaits_data: bool) -> PartLine {
 
 /// What keeps an app from working, in sentences.
 pub fn app_obstacles(state: &State, leader: &LeaderView, name: &ServiceName) -> Vec<String> {
-    if let Some(words) = state.awaited_data_text(name).or_else(|| state.awaited_folder_text(name)) {
-        return vec![format!("{name} {words}")];
+    if let Some(text) = state.awaited_data_text(name).or_else(|| state.awaited_folder_text(name)) {
+        return vec![format!("{name} {text}")];
     }
     let active = state.active_radiator(name);
     let instance = active.and_then(|node| leader.reports.get(&node)?.instances.get(name));
-    instance.map(|found| part_obstacles(name.as_str(), found)).unwrap_or_default()
+    instance.map(|it| part_obstacles(name.as_str(), it)).unwrap_or_default()
 }
 
 fn part_obstacles(name: &str, instance: &Instance) -> Vec<String> {
     let Instance { parts, detail, .. } = instance;
-    let has_own_trouble = !parts.is_empty() && !detail.is_empty() && !instance.detail_repeats_parts;
+    let has_own_problem = !parts.is_empty() && !detail.is_empty() && !instance.detail_repeats_parts;
+
+    let mut obstacles = Vec::new();
+    if has_own_problem {
+        obstacles.push(format!("{name}: {detail}"));
+    }
     let unwell = parts.iter().filter(|(_, report)| !report.state.is_well() || report.is_unsteady());
-    let sentences = unwell.map(|(part, report)| format!("{name}/{part} {}", report.with_ends()));
-    has_own_trouble.then(|| format!("{name}: {detail}")).into_iter().chain(sentences).collect()
+    obstacles.extend(unwell.map(|(part, report)| format!("{name}/{part} {}", report.with_ends())));
+    obstacles
 }
 
 /// Whether parts have yet to start.
@@ -72,9 +78,11 @@ pub(super) fn is_unsteady(instance: &Instance) -> bool {
     instance.parts.values().any(PartReport::is_unsteady)
 }
 
-/// Whether an app was failing before it moved, and has not run long enough since. Its new radiator counts its ends anew.
+/// Whether an app was failing before it moved, and has not run long enough since. Its new radiator counts its crashes
+/// from zero.
 pub(super) fn may_still_crash(state: &State, name: &ServiceName, instance: &Instance) -> bool {
     const STEADY_MS: u64 = 10_000;
+
     let Some(service) = state.services.get(name) else { return false };
     let subject = ProblemSubject::from(name);
     let was_failing = state.problems.iter().any(|(id, open)| {
@@ -110,21 +118,22 @@ pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<Problem> {
 /// The warning about an app whose active no longer has one of its devices or paths.
 pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
     let active = state.active_radiator(name)?;
-    let Readiness::Failed(why) = leader.reports.get(&active)?.images.get(name)? else { return None };
+    let Readiness::Failed(reason) = leader.reports.get(&active)?.images.get(name)? else { return None };
+
     let here = state.name_of(active);
     let text = format!(
-        "{name} can't work on {here}: {why}. It moves as soon as another radiator with its data has that"
+        "{name} can't work on {here}: {reason}. It moves as soon as another radiator with its data has that"
     );
     let problem = Problem::new(ProblemCode::DeviceMissing, text).about(name);
-    let has_folders = !state.host_folders_of(name).is_empty();
-    why.is_lack().then(|| {
-        if has_folders {
-            problem
-                .advise(". ", format!("mount the folder again, or plug the device in. {}", accept_hint(name)))
-        } else {
-            problem
-        }
-    })
+    if !reason.is_lack() {
+        return None;
+    }
+    if state.host_folders_of(name).is_empty() {
+        return Some(problem);
+    }
+    Some(
+        problem.advise(". ", format!("mount the folder again, or plug the device in. {}", accept_hint(name))),
+    )
 }
 
 #[cfg(test)]
@@ -168,8 +177,8 @@ mod tests {
         let parts =
             vec![part("cron", PartState::Crashing, "ended with code 3"), part("web", PartState::Runs, "")];
         let app = AppLine { parts, host_address: None };
-        let words = "wiki/cron keeps crashing (ended with code 3). `thermidor logs wiki/cron` may show why";
-        assert_eq!(thermidor_model::problem::sentences_of(&warnings("wiki", Some(&app))), [words]);
+        let text = "wiki/cron keeps crashing (ended with code 3). `thermidor logs wiki/cron` may show why";
+        assert_eq!(thermidor_model::problem::sentences_of(&warnings("wiki", Some(&app))), [text]);
         let json = r#"{"parts":[{"name":"cron","state":"crashing","detail":"ended with code 3"},{"name":"web","state":"runs"}]}"#;
         assert_eq!(serde_json::to_string(&app).unwrap(), json);
     }

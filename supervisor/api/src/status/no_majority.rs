@@ -25,12 +25,13 @@ impl MissingVoters {
         self.voters / 2 + 1
     }
 
-    /// What a command says while it waits for them.
+    /// Returns the line that a command prints while it waits for these voters.
+    #[deprecated = "awaited=>waiting_text"]
     pub fn awaited(&self) -> String {
         format!("Waiting for a majority: no answer from {} …", self.names)
     }
 
-    /// The error of a command.
+    /// Returns the error of a command that needs a majority.
     pub fn error(&self) -> CommandError {
         let names = &self.names;
         let needed = self.needed();
@@ -42,6 +43,7 @@ impl MissingVoters {
             );
             return CommandError::no_quorum(text).with_hint(hint);
         }
+
         CommandError::no_quorum(format!(
             "the home has no majority: no answer from {names}, and {needed} of {voters} votes are needed"
         ))
@@ -63,9 +65,11 @@ impl HomeStatus {
         {
             line.state = RadiatorState::Silent;
         }
-        self.missing_voter = names.first().filter(|_| voters == 1).cloned();
+
+        self.missing_voter = if voters == 1 { names.first().cloned() } else { None };
         let misses_partner = state.tie_round.as_ref().is_some_and(|it| !it.voters().is_disjoint(unreachable));
         self.others_may_lead = unreachable.len() > voters / 2 || misses_partner;
+
         let at = self.problems.iter().position(|it| it.code == ProblemCode::NoQuorum).map_or(0, |at| at + 1);
         self.problems.splice(at..at, ways_out(MissingVoters::of(state, voters, unreachable)));
         self.warnings = sentences_of(&self.problems);
@@ -75,9 +79,12 @@ impl HomeStatus {
     pub fn add_own_report(&mut self, state: &State, report: &Report) {
         let name = state.name_of(report.node);
         let Some(line) = self.radiators.iter_mut().find(|line| line.name == name) else { return };
-        (line.temperature_c, line.target_c, line.demand_w) =
-            (report.temperature_c, report.target_c, report.demand_w);
-        (line.power_w, line.heat) = (Some(report.power_w), report.heat.clone());
+
+        line.temperature_c = report.temperature_c;
+        line.target_c = report.target_c;
+        line.demand_w = report.demand_w;
+        line.power_w = Some(report.power_w);
+        line.heat = report.heat.clone();
     }
 }
 
@@ -89,6 +96,7 @@ fn ways_out(missing: Option<MissingVoters>) -> Vec<Problem> {
              switch all radiators on",
         )];
     };
+
     let needed = missing.needed();
     let MissingVoters { names, voters } = missing;
     let switch_on = match voters {
@@ -99,6 +107,7 @@ fn ways_out(missing: Option<MissingVoters>) -> Vec<Problem> {
     let rescue = "unplug what is left there, then run `systemctl stop thermidor`, `thermidor rescue \
                   --others-are-unplugged` and `systemctl start thermidor` on one radiator that you still have. Never do \
                   this while others may still run or return: two homes would serve at once";
+
     vec![
         problem(&format!("no answer from {names}")).advise(": ", switch_on),
         problem(&format!("only if {names} will never come back")).advise(": ", rescue).without_command(),

@@ -15,12 +15,13 @@ use thermidor_model::state::{Phase, Service, State};
 use thermidor_model::superseded::{SUPERSEDED_HINT, newer_copy_text};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName};
 
-/// Digits of an image's id, as `docker images` shows it.
+/// How many digits of an image's id `docker images` shows.
 const IMAGE_ID_DIGITS: usize = 12;
-/// The greatest age without a warning, days.
+/// An image that is older than this gets a warning.
 const IMAGE_AGE_MAX_DAYS: u64 = 90;
 
 pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeStatus) -> Vec<Problem> {
+    // The home as a whole.
     let mut all = Vec::from_iter(outlived(state));
     all.extend(match leader {
         Some(leader) => leader.warning.as_ref().map(|text| Problem::new(ProblemCode::Voters, text)),
@@ -29,12 +30,12 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
             "no majority: this is the last state known here, and may be out of date",
         )),
     });
-    all.extend(state.spec().is_none().then(|| {
-        Problem::new(ProblemCode::NotDeclared, "no home.yaml was applied yet").advise(
+    if state.spec().is_none() {
+        all.push(Problem::new(ProblemCode::NotDeclared, "no home.yaml was applied yet").advise(
             ": ",
             "run `thermidor add mail`, `thermidor add ./PROJECT` or `thermidor apply home.yaml`",
-        )
-    }));
+        ));
+    }
     all.extend(leader.and_then(|leader| older_members(state, leader)));
     all.extend(leader.and_then(|leader| tie_breaker::problem(state, leader)));
     all.extend(home.address.as_ref().and_then(|line| {
@@ -43,16 +44,22 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
                     `thermidor edit`";
         Some(Problem::new(ProblemCode::FloatingAddressMissing, text).advise(": ", hint).without_command())
     }));
+
+    // Keys, secrets and settings.
     all.extend(keys_missing(state).map(|text| Problem::new(ProblemCode::KeysMissing, text)));
     let secrets = state.secrets.keys().map(String::as_str).collect();
     all.extend(state.spec().into_iter().flat_map(|spec| spec.missing_secrets(&secrets)));
     all.extend(state.own_certificate_warnings());
-    all.extend(state.spec().is_some_and(lacks_floating_address).then(no_floating_address));
+    if state.spec().is_some_and(lacks_floating_address) {
+        all.push(no_floating_address());
+    }
     all.extend(crate::recovery::kit_claims(state));
+
+    // Volumes, restores, services and disks.
     all.extend(home.volumes.iter().filter_map(|line| degraded(state, line)));
     all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::warning(state, name, volume)));
     all.extend(state.volumes.iter().filter_map(|(name, volume)| behind::without_place(state, name, volume)));
-    all.extend(home.restores.iter().filter_map(stuck));
+    all.extend(home.restores.iter().filter_map(stuck_restore));
     all.extend(state.backup_check_problems());
     all.extend(leader.into_iter().flat_map(|leader| leader.small_disks.clone()));
     all.extend(of_services(state, leader, &home.services));
@@ -63,14 +70,16 @@ pub(super) fn of_home(state: &State, leader: Option<&LeaderView>, home: &HomeSta
 
 fn of_services(state: &State, leader: Option<&LeaderView>, lines: &[ServiceLine]) -> Vec<Problem> {
     let names = || state.services.keys();
-    let mut all: Vec<Problem> = lines.iter().filter_map(sick).collect();
+    let mut all: Vec<Problem> = lines.iter().filter_map(failing_probe).collect();
     all.extend(lines.iter().flat_map(|line| apps::warnings(&line.name, line.app.as_ref())));
     all.extend(names().filter_map(|name| apps::lack_warning(state, leader?, name)));
     all.extend(names().filter_map(|name| service_down::problem(state, leader?, name)));
+
     let has_completed =
         |name: &ServiceName| lines.iter().any(|line| line.completed && line.name == name.as_str());
     let unfinished = state.services.iter().filter(|(name, _)| !has_completed(name));
-    all.extend(unfinished.filter_map(|(name, service)| ended(state, leader?, name, service)));
+    all.extend(unfinished.filter_map(|(name, service)| unexpected_end(state, leader?, name, service)));
+
     all.extend(names().filter_map(|name| different_images(state, leader?, name)));
     all.extend(names().filter_map(|name| state.awaited_data_problem(name)));
     all.extend(state.sharing_problems());
@@ -93,12 +102,19 @@ fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
     Some(Problem::new(ProblemCode::OlderMember, text).advise(": ", hint))
 }
 
-/// A newer generation of this home exists.
+/// Returns the problem that a newer generation of this home exists.
 fn outlived(state: &State) -> Option<Problem> {
     let known = state.outlived.as_ref()?;
-    let since = timestamp(known.since_ms).filter(|_| known.since_ms > 0).map_or_else(String::new, |time| {
-        format!(" ({})", time.to_zoned_datetime(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M"))
-    });
+    let since = match timestamp(known.since_ms) {
+        Some(time) if known.since_ms > 0 => {
+            format!(
+                " ({})",
+                time.to_zoned_datetime(thermidor_host::time_zone::get()).strftime("%Y-%m-%d %H:%M")
+            )
+        }
+        _ => String::new(),
+    };
+
     let problem = |more: &str| {
         let what = newer_copy_text(state.home.as_ref(), &known.from);
         Problem::new(ProblemCode::Superseded, format!("{what}{since}{more}")).notified_after(Delays::SHORT)
@@ -113,7 +129,7 @@ fn outlived(state: &State) -> Option<Problem> {
     })
 }
 
-/// A change of the home's keys is unfinished.
+/// Describes an unfinished change of the home's keys.
 fn keys_missing(state: &State) -> Option<String> {
     let missing = members_without_keys(state).join(", ");
     match (state.keys.is_rotating_keys(), missing.is_empty()) {
@@ -132,9 +148,10 @@ fn keys_missing(state: &State) -> Option<String> {
 }
 
 fn degraded(state: &State, line: &VolumeLine) -> Option<Problem> {
-    // Without an epoch it has never held data.
+    // A volume without an epoch has never held data.
     let (name, volume) =
         state.volumes.get_key_value(line.name.as_str()).filter(|(_, volume)| volume.epoch > 0)?;
+
     let mut text = format!(
         "{name} has only {} of the {} up-to-date copies that it needs",
         volume.in_sync.len(),
@@ -144,6 +161,7 @@ fn degraded(state: &State, line: &VolumeLine) -> Option<Problem> {
         text += &format!(", so {} is stopped", volume.service);
     }
     let problem = Problem::new(ProblemCode::VolumeDegraded, text).about(name);
+
     // The usual remedy is to switch a radiator on, but those of a lost home must stay unplugged.
     let joined = state.radiators().count();
     let hint = "add a radiator with `thermidor invite`, or accept the risk and lower `durability:` with `thermidor edit`";
@@ -157,23 +175,24 @@ fn differences(state: &State, leader: &LeaderView) -> Vec<Problem> {
     for (name, volume) in &state.volumes {
         let record =
             volume.active.and_then(|node| leader.reports.get(&node)?.replicas.get(name)?.scrub.as_ref());
-        let found = record.into_iter().flat_map(|record| crate::scrub::differences(state, record));
+        let problems = record.into_iter().flat_map(|record| crate::scrub::differences(state, record));
         all.extend(
-            found.map(|problem| Problem { text: format!("{name}: {}", problem.text), ..problem }.about(name)),
+            problems
+                .map(|problem| Problem { text: format!("{name}: {}", problem.text), ..problem }.about(name)),
         );
     }
     all
 }
 
-fn stuck(restore: &RestoreLine) -> Option<Problem> {
+fn stuck_restore(restore: &RestoreLine) -> Option<Problem> {
     let RestoreLine { service, trouble, .. } = restore;
     let problem =
         Problem::new(ProblemCode::RestoreStuck, format!("the restore of {service} is stuck: {trouble}"));
     (!trouble.is_empty()).then(|| problem.about(ProblemSubject::Service { name: service.clone() }))
 }
 
-/// A service's probe fails.
-fn sick(service: &ServiceLine) -> Option<Problem> {
+/// Returns the problem of a service whose probe fails.
+fn failing_probe(service: &ServiceLine) -> Option<Problem> {
     let probe = service.probe.as_ref().filter(|probe| probe.healthy == Some(false))?;
     let at = service.active.as_ref().map(|radiator| format!(" on {radiator}")).unwrap_or_default();
     let text = format!("{} runs{at} but is unhealthy: {}", service.name, probe.trouble);
@@ -183,13 +202,22 @@ fn sick(service: &ServiceLine) -> Option<Problem> {
     )
 }
 
-/// A service has ended where it should run.
-fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Service) -> Option<Problem> {
-    let active = service.active.filter(|_| service.phase == Phase::Run)?;
+/// Returns the problem of a service that has ended where it should run.
+fn unexpected_end(
+    state: &State,
+    leader: &LeaderView,
+    name: &ServiceName,
+    service: &Service,
+) -> Option<Problem> {
+    let active = service.active?;
+    if service.phase != Phase::Run {
+        return None;
+    }
     let instance = leader.reports.get(&active)?.instances.get(name)?;
     if instance.running || instance.ended_count == 0 || !instance.parts.is_empty() {
         return None;
     }
+
     let stays_ended = instance.stays_ended(state.declared_service(name)?, service.epoch);
     let then = if stays_ended {
         format!("it stays ended (`restart: no`) until `thermidor service restart {name}`")
@@ -204,7 +232,8 @@ fn ended(state: &State, leader: &LeaderView, name: &ServiceName, service: &Servi
     Some(problem.advise(". ", format!("`thermidor logs {name}` may show why")))
 }
 
-/// The warning about radiators that have different images under one name. Of an image that no registry has, the home
+/// Returns the warning about radiators that have different images under one name. The home can't agree on a version
+/// of an image that no registry has.
 /// can't agree on a version.
 fn different_images(state: &State, leader: &LeaderView, service: &ServiceName) -> Option<Problem> {
     let mut holders: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -220,6 +249,7 @@ fn different_images(state: &State, leader: &LeaderView, service: &ServiceName) -
     if holders.len() < 2 {
         return None;
     }
+
     let each: Vec<String> = holders
         .iter()
         .map(|(id, names)| format!("{} on {}", id.get(..IMAGE_ID_DIGITS).unwrap_or(*id), names.join(" and ")))

@@ -65,7 +65,7 @@ pub struct RadiatorLine {
 }
 
 impl RadiatorLine {
-    /// Whether it reports watts that nothing has measured.
+    /// Whether the radiator reports watts that nothing has measured.
     pub fn is_estimated(&self) -> bool {
         match &self.heat {
             Some(heat) => !heat.is_metered || (heat.given.element > 0.0 && !heat.element_is_metered),
@@ -93,6 +93,7 @@ fn radiator_line(
     let declared = state.spec().and_then(|spec| spec.radiators.get(name));
     let role = member.map(|it| it.role);
     let off = member.and_then(|it| it.off);
+
     let heats = match (role, declared.map(|it| &it.heats)) {
         (Some(Role::Witness), _) => RadiatorUse::Witness,
         (_, Some(Heats::Room)) => RadiatorUse::Room,
@@ -107,6 +108,7 @@ fn radiator_line(
         (Some(Role::Radiator), None) if leader.is_some() && report.is_none() => RadiatorState::Silent,
         _ => RadiatorState::On,
     };
+
     RadiatorLine {
         name: name.to_string(),
         address: member.map(|it| it.address.to_string()),
@@ -132,8 +134,8 @@ fn radiator_line(
     }
 }
 
-/// A disk that an attempt has missed since its last backup is on no radiator. A folder that breaks ties is a share,
-/// which both radiators have mounted.
+/// Returns the backup disks that are plugged into a radiator. A disk that was not mounted at the latest attempt is on
+/// no radiator. A folder that breaks ties is a share, which both radiators have mounted.
 fn backup_disks(state: &State, node: NodeId) -> Vec<String> {
     let is_here = |place: &&HomeName| {
         let records = state.backups.values().filter_map(|records| records.get(*place));
@@ -142,12 +144,14 @@ fn backup_disks(state: &State, node: NodeId) -> Vec<String> {
             last.disk_on == Some(node) && fault != Some(&PlaceFault::NotMounted)
         })
     };
+
     let tie_breaker = state.spec().and_then(|spec| spec.tie_breaker.as_ref());
     let places = state.backup_places().map(|(name, _)| name).filter(|name| Some(*name) != tie_breaker);
     places.filter(is_here).map(ToString::to_string).collect()
 }
 
-/// Whether anything makes heat on demand on a member: filler, jobs, an elastic service that is active there, or an element.
+/// Whether anything makes heat on demand on a member: filler, jobs, an element, or an elastic service that is active
+/// there.
 pub fn has_filler(state: &State, node: NodeId, declared: &RadiatorSpec) -> bool {
     let Some(spec) = state.spec() else { return false };
     let mut here = state.services.iter().filter(|(_, service)| service.active == Some(node));

@@ -1,5 +1,5 @@
-//! Whether the disks under a volume have room for a large write. An image takes space only as it is written, so a volume
-//! can have more free space than the disks that it shares with other volumes.
+//! Whether the disks under a volume have room for a large write. An image takes space only as it is written, so a
+//! volume can have more free space than the disks that it shares with other volumes.
 
 use super::{HomeStatus, RadiatorLine};
 use crate::format::bytes;
@@ -9,23 +9,24 @@ use thermidor_model::ProblemCode;
 use thermidor_model::problem::ProblemSubject;
 use thermidor_volume::snapshot;
 
-/// A smaller write is not worth asking for the status: any service writes as much without asking.
+/// The size from which a write is checked against the disks. Any service writes less than this without a check.
 pub const LARGE_WRITE_BYTES: u64 = 16 << 20;
 
-/// What has to stay free for a member's log, bytes.
+/// The space that has to stay free for a member's log.
 const RESERVE_BYTES: u64 = 64 << 20;
 
 /// The volume's file system adds up to one byte in this many.
 const OVERHEAD_SHARE: u64 = 20;
 
 impl HomeStatus {
-    /// Checks that each replica's disk has room for so many more bytes in each of these volumes. A disk whose free space
-    /// is unknown passes, so that a radiator that is away holds nothing up.
+    /// Checks that each replica's disk has room for `writes`, which are volumes with the bytes to add to them. A disk
+    /// whose free space is unknown passes, so that a radiator that is away holds nothing up.
     pub fn check_replica_disks(&self, writes: &[(&str, u64)]) -> Result<(), Advised> {
         for radiator in &self.radiators {
             let Some(free_bytes) = radiator.disk_free_bytes else { continue };
             let growth_bytes: u64 =
                 writes.iter().filter_map(|(volume, size)| self.image_growth(radiator, volume, *size)).sum();
+
             let repaired = writes.iter().find(|(volume, _)| has_snapshot_of_repair(radiator, volume));
             let mut needed_bytes = growth_bytes + RESERVE_BYTES;
             if repaired.is_some() {
@@ -56,10 +57,11 @@ impl HomeStatus {
         Ok(())
     }
 
-    /// By how much a write can grow a volume's files on a radiator; `None`: no image there receives it.
+    /// Returns by how much a write can grow a volume's files on a radiator, or `None` if no image there receives it.
     fn image_growth(&self, radiator: &RadiatorLine, volume: &str, written_bytes: u64) -> Option<u64> {
         let volume = self.volumes.iter().find(|line| line.name == volume)?;
         let replica = volume.replicas.iter().find(|replica| replica.radiator == radiator.name)?;
+
         let is_folder = matches!(volume.state, VolumeState::Shared | VolumeState::OnOneRadiatorOnly);
         // A replica whose disk is full first fails, and then waits outside the in-sync set.
         let is_left_out = match replica.state {
@@ -72,7 +74,7 @@ impl HomeStatus {
         }
 
         let stored_bytes = written_bytes + written_bytes / OVERHEAD_SHARE;
-        // What fills no hole is copied into that snapshot, which may have the only good copy of a file.
+        // Overwritten blocks are copied into the repair's snapshot, which may have the only good copy of a file.
         if has_snapshot_of_repair(radiator, &volume.name) {
             return Some(stored_bytes);
         }
@@ -95,7 +97,7 @@ mod tests {
 
     const GIB: u64 = 1 << 30;
 
-    /// A home in which salon, bureau and cave have a replica of `box`, which has 100 GiB, and so much free on their disks.
+    /// Returns a home in which salon, bureau and cave have this much free space, and a replica of the 100 GiB `box`.
     fn home_with_free_gib(free_gib: [Option<u64>; 3]) -> HomeStatus {
         let mut state = serving_home(3, 1);
         state.volumes.get_mut(&box_volume()).unwrap().size_bytes = 100 * GIB;

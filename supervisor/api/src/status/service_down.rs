@@ -5,11 +5,11 @@ use crate::leader_view::LeaderView;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, ServiceName, State};
 use thermidor_planner::placement::RankedRadiator;
 
-/// It affects the radiators whose own problems it quotes, and the secret whose absence is its only reason.
+/// The problem affects the radiators whose own problems it quotes, and a secret whose absence is its only reason.
 pub(super) fn problem(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
     let reason = leader.reasons.get(name)?;
     let remedy = reason.remedy.as_ref()?;
-    // Its project serves until the import, and that wait has a problem of its own.
+    // The app's Compose project serves until the import, and that wait has a problem of its own.
     if reason.passes && state.awaits_first_import(name) {
         return None;
     }
@@ -29,6 +29,7 @@ pub(super) fn problem(state: &State, leader: &LeaderView, name: &ServiceName) ->
         }
     }
     problem.output = quoted.iter().find_map(|failure| failure.output.clone());
+
     if quoted.len() == reason.ranks.len() {
         let secrets = quoted.iter().flat_map(|failure| &failure.affects);
         let secrets = secrets.filter(|subject| matches!(subject, ProblemSubject::Secret { .. }));

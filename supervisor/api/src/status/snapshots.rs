@@ -11,6 +11,7 @@ pub struct SnapshotLine {
     pub name: String,
     /// When it was taken, Unix ms.
     pub taken_ms: UnixMs,
+    /// How the snapshot was taken.
     pub way: String,
     /// The volume's epoch at that time.
     pub epoch: u64,
@@ -23,7 +24,7 @@ pub struct SnapshotLine {
 }
 
 impl SnapshotLine {
-    /// From a radiator's report.
+    /// Builds the line from a radiator's report.
     pub fn of(radiator: &str, view: SnapshotView) -> Self {
         // Version 0.2.0 copied the whole image before a repair, and stored that like a reflink.
         let is_copy = view.way == SnapshotMethod::Reflink && view.kept_bytes > 0;

@@ -4,7 +4,7 @@ use super::*;
 use thermidor_model::telemetry::{BlockedPort, Report};
 use thermidor_model::testing::{box_volume, mail, serving_home};
 
-/// A report with one replica, whose device can't grow beyond this size; 0: it can.
+/// Returns a report with one replica, whose device can't grow beyond `not_grown_bytes`. With 0 it can grow.
 pub(crate) fn report(node: NodeId, not_grown_bytes: u64) -> Report {
     let replica = serde_json::json!({
         "epoch": 1, "state": "Following", "behind_bytes": 0, "used_bytes": 0,
@@ -28,6 +28,7 @@ fn a_device_is_known_to_be_small_by_its_active_replica_or_by_all() {
         let leader = LeaderView { reports, ..LeaderView::default() };
         leader.undersized_volumes(state).get(&box_volume()).copied()
     };
+
     assert_eq!(
         not_grown(&state, &[(1, 7), (2, wanted)]),
         Some(7),
@@ -35,6 +36,7 @@ fn a_device_is_known_to_be_small_by_its_active_replica_or_by_all() {
     );
     assert_eq!(not_grown(&state, &[(1, wanted), (2, 7)]), None);
     assert_eq!(not_grown(&state, &[(1, 0), (2, 7)]), None, "the device is still growing");
+
     state.volumes.get_mut(&box_volume()).unwrap().active = None;
     assert_eq!(not_grown(&state, &[(1, 7), (2, 7)]), None, "the third may have grown");
     assert_eq!(not_grown(&state, &[(1, 7), (2, 8), (3, 7)]), Some(8));
@@ -58,8 +60,9 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
     };
     active.instances.insert(mail(), ended);
     let mut leader = LeaderView { reports: [(1, active)].into(), ..LeaderView::default() };
-    let words = "mail has ended on salon (ended with code 3); it is started again. `thermidor logs mail` may show why";
-    assert_eq!(warnings(&state, &leader), [words]);
+
+    let message = "mail has ended on salon (ended with code 3); it is started again. `thermidor logs mail` may show why";
+    assert_eq!(warnings(&state, &leader), [message]);
     leader.reports.clear();
     assert_eq!(warnings(&state, &leader), Vec::<String>::new());
 
@@ -76,6 +79,7 @@ fn a_service_that_does_not_run_has_a_warning_with_the_reason_and_what_to_do() {
         leader.reasons.insert(mail(), reason);
         warnings(&state, &leader)
     };
+
     let down = "mail is down: salon: it is being powered off. Run `thermidor on salon`";
     assert_eq!(reason(Some("Run `thermidor on salon`")), [down]);
     assert_eq!(reason(Some("")), ["mail is down: salon: it is being powered off"]);
@@ -107,10 +111,12 @@ fn a_service_is_sick_while_its_port_is_blocked_where_the_floating_address_is() {
         serde_json::json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });
     bureau.instances.insert(mail(), serde_json::from_value(runs).unwrap());
     let leader = LeaderView { reports: [(1, salon), (2, bureau)].into(), ..LeaderView::default() };
+
     state.address.holder = Some(1);
     let line = HomeStatus::of(&state, Some(&leader)).services.remove(0);
     assert_eq!(line.state, ServiceState::Sick);
     assert_eq!(line.detail, "port 25 is not open on salon, which has the floating address: exim4 uses it");
+
     state.address.holder = Some(2);
     assert_eq!(HomeStatus::of(&state, Some(&leader)).services[0].state, ServiceState::Runs);
 }
@@ -121,7 +127,7 @@ fn radiators_that_are_not_upgraded_are_named() {
     let older = |nodes: &[NodeId]| {
         let leader = LeaderView { older: nodes.iter().copied().collect(), ..LeaderView::default() };
         let warnings = HomeStatus::of(&state, Some(&leader)).warnings;
-        warnings.into_iter().find(|words| words.contains("older version"))
+        warnings.into_iter().find(|message| message.contains("older version"))
     };
     assert_eq!(older(&[]), None);
     assert!(older(&[2]).unwrap().starts_with("bureau runs an older version of thermidor, and takes no part"));
@@ -139,6 +145,7 @@ fn without_a_majority_the_missing_radiators_and_the_way_out_are_named() {
         assert_eq!(silent, unreachable.len());
         home.warnings
     };
+
     let two = warnings(&[2, 3]);
     assert_eq!(two[0], "no majority: this is the last state known here, and may be out of date");
     assert!(two[1].starts_with("no answer from bureau, cave: switch on"), "{two:?}");
@@ -148,18 +155,20 @@ fn without_a_majority_the_missing_radiators_and_the_way_out_are_named() {
         two[2].contains("`thermidor rescue --others-are-unplugged`") && two[2].contains("Never"),
         "{two:?}"
     );
+
     let one = warnings(&[3]);
     assert!(one[1].contains("a leader is being elected") && !one.concat().contains("rescue"), "{one:?}");
 }
 
 #[test]
 fn a_disk_that_is_too_small_for_a_missing_replica_is_a_warning() {
-    let words = "cave's disk is too small for another replica of box: 70 MiB are needed, and 3 MiB are free";
+    let message =
+        "cave's disk is too small for another replica of box: 70 MiB are needed, and 3 MiB are free";
     let leader = LeaderView {
-        small_disks: vec![Problem::new(thermidor_model::ProblemCode::DiskTooSmall, words)],
+        small_disks: vec![Problem::new(thermidor_model::ProblemCode::DiskTooSmall, message)],
         ..LeaderView::default()
     };
-    assert_eq!(HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings, [words]);
+    assert_eq!(HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings, [message]);
 }
 
 #[test]
@@ -167,25 +176,29 @@ fn different_images_under_one_name_are_a_warning() {
     let warnings = |ids: [&str; 3]| {
         let mut leader = LeaderView::default();
         for (node, id) in (1..).zip(ids) {
-            let mut sent = report(node, 0);
-            sent.unagreed_images.insert(mail(), format!("sha256:{}", id.repeat(64)));
-            leader.reports.insert(node, sent);
+            let mut reported = report(node, 0);
+            reported.unagreed_images.insert(mail(), format!("sha256:{}", id.repeat(64)));
+            leader.reports.insert(node, reported);
         }
         HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings
     };
+
     assert_eq!(warnings(["a", "a", "a"]), Vec::<String>::new());
-    let words = warnings(["a", "b", "b"]).concat();
-    assert!(words.contains("of mail: aaaaaaaaaaaa on salon, bbbbbbbbbbbb on bureau and cave."), "{words}");
+    let message = warnings(["a", "b", "b"]).concat();
+    assert!(
+        message.contains("of mail: aaaaaaaaaaaa on salon, bbbbbbbbbbbb on bureau and cave."),
+        "{message}"
+    );
 }
 
 #[test]
 fn one_image_with_another_id_in_another_store_is_no_warning() {
     let mut leader = LeaderView::default();
     for (node, (id, identity)) in (1..).zip([("a", Some("x")), ("b", Some("x")), ("a", None)]) {
-        let mut sent = report(node, 0);
-        sent.unagreed_images.insert(mail(), id.into());
-        sent.image_identities.extend(identity.map(|identity| (mail(), identity.into())));
-        leader.reports.insert(node, sent);
+        let mut reported = report(node, 0);
+        reported.unagreed_images.insert(mail(), id.into());
+        reported.image_identities.extend(identity.map(|identity| (mail(), identity.into())));
+        leader.reports.insert(node, reported);
     }
     assert_eq!(HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings, Vec::<String>::new());
 }
@@ -193,14 +206,15 @@ fn one_image_with_another_id_in_another_store_is_no_warning() {
 #[test]
 fn an_old_image_is_a_warning_where_its_service_runs() {
     let warnings = |node: NodeId, days: u64| {
-        let mut sent = report(node, 0);
-        sent.image_age_days.insert(mail(), days);
-        let leader = LeaderView { reports: [(node, sent)].into(), ..LeaderView::default() };
+        let mut reported = report(node, 0);
+        reported.image_age_days.insert(mail(), days);
+        let leader = LeaderView { reports: [(node, reported)].into(), ..LeaderView::default() };
         HomeStatus::of(&serving_home(3, 1), Some(&leader)).warnings
     };
-    let words =
+
+    let message =
         "the image of mail on salon has had no security updates for 91 days: run `thermidor apply --pull`";
-    assert_eq!(warnings(1, 91), [words]);
+    assert_eq!(warnings(1, 91), [message]);
     assert_eq!(warnings(1, 90), Vec::<String>::new());
     assert_eq!(warnings(2, 91), Vec::<String>::new(), "a standby");
 }
@@ -228,6 +242,7 @@ fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
         let read = parse(&text, "home.yaml", &std::collections::BTreeMap::new(), &no_files);
         read.unwrap_or_else(|e| panic!("{}", e.render(false))).0
     };
+
     let mut state = joined(2);
     let declared = declare(&state, spec("10.99.0.50/24"));
     done(&mut state, declared);
@@ -243,7 +258,7 @@ fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
     let warning = "the address 10.99.0.50/24 is not there: salon (10.0.0.1) can't add it: no interface has an address \
                    in the network of 10.99.0.50/24: give `address:` in home.yaml an unused address of the radiators' \
                    network, or take it out, with `thermidor edit`";
-    assert!(home.warnings.iter().any(|words| words == warning), "{:?}", home.warnings);
+    assert!(home.warnings.iter().any(|message| message == warning), "{:?}", home.warnings);
     assert!(home.address.is_some_and(|line| line.holder.is_none() && line.trouble.is_some()));
 
     let advised = spec("10.0.0.50/24");

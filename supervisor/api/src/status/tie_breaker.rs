@@ -26,18 +26,18 @@ impl TieBreakerStatus {
         let (why, arming) = match leader.map(|leader| (leader, &leader.tie_breaker)) {
             None => (Some("the home has no leader".to_owned()), false),
             // The leader has not yet looked at this declaration.
-            Some((_, None)) => (Some(why_unarmed(state, place, &Unarmed::Arming)), true),
+            Some((_, None)) => (Some(unarmed_text(state, place, &Unarmed::Arming)), true),
             Some((_, Some(TieStatus::Armed))) => (None, false),
             Some((leader, Some(TieStatus::Disarmed(reason)))) => {
                 let arming = *reason == Unarmed::Arming || is_catching_up(leader, reason);
-                (Some(why_unarmed(state, place, reason)), arming)
+                (Some(unarmed_text(state, place, reason)), arming)
             }
         };
         Some(Self { place: place.to_string(), armed: why.is_none(), why, arming })
     }
 }
 
-fn why_unarmed(state: &State, place: &HomeName, reason: &Unarmed) -> String {
+fn unarmed_text(state: &State, place: &HomeName, reason: &Unarmed) -> String {
     match reason {
         Unarmed::NoPlace => {
             state.why_no_backups(place).map_or_else(|| format!("{place} can't be used"), |(why, _)| why)
@@ -61,7 +61,7 @@ fn is_catching_up(leader: &LeaderView, reason: &Unarmed) -> bool {
     replicas.any(|replica| replica.resyncs.contains_key(node))
 }
 
-/// A home of two has a tie-breaker that does not protect it.
+/// Returns the problem of a home of two whose tie-breaker does not protect it.
 pub(super) fn problem(state: &State, leader: &LeaderView) -> Option<Problem> {
     let place = state.spec()?.tie_breaker.as_ref()?;
     let Some(TieStatus::Disarmed(reason)) = &leader.tie_breaker else { return None };
@@ -69,7 +69,7 @@ pub(super) fn problem(state: &State, leader: &LeaderView) -> Option<Problem> {
         return None;
     }
 
-    let text = format!("the tie-breaker is not armed: {}", why_unarmed(state, place, reason));
+    let text = format!("the tie-breaker is not armed: {}", unarmed_text(state, place, reason));
     let mut problem = Problem::new(ProblemCode::TieBreakerUnarmed, text);
     let hint = match reason {
         Unarmed::NotTwo | Unarmed::Upgrading => return None,

@@ -3,7 +3,7 @@
 use thermidor_model::spec::{Caveat, HomeSpec};
 use thermidor_model::{Problem, ProblemCode};
 
-/// It names one at a time.
+/// Returns the to-do for the first such caveat. The others follow once that one is dealt with.
 pub(super) fn unaccepted_caveat(spec: &HomeSpec) -> Option<Problem> {
     let mut apps = spec.services.iter().filter_map(|(name, service)| Some((name, service.app.as_ref()?)));
     let (name, caveat) = apps.find_map(|(name, app)| Some((name, *app.caveats.first()?)))?;

@@ -5,7 +5,7 @@ use crate::status::HomeStatus;
 use thermidor_model::ProblemCode::{self, *};
 use thermidor_model::{Problem, ProblemSubject};
 
-/// How a broken service shows. Each explains those after it.
+/// The ways in which a broken service shows. Each symptom explains those after it.
 pub(super) const SYMPTOMS: [ProblemCode; 10] = [
     ServiceDown,
     ServiceWaiting,
@@ -29,6 +29,7 @@ pub(super) fn link(problems: &mut [Problem], home: &HomeStatus) {
     }
 }
 
+/// Whether `effect` probably follows from `cause`.
 fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
     let is_on = |name: &String| cause.concerns(&ProblemSubject::Radiator { name: name.clone() });
     let covers = |is_kind: fn(&&ProblemSubject) -> bool| {
@@ -37,6 +38,7 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
     };
     let same_services = || covers(|it| matches!(it, ProblemSubject::Service { .. }));
     let same_radiators = || covers(|it| matches!(it, ProblemSubject::Radiator { .. }));
+
     let replicas = || {
         let volumes = home.volumes.iter().filter(|it| match &effect.subject {
             ProblemSubject::Volume { name } => it.name == *name,
@@ -52,6 +54,7 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
             .is_some_and(|it| it.legs.iter().all(|leg| leg.name == "connect"))
     };
     let rank = |problem: &Problem| SYMPTOMS.iter().position(|code| *code == problem.code);
+
     match (&cause.code, &effect.code) {
         (SecretMissing, ServiceDown | ServiceWaiting | StepFailed | NoStandby)
         | (ServiceDown, StepFailed | BackupAtRisk)
@@ -68,12 +71,12 @@ fn explains(cause: &Problem, effect: &Problem, home: &HomeStatus) -> bool {
         (PartUnwell, PartUnwell) => same_services() && cause.hint.is_some() && effect.hint.is_none(),
         (Engine | Guard, StepFailed) | (Engine, Jobs) | (DiskFull, ReplicaShort) => same_radiators(),
         (Engine | Guard | RadiatorUnreachable, ServiceDown | ServiceWaiting | NoStandby) => {
-            let mut able = Vec::from_iter(replicas().filter(|it| it.in_sync).map(|it| &it.radiator));
-            if able.is_empty() {
-                able.extend(home.radiators.iter().map(|it| &it.name));
+            let mut candidates = Vec::from_iter(replicas().filter(|it| it.in_sync).map(|it| &it.radiator));
+            if candidates.is_empty() {
+                candidates.extend(home.radiators.iter().map(|it| &it.name));
             }
-            able.retain(|name| effect.code != NoStandby || Some(*name) != active());
-            !able.is_empty() && able.into_iter().all(is_on)
+            candidates.retain(|name| effect.code != NoStandby || Some(*name) != active());
+            !candidates.is_empty() && candidates.into_iter().all(is_on)
         }
         (RadiatorUnreachable | DiskFull | Firewall, VolumeDegraded) => {
             replicas().any(|it| !it.in_sync && is_on(&it.radiator))

@@ -1,4 +1,4 @@
-//! Services, radiators and copies as a client finds them. The words of `-o json` are older, and say what the home does.
+//! Services, radiators and copies as a client finds them. The states in `-o json` describe what the home does instead.
 
 use crate::format::listed;
 use crate::states::{RadiatorState, ServiceState, VolumeState};
@@ -6,10 +6,10 @@ use crate::status::{HomeStatus, RadiatorLine, ServiceLine, VolumeLine};
 use thermidor_model::ProblemCode;
 use thermidor_model::app_start::PartState;
 
-/// A member that is silent for less is only slow, ms.
+/// A member that has been silent for less than this is only slow.
 pub(super) const SILENT_MIN_MS: u64 = 3_000;
 
-/// The most serious first.
+/// The condition of a service from a client's point of view, ordered from the most serious to the least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Condition {
     Down,
@@ -17,7 +17,7 @@ pub enum Condition {
     Unhealthy,
     /// It runs, but an ingress or the floating address on the way to it is missing.
     Unreachable,
-    /// For its data, or for more copies of them.
+    /// It waits for its data, or for more copies of them.
     Waiting,
     Unknown,
     /// Its Compose project still does the work.
@@ -25,7 +25,7 @@ pub enum Condition {
     /// It has not answered yet.
     Starting,
     Stopping,
-    /// For its backup, or until its lease is renewed.
+    /// It is paused for its backup, or until its lease is renewed.
     Paused,
     Running,
     /// A person has stopped it, or it has ended as it should.
@@ -36,7 +36,7 @@ pub enum Condition {
 
 impl Condition {
     pub fn of(home: &HomeStatus, line: &ServiceLine) -> Self {
-        let has = |code: ProblemCode| {
+        let has_problem = |code: ProblemCode| {
             let mut all = home.problems.iter().chain(home.radiators.iter().flat_map(|it| &it.problems));
             all.any(|it| it.code == code && it.service() == Some(&line.name))
         };
@@ -47,9 +47,13 @@ impl Condition {
         let awaits_import = home.problems.iter().any(|it| {
             it.code == ProblemCode::DataAwaited && it.service() == Some(&line.name) && !it.needs_a_person()
         });
+
         // A refusal is an answer.
         let refuses = line.probe.as_ref().is_some_and(|probe| probe.is_refusal);
-        match if refuses && line.state == ServiceState::Sick { &ServiceState::Runs } else { &line.state } {
+        let state =
+            if refuses && line.state == ServiceState::Sick { &ServiceState::Runs } else { &line.state };
+
+        match state {
             ServiceState::Down if parts.clone().any(|part| part.state == PartState::Failed) => Self::Down,
             ServiceState::Down if line.completed => Self::Completed,
             ServiceState::Down if line.down_on_purpose => Self::Stopped,
@@ -65,9 +69,9 @@ impl Condition {
             ServiceState::Starts | ServiceState::Sick if has_crashing_part => Self::Crashing,
             ServiceState::Runs if is_cut_off(home, line) => Self::Unreachable,
             ServiceState::Runs if line.awaits_answer => Self::Starting,
-            ServiceState::Runs if has(ProblemCode::SiteFailing) => Self::Unhealthy,
+            ServiceState::Runs if has_problem(ProblemCode::SiteFailing) => Self::Unhealthy,
             ServiceState::Runs => Self::Running,
-            ServiceState::Starts if has(ProblemCode::ServiceEnded) => Self::Crashing,
+            ServiceState::Starts if has_problem(ProblemCode::ServiceEnded) => Self::Crashing,
             ServiceState::Starts => Self::Starting,
             ServiceState::Stops => Self::Stopping,
             ServiceState::Sick => Self::Unhealthy,
@@ -75,7 +79,7 @@ impl Condition {
             ServiceState::Down
                 if (line.epoch == 0 || line.just_recovered)
                     && !line.retries_image
-                    && has(ProblemCode::ServiceWaiting) =>
+                    && has_problem(ProblemCode::ServiceWaiting) =>
             {
                 Self::Starting
             }
@@ -101,7 +105,7 @@ impl Condition {
         }
     }
 
-    /// What follows "is" in a sentence.
+    /// Returns the text that follows "is" in a sentence about a service.
     pub fn predicate(self) -> &'static str {
         match self {
             Self::Unknown => "in an unknown state",
@@ -115,7 +119,8 @@ impl Condition {
         self <= Self::Waiting
     }
 
-    /// Whether it turns into another one by itself, or with the command that is under way.
+    /// Whether the condition ends by itself, or with the command that is under way.
+    #[deprecated = "is_passing=>is_transient"]
     pub fn is_passing(self) -> bool {
         matches!(self, Self::Unknown | Self::AwaitingImport | Self::Starting | Self::Stopping | Self::Paused)
     }
@@ -152,7 +157,7 @@ pub enum Copies {
 }
 
 impl Copies {
-    /// "2 of 3", under a heading that says of what.
+    /// Returns a text such as "2 of 3", for use under a heading that says what is counted.
     pub fn brief(&self) -> String {
         match self {
             Self::OnlyOn(radiators) => format!("only on {}", listed(radiators)),
@@ -160,7 +165,7 @@ impl Copies {
         }
     }
 
-    /// "2 of 3 copies"
+    /// Returns a text such as "2 of 3 copies".
     pub fn text(&self) -> String {
         match self {
             Self::OnlyOn(_) => format!("current data {}", self.brief()),
@@ -169,12 +174,13 @@ impl Copies {
     }
 }
 
-/// `None`: it is not replicated, or that is unknown.
+/// Counts a volume's current copies. Returns `None` if it is not replicated, or if the home has no quorum.
 pub fn copies(home: &HomeStatus, volume: &VolumeLine) -> Option<Copies> {
     let is_away =
         |name: &String| home.radiators.iter().any(|line| line.name == *name && super::plugs::is_off(line));
     let in_sync = volume.replicas.iter().filter(|it| it.in_sync).map(|it| it.radiator.clone());
     let (away, here): (Vec<String>, Vec<String>) = in_sync.partition(is_away);
+
     let wanted = volume.replicas.len().max(volume.replicas_wanted as usize);
     let is_replicated = !matches!(volume.state, VolumeState::Shared | VolumeState::OnOneRadiatorOnly);
     (home.quorum && is_replicated).then_some(match here.len() {

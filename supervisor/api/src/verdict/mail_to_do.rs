@@ -1,4 +1,4 @@
-//! What an upgraded home has kept of its mail, although a new one would not get it.
+//! The to-dos for mail settings that an upgraded home has kept, although a new home would not get them.
 
 use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal};
 use thermidor_model::mail::own_certificate::own_secret;

@@ -4,10 +4,10 @@
 use crate::status::HomeStatus;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 
-/// Everything that is wrong, each failure once.
+/// Returns everything that is wrong, with each failure only once.
 pub fn merged_problems(home: &HomeStatus) -> Vec<Problem> {
-    let mut all = of_home(home);
-    for group in of_radiators(home) {
+    let mut all = home_problems(home);
+    for group in radiator_groups(home) {
         let is_quoted = group.members.iter().all(|member| is_quoted(home, member));
         if !is_quoted && !is_only_for_a_secret(home, group.first()) {
             all.push(group.radiators_problem());
@@ -38,7 +38,7 @@ impl<'a> Group<'a> {
             (Some(reason), Some(other_reason)) => reason == other_reason,
             _ => first.text == other.text,
         };
-        // A feature that tells its problems apart this finely has a message for each room or place.
+        // A feature that gives its problems aspects wants a separate message for each room or place.
         let is_apart = (first.aspect.is_some() || other.aspect.is_some()) && first.id() != other.id();
         is_alike && !is_apart && first.code == other.code && first.hint == other.hint
     }
@@ -51,7 +51,7 @@ impl<'a> Group<'a> {
         without_repeats(self.members.iter().filter_map(|member| member.problem.service()))
     }
 
-    /// The first problem with another text, and with what the others are about.
+    /// Returns the first problem with this text, marked as affecting the radiators and services of the whole group.
     fn merged(&self, text: String) -> Problem {
         let radiators = self.radiators().into_iter().map(radiator_named);
         let services =
@@ -78,30 +78,30 @@ impl<'a> Group<'a> {
 }
 
 /// The home's problems. Services that are down for the same reason share one.
-fn of_home(home: &HomeStatus) -> Vec<Problem> {
+fn home_problems(home: &HomeStatus) -> Vec<Problem> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for problem in &home.problems {
         let member = Member { radiator: None, problem };
         if !is_down(problem) {
             groups.push(Group { members: vec![member] });
         } else if !is_only_for_a_secret(home, problem) {
-            add(&mut groups, member);
+            add_to_group(&mut groups, member);
         }
     }
     groups.iter().map(Group::home_problem).collect()
 }
 
-fn of_radiators(home: &HomeStatus) -> Vec<Group<'_>> {
+fn radiator_groups(home: &HomeStatus) -> Vec<Group<'_>> {
     let mut groups = Vec::new();
     for radiator in &home.radiators {
         for problem in &radiator.problems {
-            add(&mut groups, Member { radiator: Some(&radiator.name), problem });
+            add_to_group(&mut groups, Member { radiator: Some(&radiator.name), problem });
         }
     }
     groups
 }
 
-fn add<'a>(groups: &mut Vec<Group<'a>>, member: Member<'a>) {
+fn add_to_group<'a>(groups: &mut Vec<Group<'a>>, member: Member<'a>) {
     match groups.iter_mut().find(|group| group.accepts(member.problem)) {
         Some(group) => group.members.push(member),
         None => groups.push(Group { members: vec![member] }),
@@ -112,7 +112,7 @@ fn is_down(problem: &Problem) -> bool {
     matches!(problem.code, ProblemCode::ServiceDown | ProblemCode::ServiceWaiting)
 }
 
-/// Whether it is a failed step that the problem of its service gives as a reason.
+/// Whether a problem is a failed step that the problem of its service already gives as a reason.
 fn is_quoted(home: &HomeStatus, member: &Member<'_>) -> bool {
     let Some(radiator) = member.radiator.map(radiator_named) else { return false };
     let quotes =
@@ -120,7 +120,7 @@ fn is_quoted(home: &HomeStatus, member: &Member<'_>) -> bool {
     member.problem.code == ProblemCode::StepFailed && home.problems.iter().any(quotes)
 }
 
-/// Whether the problem of a missing secret says the same. That one also names the secret's place in home.yaml.
+/// Whether the problem of a missing secret says the same, and also names the secret's place in home.yaml.
 fn is_only_for_a_secret(home: &HomeStatus, problem: &Problem) -> bool {
     let mut missing = home.problems.iter().filter(|it| it.code == ProblemCode::SecretMissing);
     missing.any(|secret| problem.affects.contains(&secret.subject))
@@ -163,6 +163,7 @@ mod tests {
                 failure.iter().flat_map(|it| services.iter().map(|name| it.problem(name))).collect();
             leader.reports.insert(node, report);
         }
+
         for (name, obstacles) in services.iter().zip(obstacles.iter().cycle()) {
             let ranks = (1..).zip(obstacles).map(|(node, words)| RankedRadiator {
                 node,
@@ -192,7 +193,9 @@ mod tests {
 
     #[test]
     fn an_image_that_nobody_can_build_is_one_problem_whatever_the_builds_print() {
-        let [one, other] = ["3f2a", "91bc"].map(|id| Failure { output: Some(id.into()), .."code 7".into() });
+        let failure = |id: &str| Failure { output: Some(id.into()), .."code 7".into() };
+        let one = failure("3f2a");
+        let other = failure("91bc");
         let running = home([Some(&one), Some(&other), Some(&"no space".into())], None);
         assert_eq!(texts(&running), ["bureau, salon: mail, notes: code 7", "cave: mail, notes: no space"]);
 
@@ -218,6 +221,7 @@ mod tests {
             home.add_problems([Problem::new(ProblemCode::SecretMissing, "PLACE").about(subject)]);
             texts(&home)
         };
+
         let both = ["mail, notes are down: OBSTACLES", "PLACE"];
         assert_eq!(texts_with("key", ["no key"; 3]), ["PLACE"]);
         assert_eq!(texts_with("key", ["no key", "no key", NOT_IN_SYNC]), both, "they have two reasons");

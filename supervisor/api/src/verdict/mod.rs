@@ -29,39 +29,30 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Notified, ProblemId, Severity, heater_aspect};
 use thermidor_model::{Problem, ProblemCode, ProblemSubject, State, open_enum};
 
-/// How long a service may take until it answers before that is a problem, ms.
-const START_MAX_MS: u64 = 10 * 60_000;
+/// How long a starting service may take to answer before that counts as a problem.
+const START_TIMEOUT_MS: u64 = 10 * 60_000;
 
-/// How long a new or recovered service may wait for its image and its volume, ms.
-const FIRST_START_MAX_MS: u64 = 30 * 60_000;
+/// How long a new or recovered service may wait for its image and its volume.
+const FIRST_START_TIMEOUT_MS: u64 = 30 * 60_000;
 
 /// More services than this are counted, not named.
 const NAMED_MAX: usize = 3;
 
 impl Verdict {
-    /// Without the `state` it knows less of what is to do, and of when problems began.
+    /// Judges a home by its status. Without the `state`, the verdict has no to-do list, and knows less about when
+    /// problems began.
     pub fn of(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Self {
-        let found = if home.quorum { with_majority(home, state, now) } else { known_here(home, now) };
-        let (moot, mut problems): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| is_moot(home, it));
+        let all = if home.quorum {
+            problems_with_majority(home, state, now)
+        } else {
+            problems_without_majority(home, now)
+        };
+        let (moot, mut problems): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| is_moot(home, it));
         for problem in &mut problems {
-            let is_retried = |line: &ServiceLine| line.retries_image && problem.service() == Some(&line.name);
-            // It stays the same problem during each further attempt.
-            if problem.code == ProblemCode::ServiceWaiting && home.services.iter().any(is_retried) {
-                (problem.code, problem.hint, problem.separator) = (ProblemCode::ServiceDown, None, None);
-            }
-
-            let open = state.and_then(|state| state.problems.get(&problem.id()));
-            problem.since_ms = problem.since_ms.into_iter().chain(open.map(|it| it.since_ms)).min();
-            // Copies that catch up after the end of their cause need nobody yet.
-            let is_reported = open.is_some_and(|it| match problem.code {
-                ProblemCode::VolumeDegraded => it.notified == Notified::Sent,
-                _ => it.is_reported(),
-            });
-            if !is_reported && is_in_progress(home, state, problem, now) {
-                problem.severity = Severity::Notice;
-            }
+            adjust_for_history(home, state, problem, now);
         }
         causes::link(&mut problems, home);
+
         // Scripts still find these. No screen shows them, because their cause is no problem.
         problems.extend(moot.into_iter().map(|it| Problem {
             severity: Severity::Notice,
@@ -69,21 +60,24 @@ impl Verdict {
             ..it
         }));
         problems.sort_by_key(|problem| problem.severity.clone());
+
         let conditions: Vec<_> =
             home.services.iter().map(|line| (&line.name, Condition::of(home, line))).collect();
-        let needed = problems.iter().filter(|it| it.needs_a_person() && it.cause.is_none()).count();
+        let open_causes = problems.iter().filter(|it| it.needs_a_person() && it.cause.is_none()).count();
         let is_overdue = problems.iter().any(|it| {
             matches!(it.code, ProblemCode::ServiceSlow | ProblemCode::ServiceWaiting) && it.needs_a_person()
         });
-        let level = match () {
-            () if !home.quorum || is_overdue || home.services.iter().any(|line| is_down(home, line)) => {
-                Level::Down
-            }
-            () if needed > 0 => Level::Attention,
-            () if conditions.iter().any(|(_, it)| it.is_passing()) => Level::Changing,
-            () => Level::Good,
+        let level = if !home.quorum || is_overdue || home.services.iter().any(|line| is_down(home, line)) {
+            Level::Down
+        } else if open_causes > 0 {
+            Level::Attention
+        } else if conditions.iter().any(|(_, it)| it.is_passing()) {
+            Level::Changing
+        } else {
+            Level::Good
         };
-        let more = match needed {
+
+        let second_sentence = match open_causes {
             _ if !home.quorum => String::new(),
             0 if level == Level::Good && survives_a_failure(home) => {
                 " The home survives the loss of any one radiator.".to_owned()
@@ -92,20 +86,23 @@ impl Verdict {
             1 => " One problem needs you.".to_owned(),
             many => format!(" {many} problems need you."),
         };
-        let text = if home.quorum { of_services(&conditions) } else { without_majority(home) };
+
+        let text =
+            if home.quorum { summary_of_services(&conditions) } else { summary_without_majority(home) };
         let to_do = if home.quorum { to_do::of(home, state) } else { Vec::new() };
         let plugs = state.and_then(|state| Plugs::of(home, state));
-        Self { level, text: format!("{text}.{more}"), problems, to_do, plugs }.worded()
+        Self { level, text: format!("{text}.{second_sentence}"), problems, to_do, plugs }
+            .with_default_wording()
     }
 
-    fn worded(mut self) -> Self {
-        self.problems.iter_mut().chain(&mut self.to_do).for_each(wording::complete);
+    fn with_default_wording(mut self) -> Self {
+        self.problems.iter_mut().chain(&mut self.to_do).for_each(wording::fill_in_defaults);
         self
     }
 
     /// The problems that follow from no other, the most serious first, with their consequences counted in.
     pub fn causes(&self) -> Vec<&Problem> {
-        let mut all = Vec::from_iter(self.problems.iter().filter(|it| it.cause.is_none()));
+        let mut all: Vec<_> = self.problems.iter().filter(|it| it.cause.is_none()).collect();
         all.sort_by_cached_key(|it| self.worst_of(it));
         all
     }
@@ -115,17 +112,17 @@ impl Verdict {
         self.problems.iter().filter(|it| it.cause == id).collect()
     }
 
-    /// The severity of a problem or of one of its consequences.
+    /// Returns the worst severity among a problem and its consequences.
     pub fn worst_of(&self, cause: &Problem) -> Severity {
         self.consequences(cause).iter().map(|it| &it.severity).fold(&cause.severity, Ord::min).clone()
     }
 
-    /// What the daemon has added to the status, or else what follows from the status alone.
+    /// Returns the verdict that the daemon has added to the status, or else derives one from the status alone.
     pub fn in_status(home: &HomeStatus, now: UnixMs) -> Self {
-        home.verdict.clone().map_or_else(|| Self::of(home, None, now), Self::worded)
+        home.verdict.clone().map_or_else(|| Self::of(home, None, now), Self::with_default_wording)
     }
 
-    /// What is to do before a fire would no longer destroy data.
+    /// Returns the first to-do without which a fire would destroy data: a missing backup or recovery kit.
     pub fn missing_protection(&self) -> Option<&Problem> {
         self.to_do.iter().find(|it| matches!(it.code, ProblemCode::NoBackup | ProblemCode::NoKit))
     }
@@ -135,7 +132,30 @@ impl Verdict {
     }
 }
 
-/// Whether it is about the running of services that are stopped or removed, or about the site of one that is starting.
+/// Corrects a problem's code, start time and severity by what the home has already tried and reported.
+fn adjust_for_history(home: &HomeStatus, state: Option<&State>, problem: &mut Problem, now: UnixMs) {
+    // A service whose image has failed keeps the same problem during each further attempt.
+    let is_retried = |line: &ServiceLine| line.retries_image && problem.service() == Some(&line.name);
+    if problem.code == ProblemCode::ServiceWaiting && home.services.iter().any(is_retried) {
+        problem.code = ProblemCode::ServiceDown;
+        problem.hint = None;
+        problem.separator = None;
+    }
+
+    let open = state.and_then(|state| state.problems.get(&problem.id()));
+    problem.since_ms = problem.since_ms.into_iter().chain(open.map(|it| it.since_ms)).min();
+
+    // Copies that catch up after the end of their cause need nobody yet.
+    let is_reported = open.is_some_and(|it| match problem.code {
+        ProblemCode::VolumeDegraded => it.notified == Notified::Sent,
+        _ => it.is_reported(),
+    });
+    if !is_reported && is_in_progress(home, state, problem, now) {
+        problem.severity = Severity::Notice;
+    }
+}
+
+/// Whether a problem is about running a service that is stopped or removed, or about the site of a starting service.
 fn is_moot(home: &HomeStatus, problem: &Problem) -> bool {
     use ProblemCode::*;
     let is_idle = |name: &str| {
@@ -144,23 +164,24 @@ fn is_moot(home: &HomeStatus, problem: &Problem) -> bool {
             _ => matches!(Condition::of(home, line), Condition::Stopped | Condition::Completed),
         })
     };
-    // One that has ended with `restart: no` counts as stopped, and that it has ended is news.
+    // A service that has ended with `restart: no` counts as stopped, but its end is still worth reporting.
     let is_of_running = problem.code != ServiceEnded && causes::SYMPTOMS.contains(&problem.code)
         || matches!(
             problem.code,
             StepFailed | NoStandby | DataAwaited | FolderAwaited | DeviceMissing | PortBlocked | ImagesDiffer
         );
+
     let mut services = problem.subjects().filter(|it| matches!(it, ProblemSubject::Service { .. }));
     problem.code == VolumeBehind
         || is_of_running && problem.service().is_some() && services.all(|it| it.name().is_some_and(is_idle))
 }
 
-/// Whether the home is working on it, and needs nobody.
+/// Whether the home is working on a problem, so that no person is needed.
 fn is_in_progress(home: &HomeStatus, state: Option<&State>, problem: &Problem, now: UnixMs) -> bool {
     match problem.code {
         ProblemCode::ServiceWaiting => {
             let applied_ms = state.and_then(|state| state.applied_ms);
-            let is_recent = |at_ms: UnixMs| now.abs_diff(at_ms) < FIRST_START_MAX_MS;
+            let is_recent = |at_ms: UnixMs| now.abs_diff(at_ms) < FIRST_START_TIMEOUT_MS;
             let mut waiting = home
                 .services
                 .iter()
@@ -190,25 +211,31 @@ fn is_down(home: &HomeStatus, line: &ServiceLine) -> bool {
         && !(condition == Condition::Unhealthy && (answers || line.state == ServiceState::Runs))
 }
 
-fn with_majority(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Vec<Problem> {
+fn problems_with_majority(home: &HomeStatus, state: Option<&State>, now: UnixMs) -> Vec<Problem> {
     let away = home.radiators.iter().filter(|line| is_unreachable(line));
     let mut all: Vec<Problem> = away.map(|line| unreachable(home, line, now)).collect();
     all.extend(plugs::still_off(home));
-    // These two are to do, or follow from a radiator that is away.
+    // These two are on the to-do list, or follow from a radiator that is away.
     let is_apart = |it: &Problem| matches!(it.code, ProblemCode::Voters | ProblemCode::NoFloatingAddress);
     all.extend(merged_problems(home).into_iter().filter(|problem| !is_apart(problem)));
+
     let common_cause = state.and_then(|state| too_few_radiators(state, &all));
     all.extend(common_cause);
-    // The verdict has its own words for that.
+
+    // `unanswered` below describes unhealthy services in the verdict's own wording.
     all.retain(|problem| problem.code != ProblemCode::ServiceSick);
+
     // No snapshot is to be removed while its volume is still damaged.
-    let damaged = Vec::from_iter(
-        all.iter().filter(|it| it.code == ProblemCode::VolumeDamaged).map(|it| it.subject.clone()),
-    );
+    let damaged: Vec<_> =
+        all.iter().filter(|it| it.code == ProblemCode::VolumeDamaged).map(|it| it.subject.clone()).collect();
     all.retain(|it| it.code != ProblemCode::VolumeRepaired || !damaged.contains(&it.subject));
+
     for line in &home.services {
-        let is_told = all.iter().any(|it| it.service() == Some(&line.name) && it.severity == Severity::Error);
-        all.extend(unanswered(home, line, now).filter(|it| !is_told || it.code == ProblemCode::ServiceSick));
+        let has_error =
+            all.iter().any(|it| it.service() == Some(&line.name) && it.severity == Severity::Error);
+        all.extend(
+            unanswered(home, line, now).filter(|it| !has_error || it.code == ProblemCode::ServiceSick),
+        );
     }
     all
 }
@@ -230,17 +257,18 @@ fn too_few_radiators(state: &State, problems: &[Problem]) -> Option<Problem> {
     Some(problem.affecting(degraded.iter().map(|it| it.subject.clone())))
 }
 
-/// A service runs or starts, and its clients get no good answer.
+/// Returns the problem of a service that runs or starts, but gives its clients no good answer.
 fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Problem> {
     let name = &line.name;
     let detail = &line.detail;
     let place = line.active.as_ref().map(|radiator| format!(" on {radiator}")).unwrap_or_default();
     let failed = line.probe.as_ref().filter(|probe| probe.healthy == Some(false));
-    // A restore or an update may keep it stopped, and tells its own troubles.
+    // A restore or an update may keep the service stopped, and reports its own problems.
     let is_held = line.state == ServiceState::Starts
         && (home.restores.iter().any(|it| it.service == *name)
             || home.updates.iter().any(|it| it.service == *name));
-    let is_late = line.since_ms + START_MAX_MS < now && line.unchanged_ms > START_MAX_MS && !is_held;
+    let is_late = line.since_ms + START_TIMEOUT_MS < now && line.unchanged_ms > START_TIMEOUT_MS && !is_held;
+
     let (code, text) = match (Condition::of(home, line), failed) {
         (Condition::Running, Some(probe)) => {
             (ProblemCode::ServiceSick, format!("{name} answers{place}, but refuses mail: {}", probe.trouble))
@@ -252,8 +280,8 @@ fn unanswered(home: &HomeStatus, line: &ServiceLine, now: UnixMs) -> Option<Prob
             (ProblemCode::ServiceSilent, format!("{name} does not answer{place}: {detail}"))
         }
         (Condition::Starting, _) if is_late => {
-            let why = if detail.is_empty() { String::new() } else { format!(": {detail}") };
-            (ProblemCode::ServiceSlow, format!("{name} has not answered since its start{why}"))
+            let reason = if detail.is_empty() { String::new() } else { format!(": {detail}") };
+            (ProblemCode::ServiceSlow, format!("{name} has not answered since its start{reason}"))
         }
         _ => return None,
     };
@@ -267,26 +295,30 @@ fn unreachable(home: &HomeStatus, line: &RadiatorLine, now: UnixMs) -> Problem {
         volume.replicas.iter().any(|it| it.radiator == *name)
             && home.services.iter().any(|service| service.name == volume.service)
     };
+
     let mut by_copies = BTreeMap::<String, Vec<&str>>::new();
     for volume in home.volumes.iter().filter(has_copy) {
-        copies(home, volume)
-            .into_iter()
-            .for_each(|left| by_copies.entry(left.text()).or_default().push(&volume.name));
+        if let Some(left) = copies(home, volume) {
+            by_copies.entry(left.text()).or_default().push(&volume.name);
+        }
     }
-    let sentence = |(left, names): (String, Vec<&str>)| match names.len() {
-        1 => format!("{} has {left}", names[0]),
-        ..=NAMED_MAX => format!("{} have {left}", listed(&names)),
-        many => format!("{many} volumes have {left}"),
+
+    let sentence = |(remaining, names): (String, Vec<&str>)| match names.len() {
+        1 => format!("{} has {remaining}", names[0]),
+        ..=NAMED_MAX => format!("{} have {remaining}", listed(&names)),
+        many => format!("{many} volumes have {remaining}"),
     };
     let mut meaning: Vec<String> = by_copies.into_iter().map(sentence).collect();
     if meaning.is_empty() {
         meaning.push("It takes no part in the home".to_owned());
     }
+
     if let Some(voter) = plugs::only_voter(home) {
         meaning.push(format!("the home stops if {voter} fails too"));
     } else if has_code(home, &ProblemCode::Voters) {
         meaning.push("one more failure stops the home".to_owned());
     }
+
     let problem = Problem::new(ProblemCode::RadiatorUnreachable, format!("{name} does not answer"));
     Problem {
         meaning: Some(meaning.join(", and ") + "."),
@@ -308,29 +340,30 @@ fn silent_names(home: &HomeStatus) -> Vec<&str> {
 }
 
 /// Without a majority the state may be out of date, so only what this radiator sees by itself counts.
-fn known_here(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
+fn problems_without_majority(home: &HomeStatus, now: UnixMs) -> Vec<Problem> {
     use ProblemCode::*;
     let is_own = |it: &Problem| match it.code {
         AddressMissing | DiskRolledBack | DiskFull | Heat | Superseded => true,
-        // The standstill says all about a silent radiator that has no heater, and it may be this one that is cut off.
+        // The standstill says all about a silent radiator without a heater, and this radiator may be the one cut off.
         HeaterUnwatched => it.aspect.as_deref() != Some(heater_aspect::ABSENT),
         _ => false,
     };
     [no_majority(home, now)].into_iter().chain(merged_problems(home).into_iter().filter(is_own)).collect()
 }
 
-/// What the services do when the home has a majority again.
-fn return_of_services(home: &HomeStatus) -> &'static str {
+/// Returns the verb for what the services do when the home has a majority again.
+fn resume_verb(home: &HomeStatus) -> &'static str {
     if home.services.iter().any(|line| line.paused) { "go on" } else { "start" }
 }
 
 fn missing_voter(home: &HomeStatus, name: &str) -> Problem {
-    let resume = return_of_services(home);
+    let resume = resume_verb(home);
     let hint = format!(
         "switch {name} on, and check its network: the services then {resume} by themselves. Only if {name} is broken and \
          stays unplugged, read `thermidor rescue --help`: the home then goes on from another radiator, and loses what \
          was written while that one was off or out of sync"
     );
+
     let problem =
         Problem::new(ProblemCode::NoQuorum, format!("{name} has the only vote, and does not answer"));
     let meaning = match home.radiators.len() {
@@ -343,7 +376,7 @@ fn missing_voter(home: &HomeStatus, name: &str) -> Problem {
     Problem { meaning: Some(meaning.to_owned()), ..problem.with_hint(hint).without_command() }
 }
 
-/// Without a majority: the other radiator of a tie, if it does not answer, and the tie-breaker.
+/// Returns the other radiator of a tie and the tie-breaker, if that radiator does not answer and may have won.
 fn missing_partner(home: &HomeStatus) -> Option<(&str, &str)> {
     let tie = home.tie_breaker.as_ref()?;
     let [partner] = silent_names(home)[..] else { return None };
@@ -355,6 +388,7 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
     if let Some(name) = &home.missing_voter {
         return Problem { since_ms, ..missing_voter(home, name) };
     }
+
     if let Some((partner, place)) = missing_partner(home) {
         let text = format!("{partner} does not answer, and this radiator has not won the tie at {place}");
         let hint = format!(
@@ -367,14 +401,16 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
             ..Problem::new(ProblemCode::NoQuorum, text).with_hint(hint).without_command()
         };
     }
+
     let silent = silent_names(home);
     let switch_on = format!(
         "switch on what is off, and check the network: the services then {} by themselves. If most radiators are gone \
          for good, read `thermidor rescue --help`",
-        return_of_services(home)
+        resume_verb(home)
     );
+
     let (text, hint) = match &home.refused {
-        Some(why) => (format!("the home refuses this machine: {why}"), None),
+        Some(reason) => (format!("the home refuses this machine: {reason}"), None),
         None if has_code(home, &ProblemCode::DiskRolledBack) => {
             ("this radiator has no leader".to_owned(), None)
         }
@@ -391,19 +427,24 @@ fn no_majority(home: &HomeStatus, now: UnixMs) -> Problem {
             Some(switch_on.as_str()),
         ),
     };
-    let problem = Problem::new(ProblemCode::NoQuorum, text);
+
+    let mut problem = Problem::new(ProblemCode::NoQuorum, text);
+    if let Some(hint) = hint {
+        problem = problem.with_hint(hint).without_command();
+    }
+
     let heating = if home.heats { ", but heating goes on" } else { "" };
     let meaning =
         format!("Services run only while more than half of the voting radiators reach one another{heating}.");
     Problem {
         since_ms,
         meaning: (home.refused.is_none() && !silent.is_empty()).then_some(meaning),
-        ..hint.map_or(problem.clone(), |hint| problem.with_hint(hint).without_command())
+        ..problem
     }
 }
 
 /// A radiator that is cut off can't tell that from the failure of all others.
-fn without_majority(home: &HomeStatus) -> String {
+fn summary_without_majority(home: &HomeStatus) -> String {
     let wanted = home.services.iter().filter(|line| !line.down_on_purpose);
     let names: Vec<&str> = wanted.map(|line| line.name.as_str()).collect();
     let paused = home.services.iter().filter(|line| line.paused);
@@ -413,33 +454,40 @@ fn without_majority(home: &HomeStatus) -> String {
         return format!(
             "{} here, because this radiator reaches no leader. {subject} on if one answers within ten minutes, unless \
              another radiator has taken over",
-            are(&paused, "paused")
+            state_clause(&paused, "paused")
         );
     }
 
-    if let Some(voter) = home.missing_voter.as_ref().filter(|_| !names.is_empty()) {
+    if let Some(voter) = &home.missing_voter
+        && !names.is_empty()
+    {
         return format!(
             "{}, unless {voter} is on and only this machine can't reach it",
-            are(&names, "stopped")
+            state_clause(&names, "stopped")
         );
     }
-    if let Some((partner, _)) = missing_partner(home).filter(|_| !names.is_empty()) {
-        return format!("{}, unless {partner} is on and has taken over", are(&names, "stopped"));
+    if let Some((partner, _)) = missing_partner(home)
+        && !names.is_empty()
+    {
+        return format!("{}, unless {partner} is on and has taken over", state_clause(&names, "stopped"));
     }
+
     let silent = silent_names(home);
-    match () {
-        () if home.refused.is_some() => "this machine is no longer a member".to_owned(),
-        () if silent.is_empty() => "the home has no leader at the moment".to_owned(),
-        () if names.is_empty() => "the home has no majority".to_owned(),
-        () if home.others_may_lead => {
-            format!("{}, unless {} still reach each other", are(&names, "stopped"), listed(&silent))
-        }
-        () => format!("{}, because the home has no majority", are(&names, "stopped")),
+    if home.refused.is_some() {
+        "this machine is no longer a member".to_owned()
+    } else if silent.is_empty() {
+        "the home has no leader at the moment".to_owned()
+    } else if names.is_empty() {
+        "the home has no majority".to_owned()
+    } else if home.others_may_lead {
+        format!("{}, unless {} still reach each other", state_clause(&names, "stopped"), listed(&silent))
+    } else {
+        format!("{}, because the home has no majority", state_clause(&names, "stopped"))
     }
 }
 
-/// "mail is running", "mail and wiki are running", "5 services are running"
-fn are(names: &[&str], word: &str) -> String {
+/// Returns a clause such as "mail is running", "mail and wiki are running" or "5 services are running".
+fn state_clause(names: &[&str], word: &str) -> String {
     clause(names, ("is", "are"), word)
 }
 
@@ -451,14 +499,17 @@ fn clause(names: &[&str], (singular, plural): (&str, &str), word: &str) -> Strin
     }
 }
 
-fn of_services(conditions: &[(&String, Condition)]) -> String {
+fn summary_of_services(conditions: &[(&String, Condition)]) -> String {
     let mut groups = BTreeMap::<Condition, Vec<&str>>::new();
-    conditions.iter().for_each(|(name, condition)| groups.entry(*condition).or_default().push(name));
+    for (name, condition) in conditions {
+        groups.entry(*condition).or_default().push(name);
+    }
+
     let clauses: Vec<String> = groups
         .iter()
         .map(|(condition, names)| match condition {
             Condition::Completed => clause(names, ("has", "have"), condition.word()),
-            _ => are(names, condition.predicate()),
+            _ => state_clause(names, condition.predicate()),
         })
         .collect();
     if clauses.is_empty() { "no service is declared yet".to_owned() } else { clauses.join("; ") }

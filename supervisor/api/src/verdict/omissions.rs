@@ -4,7 +4,7 @@ use thermidor_model::heat::Omission;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::{Problem, ProblemCode, State};
 
-/// It names all of them, and has the remedy for the first.
+/// Returns one to-do that names all omissions, with the remedy for the first.
 pub(super) fn to_do(state: &State, spec: &HomeSpec) -> Option<Problem> {
     let all = Omission::all_in(spec, state);
     let hint = format!("run `thermidor edit`, and {}", all.first()?.hint());

@@ -11,24 +11,26 @@ use thermidor_model::{Problem, ProblemCode, ProblemSubject, State};
 
 pub(super) fn only_voter(home: &HomeStatus) -> Option<&str> {
     let mut voters = home.radiators.iter().filter(|line| line.votes);
-    voters.next().filter(|_| voters.next().is_none()).map(|line| line.name.as_str())
+    let first = voters.next()?;
+    voters.next().is_none().then_some(first.name.as_str())
 }
 
-/// Whether it does not answer, be it expected to or not.
+/// Whether a member does not answer, whether or not it is expected to.
 pub(super) fn is_off(line: &RadiatorLine) -> bool {
     is_unreachable(line) || line.unheard_ms.is_some_and(|ms| ms >= SILENT_MIN_MS)
 }
 
 /// The services that stop without this member, whoever votes, while those in `gone` have no power.
 fn services_that_need<'a>(state: &'a State, member: &str, gone: &[String]) -> Vec<&'a str> {
-    let is_it = |node| state.name_of(node) == member;
+    let is_this_member = |node| state.name_of(node) == member;
     let needs_its_copy = |volume: &Volume| {
         let needed = if volume.on_degraded == OnDegraded::Stop { volume.durability as usize } else { 1 };
-        let left = volume.in_sync.iter().filter(|node| !gone.contains(&state.name_of(**node)));
-        left.count() <= needed && volume.in_sync.iter().copied().any(is_it)
+        let remaining = volume.in_sync.iter().filter(|node| !gone.contains(&state.name_of(**node)));
+        remaining.count() <= needed && volume.in_sync.iter().copied().any(is_this_member)
     };
+
     let needing = state.services.iter().filter(|(name, service)| {
-        service.active.is_some_and(is_it) || state.volumes_of(name).any(|(_, it)| needs_its_copy(it))
+        service.active.is_some_and(is_this_member) || state.volumes_of(name).any(|(_, it)| needs_its_copy(it))
     });
     needing.map(|(name, _)| name.as_str()).collect()
 }
@@ -38,13 +40,19 @@ impl Plugs {
         if home.tie_breaker.as_ref().is_some_and(|tie| tie.armed) {
             return Some(Self::while_armed(home, state));
         }
-        let voter = only_voter(home).filter(|_| state.members.len() > 1)?;
+
+        if state.members.len() <= 1 {
+            return None;
+        }
+
+        let voter = only_voter(home)?;
         let mut plugs = Self { keep_on: vec![voter.to_owned()], ..Self::default() };
-        let mut gone =
-            Vec::from_iter(home.radiators.iter().filter(|it| is_off(it)).map(|it| it.name.clone()));
+        let mut gone: Vec<_> =
+            home.radiators.iter().filter(|it| is_off(it)).map(|it| it.name.clone()).collect();
         let answers = |line: &&RadiatorLine| {
             line.power_w.is_some() || (line.state == RadiatorState::On && !is_unreachable(line))
         };
+
         for line in home.radiators.iter().filter(|line| !line.votes).filter(answers) {
             let services = services_that_need(state, &line.name, &gone);
             if services.is_empty() && line.backup_disks.is_empty() {
@@ -57,7 +65,7 @@ impl Plugs {
         Some(plugs)
     }
 
-    /// Neither vote is needed, so a radiator stays on only for what can't do without it.
+    /// With an armed tie-breaker neither vote is needed, so a radiator stays on only for what can't do without it.
     fn while_armed(home: &HomeStatus, state: &State) -> Self {
         // Without a floating address, clients point at one machine.
         let strands_clients = |name: &str| {
@@ -72,6 +80,7 @@ impl Plugs {
                     && Condition::of(home, line) != Condition::Stopped
             })
         };
+
         let mut plugs = Self { armed: true, ..Self::default() };
         for line in home.radiators.iter().filter(|line| line.votes) {
             let services =
@@ -82,6 +91,7 @@ impl Plugs {
                 plugs.keep(line, services);
             }
         }
+
         plugs.depend_on_two.sort();
         plugs.depend_on_two.dedup();
         plugs
@@ -95,11 +105,12 @@ impl Plugs {
         }
     }
 
-    /// "Keep salon on. You can switch bureau off."
+    /// Returns advice such as "Keep salon on. You can switch bureau off."
     pub fn text(&self) -> String {
         if self.keep_on.is_empty() {
             return format!("You can switch {} off, but not both.", self.spare.join(" or "));
         }
+
         let services = match &self.depend_on_two[..] {
             [] => None,
             bound if self.armed => Some(format!("{} can't fail over", listed(bound))),
@@ -108,13 +119,15 @@ impl Plugs {
         };
         let disks = self.with_backup_disk.iter().map(|name| format!("{name} has a backup disk"));
         let reasons = Vec::from_iter(services.into_iter().chain(disks));
-        let why = if reasons.is_empty() { String::new() } else { format!(": {}", reasons.join(", and ")) };
+
+        let explanation =
+            if reasons.is_empty() { String::new() } else { format!(": {}", reasons.join(", and ")) };
         let spare = (!self.spare.is_empty()).then(|| format!(" You can switch {} off.", listed(&self.spare)));
-        format!("Keep {} on{why}.{}", listed(&self.keep_on), spare.unwrap_or_default())
+        format!("Keep {} on{explanation}.{}", listed(&self.keep_on), spare.unwrap_or_default())
     }
 }
 
-/// What to know before a radiator is unplugged, if fewer than three members would be left to vote.
+/// Returns the warning to show before a radiator is unplugged, if fewer than three members would be left to vote.
 pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
     let has_power = |line: &&RadiatorLine| {
         !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected) && !is_off(line)
@@ -124,6 +137,7 @@ pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
     let silent_witness =
         home.radiators.iter().find(|it| it.heats == RadiatorUse::Witness && is_unreachable(it));
     let two_stay = on.iter().filter(stays).count() == 2;
+
     let advice = match (&home.tie_breaker, silent_witness) {
         (Some(tie), _) if two_stay => {
             format!(
@@ -139,11 +153,13 @@ pub fn failover_warning(home: &HomeStatus, radiator: &str) -> Option<String> {
                 .to_owned()
         }
     };
-    (home.quorum && on.len() <= 3 && on.iter().any(|line| line.name == radiator))
-        .then(|| format!("there is no failover while {radiator} has no power. {advice}"))
+
+    let ends_failover = home.quorum && on.len() <= 3 && on.iter().any(|line| line.name == radiator);
+    ends_failover.then(|| format!("there is no failover while {radiator} has no power. {advice}"))
 }
 
-/// What a radiator still waits for after `off`. The `staying` services can't leave it, and stop only for a power-off.
+/// Returns what a radiator still waits for after `off`. The `staying` services can't leave it, and stop only for a
+/// power-off.
 pub fn not_off_yet(home: &HomeStatus, radiator: &str, power_off: bool, staying: &[String]) -> Option<String> {
     let votes = power_off && home.radiators.iter().any(|line| line.name == radiator && line.votes);
     let mut here = home.services.iter().filter(|line| line.active.as_deref() == Some(radiator));
@@ -189,18 +205,21 @@ fn only_copies_on<'a>(home: &'a HomeStatus, radiator: &str) -> Vec<&'a str> {
     only_here.map(|volume| volume.name.as_str()).collect()
 }
 
-/// Continues "you can unplug it" if the radiator has a backup disk, or data that no other one has. Otherwise it is empty.
+/// Returns the clause that continues "you can unplug it" if the radiator has a backup disk, or data that no other
+/// radiator has. Otherwise the clause is empty.
 pub fn unplugging_caveat(home: &HomeStatus, radiator: &str) -> String {
     let volumes = only_copies_on(home, radiator);
     let data = (!volumes.is_empty())
         .then(|| format!("the home then has no up-to-date copy of {}", listed(&volumes)));
+
     let disks = home.radiators.iter().filter(|it| it.name == radiator).flat_map(|it| &it.backup_disks);
     let backups = disks.map(|disk| format!("{disk} gets no backups until you plug it into another radiator"));
+
     let losses = Vec::from_iter(data.into_iter().chain(backups));
     if losses.is_empty() { String::new() } else { format!(", but {}", losses.join(", and ")) }
 }
 
-/// The radiators that answer after `off --power-off`.
+/// Returns a problem for each radiator that answers after `off --power-off`.
 pub(super) fn still_off(home: &HomeStatus) -> impl Iterator<Item = Problem> {
     let back =
         home.radiators.iter().filter(|it| it.state == RadiatorState::PoweredOff && it.power_w.is_some());

@@ -2,12 +2,12 @@
 
 use thermidor_model::ProblemCode;
 
-/// `{}` stands for the name of the problem's subject.
-pub(super) struct ProblemWords {
-    /// In English, French and German.
+/// The texts of one kind of problem. In each of them, `{}` stands for the name of the problem's subject.
+pub(super) struct ProblemTexts {
+    /// The title in English, French and German.
     pub titles: [&'static str; 3],
     pub meaning: &'static str,
-    /// The usual one. A feature that knows more gives its own.
+    /// The usual remedy. A feature that knows more gives its own.
     pub remedy: &'static str,
 }
 
@@ -16,15 +16,15 @@ macro_rules! table {
         #[cfg(test)]
         pub(super) const CODES: &[ProblemCode] = &[$(ProblemCode::$code,)*];
 
-        pub(super) fn words(code: &ProblemCode) -> ProblemWords {
+        pub(super) fn texts(code: &ProblemCode) -> ProblemTexts {
             use ProblemCode::*;
             match code {
-                $($code => ProblemWords { titles: [$english, $french, $german], meaning: $meaning, remedy: $remedy },)*
+                $($code => ProblemTexts { titles: [$english, $french, $german], meaning: $meaning, remedy: $remedy },)*
                 // The verdict says this as a to-do.
-                Voters => words(&NoFailover),
+                Voters => texts(&NoFailover),
                 // Refusals are never in a verdict.
                 Refused | Stale | OutcomeUnknown | Usage | UnknownName | NameTaken | LastMember | NoLogin | NotAllowed | NeedsTls
-                | NotRunning                | Other(_) => words(&Unclassified),
+                | NotRunning                | Other(_) => texts(&Unclassified),
             }
         }
     };

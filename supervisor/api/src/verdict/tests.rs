@@ -1,4 +1,4 @@
-//! Whole screens are in the command line's tests. These are about what programs read.
+//! Tests of the verdict as programs read it. Whole screens are checked in the command line's tests.
 
 use super::*;
 use crate::leader_view::LeaderView;
@@ -27,6 +27,7 @@ fn healthy() -> (State, LeaderView) {
         detail_repeats_parts: false,
         parts: Default::default(),
     };
+
     let mut view = LeaderView { leader: 1, voters: [1, 2, 3].into(), ..LeaderView::default() };
     view.reports = (1..=3).map(|node| (node, report(node, 0))).collect();
     view.silent_ms = (1..=3).map(|node| (node, 0)).collect();
@@ -67,9 +68,9 @@ fn jobs_need_the_engine_but_not_the_guard() {
 #[test]
 fn a_healthy_home_has_no_problem_and_each_reminder_can_be_silenced() {
     let (mut state, view) = healthy();
-    let found = verdict(&state, &view, NOW);
-    assert_eq!((&found.level, found.needs_a_person(), found.problems.len()), (&Level::Good, false, 0));
-    assert!(codes(&found.to_do).starts_with(&["no-backup".into(), "nobody-to-notify".into()]), "{found:?}");
+    let result = verdict(&state, &view, NOW);
+    assert_eq!((&result.level, result.needs_a_person(), result.problems.len()), (&Level::Good, false, 0));
+    assert!(codes(&result.to_do).starts_with(&["no-backup".into(), "nobody-to-notify".into()]), "{result:?}");
     state.declared.as_mut().unwrap().spec.silence = Reminder::ALL.into();
     assert_eq!(verdict(&state, &view, NOW).to_do, []);
 }
@@ -80,14 +81,20 @@ fn a_radiator_that_is_slow_is_no_problem_and_one_that_is_away_is_dated_by_the_fi
     view.reports.remove(&3);
     view.silent_ms.insert(3, 2_500);
     assert_eq!(verdict(&state, &view, NOW).problems, []);
+
     view.silent_ms.insert(3, 60_000);
-    let found = verdict(&state, &view, NOW);
-    let [away] = &found.problems[..] else { panic!("{found:?}") };
-    assert_eq!((&found.level, away.since_ms), (&Level::Attention, Some(NOW - 60_000)));
+    let result = verdict(&state, &view, NOW);
+    let [away] = &result.problems[..] else { panic!("{result:?}") };
+    assert_eq!((&result.level, away.since_ms), (&Level::Attention, Some(NOW - 60_000)));
     assert_eq!(away.meaning.as_deref(), Some("box has 2 of 3 copies."));
-    let told_ms = NOW - 600_000;
-    thermidor_model::testing::report_problem(&mut state, told_ms, away);
-    assert_eq!(verdict(&state, &view, NOW).problems[0].since_ms, Some(told_ms), "a new leader knows less");
+
+    let reported_ms = NOW - 600_000;
+    thermidor_model::testing::report_problem(&mut state, reported_ms, away);
+    assert_eq!(
+        verdict(&state, &view, NOW).problems[0].since_ms,
+        Some(reported_ms),
+        "a new leader knows less"
+    );
 }
 
 #[test]
@@ -107,12 +114,13 @@ fn a_service_that_does_not_come_up_becomes_a_problem() {
     let (state, mut view) = healthy();
     let mut after = |serving| {
         view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap().serving = serving;
-        let found = verdict(&state, &view, NOW + 100 * START_MAX_MS);
-        (found.text, codes(&found.problems))
+        let result = verdict(&state, &view, NOW + 100 * START_TIMEOUT_MS);
+        (result.text, codes(&result.problems))
     };
+
     let restarted = Serving { awaits_answer: true, unchanged_ms: 1_000, ..Serving::default() };
     assert_eq!(after(restarted), ("mail is starting.".into(), vec![]));
-    let late = Serving { unchanged_ms: 2 * START_MAX_MS, ..restarted };
+    let late = Serving { unchanged_ms: 2 * START_TIMEOUT_MS, ..restarted };
     assert_eq!(after(late).1, ["service-slow"]);
     assert_eq!(
         after(Serving { held_for_backup: true, ..late }),
@@ -126,7 +134,9 @@ fn a_service_that_runs_once_needs_a_person_only_if_it_has_failed() {
     state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().restart = false;
     for has_succeeded in [true, false] {
         let instance = view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap();
-        (instance.running, instance.ended_by_itself, instance.ended_count) = (false, true, 1);
+        instance.running = false;
+        instance.ended_by_itself = true;
+        instance.ended_count = 1;
         instance.serving.has_succeeded = has_succeeded;
         assert_eq!(verdict(&state, &view, NOW).needs_a_person(), !has_succeeded);
     }
@@ -138,7 +148,9 @@ fn a_completed_job_is_no_problem() {
     let mut view = healthy().1;
     thermidor_model::testing::complete(&mut state);
     let instance = view.reports.get_mut(&1).unwrap().instances.get_mut(&mail()).unwrap();
-    (instance.running, instance.ended_by_itself, instance.ended_count) = (false, true, 1);
+    instance.running = false;
+    instance.ended_by_itself = true;
+    instance.ended_count = 1;
     instance.serving.has_succeeded = true;
 
     let home = HomeStatus::of(&state, Some(&view));
@@ -170,9 +182,10 @@ fn a_service_that_refuses_is_running_and_one_that_says_nothing_is_down() {
         report.instances.get_mut(&mail()).unwrap().healthy = Some(false);
         let probe = ProbeReport { healthy: Some(false), age_ms: 0, trouble: "452".into(), legs, is_refusal };
         report.probes.insert(mail(), probe);
-        let found = verdict(&state, &view, NOW);
-        assert_eq!((found.level, found.problems[0].text.as_str()), (level, problem));
-        assert!(found.text.starts_with(first_line), "{}", found.text);
+
+        let result = verdict(&state, &view, NOW);
+        assert_eq!((result.level, result.problems[0].text.as_str()), (level, problem));
+        assert!(result.text.starts_with(first_line), "{}", result.text);
     }
 }
 
@@ -182,10 +195,11 @@ fn a_restore_that_is_stuck_needs_a_person() {
     let restore = thermidor_model::restore::Restore::new(1, Default::default(), false, NOW);
     state.restores.insert(mail(), restore);
     assert_eq!(verdict(&state, &view, NOW).problems, []);
+
     state.restores.get_mut(&mail()).unwrap().trouble = "alpes is away".into();
-    let found = verdict(&state, &view, NOW);
+    let result = verdict(&state, &view, NOW);
     assert!(
-        found.needs_a_person() && found.problems[0].text == "the restore of mail is stuck: alpes is away"
+        result.needs_a_person() && result.problems[0].text == "the restore of mail is stuck: alpes is away"
     );
 }
 
@@ -195,6 +209,7 @@ fn a_radiator_that_is_cut_off_says_that_its_service_is_paused_and_why() {
     let mut home = HomeStatus::of(&state, None);
     home.add_unreachable(&state, 3, &[2, 3].into());
     home.services[0].paused = true;
+
     let verdict = Verdict::of(&home, Some(&state), NOW);
     assert!(
         verdict
@@ -215,6 +230,7 @@ fn without_a_majority_nothing_is_said_to_start() {
         assert_eq!(home.services[0].state, crate::states::ServiceState::Down);
         Verdict::of(&home, Some(&state), NOW)
     };
+
     assert_eq!(alone(3, &[2, 3]).text, "mail is stopped, unless bureau and cave still reach each other.");
     assert_eq!(alone(2, &[2]).text, "mail is stopped, because the home has no majority.");
     assert!(alone(3, &[]).needs_a_person());
@@ -231,9 +247,11 @@ fn a_home_with_one_voter_says_which_plug_may_be_pulled() {
     };
     assert_eq!(text(&state, 1), "Keep salon on. You can switch bureau off.");
     assert_eq!(text(&state, 2), "Keep bureau and salon on: mail stops if one of them is off.");
+
     for volume in state.volumes.values_mut() {
-        (volume.on_degraded, volume.durability, volume.in_sync) =
-            (thermidor_model::spec::OnDegraded::Stop, 2, [1, 2].into());
+        volume.on_degraded = thermidor_model::spec::OnDegraded::Stop;
+        volume.durability = 2;
+        volume.in_sync = [1, 2].into();
     }
     assert_eq!(text(&state, 1), "Keep salon and bureau on: mail stops if one of them is off.");
 }
@@ -248,6 +266,7 @@ fn the_advice_on_plugs_counts_no_machine_that_is_off() {
         text(&state, &view),
         "Keep salon and cave on: mail stops if one of them is off. You can switch bureau off."
     );
+
     view.reports.remove(&3);
     view.silent_ms.insert(3, 60_000);
     assert_eq!(text(&state, &view), "Keep salon and bureau on: mail stops if one of them is off.");
@@ -272,18 +291,21 @@ fn the_advice_on_plugs_follows_the_backup_disk() {
     use thermidor_model::backup::{BackupRecord, FailureEnds, Subject};
     use thermidor_model::name::HomeName;
     use thermidor_model::place_fault::PlaceFault;
+
     let (mut state, mut view) = healthy();
     view.voters = [1].into();
     view.reports.remove(&3);
     let usb = HomeName::new("usb").unwrap();
     let place = thermidor_model::spec::BackupPlaceSpec::at("/mnt/usb".parse().unwrap());
     state.declared.as_mut().unwrap().spec.backup_places.insert(usb.clone(), place);
+
     let mut advice = |subject: Subject, record: BackupRecord| {
         state.backups.entry(subject).or_default().insert(usb.clone(), record);
         let caveat = unplugging_caveat(&HomeStatus::of(&state, Some(&view)), "bureau");
         (verdict(&state, &view, NOW).plugs.unwrap().text(), caveat)
     };
     let made = |at, node| BackupRecord { made: Some(at), disk_on: Some(node), ..BackupRecord::default() };
+
     let (text, caveat) = advice(Subject::HomeItself, made(NOW - 2, 2));
     assert_eq!(text, "Keep salon and bureau on: bureau has a backup disk.");
     assert_eq!(caveat, ", but usb gets no backups until you plug it into another radiator");
@@ -328,10 +350,10 @@ fn home_of_two(tie: Option<TieStatus>) -> (State, LeaderView) {
 #[test]
 fn a_home_of_two_is_offered_a_tie_breaker_and_needs_nobody() {
     let (state, view) = home_of_two(None);
-    let found = verdict(&state, &view, NOW);
-    let offer = found.to_do.iter().find(|it| it.code == ProblemCode::NoFailover).unwrap();
+    let result = verdict(&state, &view, NOW);
+    let offer = result.to_do.iter().find(|it| it.code == ProblemCode::NoFailover).unwrap();
     assert_eq!(offer.command.as_deref(), Some("thermidor add tie-breaker"));
-    assert_eq!((&found.level, found.needs_a_person()), (&Level::Good, false));
+    assert_eq!((&result.level, result.needs_a_person()), (&Level::Good, false));
     let json = serde_json::to_value(HomeStatus::of(&state, Some(&view))).unwrap();
     assert_eq!(json.get("tie_breaker"), None);
 }
@@ -346,18 +368,18 @@ fn with_an_armed_tie_breaker_either_plug_may_be_pulled() {
 
     home.address =
         Some(crate::status::AddressLine { address: "192.0.2.9/24".into(), holder: None, trouble: None });
-    let mut said = |can_fail_over| {
+    let mut text_of = |can_fail_over| {
         home.services[0].can_fail_over = can_fail_over;
-        let found = Verdict::of(&home, Some(&state), NOW);
-        assert!(!codes(&found.to_do).contains(&"no-failover".into()));
-        format!("{} {}", found.text, found.plugs.unwrap().text())
+        let result = Verdict::of(&home, Some(&state), NOW);
+        assert!(!codes(&result.to_do).contains(&"no-failover".into()));
+        format!("{} {}", result.text, result.plugs.unwrap().text())
     };
     assert_eq!(
-        said(true),
+        text_of(true),
         "mail is running. The home survives the loss of any one radiator. You can switch salon or bureau off, but not both."
     );
     assert_eq!(
-        said(false),
+        text_of(false),
         "mail is running. Keep salon on: mail can't fail over. You can switch bureau off."
     );
 }
@@ -367,28 +389,28 @@ fn without_a_floating_address_the_radiator_that_serves_clients_stays_on() {
     let (mut state, view) = home_of_two(Some(TieStatus::Armed));
     let mut home = HomeStatus::of(&state, Some(&view));
     home.services[0].can_fail_over = true;
-    let said = |home: &HomeStatus, state: &State| Plugs::of(home, state).unwrap().text();
+    let text_of = |home: &HomeStatus, state: &State| Plugs::of(home, state).unwrap().text();
     let either = "You can switch salon or bureau off, but not both.";
-    assert_eq!(said(&home, &state), either, "it has no ports");
+    assert_eq!(text_of(&home, &state), either, "it has no ports");
 
     let port = thermidor_model::spec::PortSpec { published: 993, target: 993, proxy_protocol: false };
     state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().ports.push(port);
-    assert_eq!(said(&home, &state), "Keep salon on: mail can't fail over. You can switch bureau off.");
+    assert_eq!(text_of(&home, &state), "Keep salon on: mail can't fail over. You can switch bureau off.");
 
     home.address =
         Some(crate::status::AddressLine { address: "192.0.2.9/24".into(), holder: None, trouble: None });
-    assert_eq!(said(&home, &state), either);
+    assert_eq!(text_of(&home, &state), either);
 }
 
 #[test]
 fn a_tie_breaker_that_stays_unarmed_in_a_home_of_two_needs_a_person() {
     let away = Unarmed::PlaceUnreachable { node: 2, trouble: "no answer".into() };
     let (mut state, mut view) = home_of_two(Some(TieStatus::Disarmed(away)));
-    let found = verdict(&state, &view, NOW);
-    let [problem] = &found.problems[..] else { panic!("{found:?}") };
+    let result = verdict(&state, &view, NOW);
+    let [problem] = &result.problems[..] else { panic!("{result:?}") };
     assert_eq!(problem.text, "the tie-breaker is not armed: bureau can't use nas: no answer");
     assert_eq!(problem.command.as_deref(), Some("thermidor add tie-breaker"));
-    assert!(!found.needs_a_person(), "it may pass");
+    assert!(!result.needs_a_person(), "it may pass");
 
     thermidor_model::testing::report_problem(&mut state, NOW, problem);
     assert_eq!(verdict(&state, &view, NOW).level, Level::Attention);
@@ -404,9 +426,10 @@ fn a_radiator_that_has_not_won_the_tie_says_that_its_partner_may_have() {
     state.tie_round = Some(Round { number: 1, nonce: 7, preferred: 1, other: 2, place });
     let mut home = HomeStatus::of(&state, None);
     home.add_unreachable(&state, 2, &[2].into());
-    let found = Verdict::of(&home, Some(&state), NOW);
-    assert_eq!(found.text, "mail is stopped, unless bureau is on and has taken over.");
-    let hint = found.problems[0].hint.as_ref().unwrap();
+
+    let result = Verdict::of(&home, Some(&state), NOW);
+    assert_eq!(result.text, "mail is stopped, unless bureau is on and has taken over.");
+    let hint = result.problems[0].hint.as_ref().unwrap();
     assert!(
         hint.starts_with("switch bureau on") && hint.contains("only bureau has the newest data"),
         "{hint}"
@@ -447,10 +470,11 @@ fn a_radiator_that_answers_after_a_power_off_is_offered_to_be_switched_on() {
     let (mut state, mut view) = healthy();
     state.members.get_mut(&3).unwrap().off =
         Some(thermidor_model::state::Off { until_ms: None, power_off: true });
-    let found = verdict(&state, &view, NOW);
+    let result = verdict(&state, &view, NOW);
     assert!(
-        !found.needs_a_person() && found.problems[0].hint.as_ref().unwrap().contains("`thermidor on cave`")
+        !result.needs_a_person() && result.problems[0].hint.as_ref().unwrap().contains("`thermidor on cave`")
     );
+
     view.reports.remove(&3);
     assert_eq!(verdict(&state, &view, NOW).problems, []);
 }
@@ -467,6 +491,7 @@ fn a_radiator_stays_plugged_in_until_another_has_the_floating_address() {
         assert_eq!(not_off_yet(&home, "cave", true, &[]).is_some(), waits);
         assert_eq!(not_off_yet(&home, "cave", false, &[]), None);
     }
+
     for line in &mut home.radiators {
         line.state = crate::states::RadiatorState::PoweredOff;
     }
@@ -501,6 +526,7 @@ fn a_channel_through_the_home_itself_does_not_count() {
     use thermidor_model::spec::{AddressSpec, EnvValue, NotifySpec, NotifyUrl, SecretName};
     let (mut state, view) = healthy();
     let radiator = state.members[&1].address.to_string();
+
     for (host, is_own) in [
         ("ntfy.example", false),
         ("marie@[fd00::50]:8080", true),
@@ -539,10 +565,12 @@ fn one_cause_is_one_problem_and_its_consequences_keep_their_entries() {
         .unwrap()
         .problems
         .extend([step("no engine"), Problem::new(ProblemCode::Engine, "it is gone").about(about_cave)]);
-    let found = verdict(&state, &view, NOW);
-    assert_eq!(codes(&found.problems), ["step-failed", "engine"]);
-    assert_eq!(found.problems[0].cause, Some("engine/radiator/cave".to_owned().into()));
-    assert_eq!(found.text, "mail is running. One problem needs you.");
+
+    let result = verdict(&state, &view, NOW);
+    assert_eq!(codes(&result.problems), ["step-failed", "engine"]);
+    assert_eq!(result.problems[0].cause, Some("engine/radiator/cave".to_owned().into()));
+    assert_eq!(result.text, "mail is running. One problem needs you.");
+
     view.reports.get_mut(&2).unwrap().problems.extend([step("no such image")]);
     assert_eq!(verdict(&state, &view, NOW).causes().len(), 2, "the engine of bureau works");
 }
@@ -551,12 +579,15 @@ fn one_cause_is_one_problem_and_its_consequences_keep_their_entries() {
 fn a_new_service_may_wait_for_its_image_but_not_for_ever() {
     let (state, mut view) = healthy();
     let mut home = HomeStatus::of(&state, Some(&view));
-    (home.services[0].state, home.services[0].epoch) = (ServiceState::Down, 0);
+    home.services[0].state = ServiceState::Down;
+    home.services[0].epoch = 0;
     home.add_problems([
         Problem::new(ProblemCode::ServiceWaiting, "mail is down: no image yet").about(&mail())
     ]);
+
     let after = |ms| Verdict::of(&home, Some(&state), state.applied_ms.unwrap() + ms).level;
-    assert_eq!([after(60_000), after(FIRST_START_MAX_MS)], [Level::Changing, Level::Down]);
+    assert_eq!([after(60_000), after(FIRST_START_TIMEOUT_MS)], [Level::Changing, Level::Down]);
+
     let report = view.reports.get_mut(&1).unwrap();
     report.images.insert(mail(), Readiness::Preparing("in any words".into()));
     report.retried_images.insert(mail());
@@ -575,11 +606,12 @@ fn a_recovered_service_may_wait_like_a_new_one() {
     home.add_problems([
         Problem::new(ProblemCode::ServiceWaiting, "mail is down: no image yet").about(&mail())
     ]);
+
     let after = |ms| Verdict::of(&home, Some(&state), NOW + ms);
     let needs_a_person = |ms| {
         after(ms).problems.iter().any(|it| it.code == ProblemCode::ServiceWaiting && it.needs_a_person())
     };
-    assert_eq!([needs_a_person(60_000), needs_a_person(FIRST_START_MAX_MS)], [false, true]);
+    assert_eq!([needs_a_person(60_000), needs_a_person(FIRST_START_TIMEOUT_MS)], [false, true]);
     assert!(after(60_000).text.starts_with("mail is starting."), "{}", after(60_000).text);
 }
 
@@ -603,25 +635,26 @@ fn the_volumes_that_lack_copies_after_a_rescue_are_one_problem() {
     let volume = state.volumes.values().next().unwrap().clone();
     state.volumes.insert("wiki".parse().unwrap(), volume);
 
-    let found = verdict(&state, &view, NOW);
+    let result = verdict(&state, &view, NOW);
     let causes =
-        Vec::from_iter(found.causes().into_iter().filter(|it| it.code == ProblemCode::VolumeDegraded));
+        Vec::from_iter(result.causes().into_iter().filter(|it| it.code == ProblemCode::VolumeDegraded));
     let [cause] = causes[..] else { panic!("{causes:?}") };
     assert_eq!(cause.heading(), "The data of the home has too few copies");
     assert!(cause.hint.as_ref().unwrap().starts_with("add a radiator"), "{cause:?}");
-    assert_eq!(found.consequences(cause).len(), 2);
+    assert_eq!(result.consequences(cause).len(), 2);
 }
 
 #[test]
 fn the_problems_of_a_stopped_service_keep_their_entries_and_need_nobody() {
     let (state, view) = healthy();
     let mut home = HomeStatus::of(&state, Some(&view));
-    (home.services[0].state, home.services[0].down_on_purpose) = (ServiceState::Down, true);
+    home.services[0].state = ServiceState::Down;
+    home.services[0].down_on_purpose = true;
     home.add_problems([Problem::new(ProblemCode::StepFailed, "mail: no such image").about(&mail())]);
-    let found = Verdict::of(&home, Some(&state), NOW);
-    assert_eq!(codes(&found.problems), ["step-failed"]);
-    assert!(found.causes().is_empty() && !found.needs_a_person(), "{found:?}");
-    assert!(found.problems[0].is_moot());
+    let result = Verdict::of(&home, Some(&state), NOW);
+    assert_eq!(codes(&result.problems), ["step-failed"]);
+    assert!(result.causes().is_empty() && !result.needs_a_person(), "{result:?}");
+    assert!(result.problems[0].is_moot());
 }
 
 #[test]

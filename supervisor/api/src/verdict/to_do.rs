@@ -26,9 +26,13 @@ pub(super) fn of(home: &HomeStatus, state: Option<&State>) -> Vec<Problem> {
     wanted.filter_map(item).collect()
 }
 
-fn have(names: &[&str]) -> Option<String> {
-    (!names.is_empty())
-        .then(|| format!("{} {}", listed(names), if names.len() == 1 { "has" } else { "have" }))
+/// Returns "a has" or "a and b have", or `None` without names.
+fn subject_with_have(names: &[&str]) -> Option<String> {
+    if names.is_empty() {
+        return None;
+    }
+    let verb = if names.len() == 1 { "has" } else { "have" };
+    Some(format!("{} {verb}", listed(names)))
 }
 
 fn no_backup(state: &State, spec: &HomeSpec) -> Option<Problem> {
@@ -36,12 +40,14 @@ fn no_backup(state: &State, spec: &HomeSpec) -> Option<Problem> {
     let folders = spec.services.iter().flat_map(|(name, service)| {
         service.unprotected_folders().into_iter().map(move |path| format!("{path} of {name}"))
     });
-    let names = Vec::from_iter(unsaved.chain(folders));
-    let text =
-        have(&Vec::from_iter(names.iter().map(String::as_str))).map(|subject| format!("{subject} no backup"));
-    let text = text.or_else(|| only_behind_this_home(state, spec));
-    text.map(|text| with_usual_remedy(Problem::new(ProblemCode::NoBackup, text)))
-        .or_else(|| on_file_server(spec))
+    let names: Vec<String> = unsaved.chain(folders).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+
+    let text = subject_with_have(&names).map(|subject| format!("{subject} no backup"));
+    match text.or_else(|| only_behind_this_home(state, spec)) {
+        Some(text) => Some(with_usual_remedy(Problem::new(ProblemCode::NoBackup, text))),
+        None => on_file_server(spec),
+    }
 }
 
 fn on_file_server(spec: &HomeSpec) -> Option<Problem> {
@@ -81,8 +87,12 @@ fn nobody_to_notify(home: &HomeStatus, state: &State, spec: &HomeSpec) -> Option
             "`notify.{key}` can't report that this home is down, because its URL leads to the home itself"
         )
     });
-    let why = spec.own_channel_warnings(state).pop().or(of_secret);
-    (!spec.notifies_from_outside(state, &home.own_secret_channels)).then(|| match why {
+    let reason = spec.own_channel_warnings(state).pop().or(of_secret);
+    if spec.notifies_from_outside(state, &home.own_secret_channels) {
+        return None;
+    }
+
+    Some(match reason {
         Some(text) => Problem::new(ProblemCode::NobodyToNotify, text)
             .with_hint("name a server outside the home under `notify:` with `thermidor edit`"),
         None => {
@@ -92,17 +102,18 @@ fn nobody_to_notify(home: &HomeStatus, state: &State, spec: &HomeSpec) -> Option
 }
 
 fn no_address(home: &HomeStatus, spec: &HomeSpec) -> Option<Problem> {
-    (spec.address.is_none() && spec.radiators.len() > 1 && !home.services.is_empty()).then(|| {
-        let text = "the home has no floating address, so clients depend on one radiator";
-        with_usual_remedy(Problem::new(ProblemCode::NoFloatingAddress, text))
-    })
+    if spec.address.is_some() || spec.radiators.len() <= 1 || home.services.is_empty() {
+        return None;
+    }
+    let text = "the home has no floating address, so clients depend on one radiator";
+    Some(with_usual_remedy(Problem::new(ProblemCode::NoFloatingAddress, text)))
 }
 
 /// The declaration of an upgraded home lacks such members until the next one is applied.
 fn undeclared(home: &HomeStatus) -> Option<Problem> {
     let undeclared = home.radiators.iter().filter(|line| line.heats == RadiatorUse::NotDeclared);
     let names = Vec::from_iter(undeclared.map(|line| line.name.as_str()));
-    let subject = have(&names)?;
+    let subject = subject_with_have(&names)?;
     let first = names.first()?;
     let text = format!("{subject} joined, but only radiators in home.yaml run services and keep copies");
     Some(
@@ -131,8 +142,11 @@ fn unfollowed_target(home: &HomeStatus, state: &State, spec: &HomeSpec) -> Optio
             )
         }
     };
-    let problem =
-        Problem::new(ProblemCode::TargetUnfollowed, format!("{} a target but {lack}", have(&names)?));
+
+    let problem = Problem::new(
+        ProblemCode::TargetUnfollowed,
+        format!("{} a target but {lack}", subject_with_have(&names)?),
+    );
     Some(problem.with_hint(format!("add {key} with `thermidor edit`")))
 }
 
@@ -142,14 +156,15 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
     if has_voters || !has_code(home, &ProblemCode::Voters) || home.radiators.iter().any(is_unreachable) {
         return None;
     }
-    // The remedy for that is `thermidor on`, and no further machine.
+    // A radiator that has power but is off needs `thermidor on`, and no further machine.
     if super::plugs::still_off(home).next().is_some() {
         return None;
     }
-    // That problem has the remedy.
+    // The problem of an unarmed tie-breaker has the remedy.
     if has_code(home, &ProblemCode::TieBreakerUnarmed) {
         return None;
     }
+
     let off = home
         .radiators
         .iter()
@@ -158,6 +173,7 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
     let is_on = |line: &&crate::status::RadiatorLine| line.state == RadiatorState::On;
     let heating =
         home.radiators.iter().filter(is_on).filter(|line| line.heats != RadiatorUse::Witness).count();
+
     let text = match off.len() {
         0 => "there is no failover, so one failure stops the home".to_owned(),
         count => format!(

@@ -6,7 +6,8 @@ use thermidor_model::notification::services_that_show;
 use thermidor_model::problem::ProblemId;
 use thermidor_model::{ProblemCode, ProblemSubject, State};
 
-/// Whether the radiator that would report a problem is away, its volume still lacks copies, or a service that shows it has not
+/// Whether nothing can disprove a problem now: the radiator that would report it is away, its volume still lacks
+/// copies, or a service that shows it has not come back.
 /// come back.
 pub fn is_unknown(state: &State, home: &HomeStatus, id: &ProblemId) -> bool {
     match &id.subject {

@@ -1,17 +1,18 @@
 //! Gives a problem its title, its meaning and its remedy.
 
-use super::table::words;
+use super::table::texts;
 use thermidor_model::problem::ProblemId;
 use thermidor_model::{Problem, ProblemCode};
 
 const TITLE_MAX_CHARS: usize = 60;
 
-/// In English, French and German. A name that is too long is cut.
+/// Returns a problem's title in English, French and German. A name that is too long is cut.
 pub fn titles(code: &ProblemCode, name: Option<&str>) -> [String; 3] {
-    words(code).titles.map(|title| {
+    texts(code).titles.map(|title| {
         let Some(name) = name else {
             return title.trim_end_matches(": {}").trim_end().replace("{}", "the home");
         };
+
         let room = TITLE_MAX_CHARS + "{}".len() - title.chars().count();
         if name.chars().count() <= room {
             title.replace("{}", name)
@@ -29,15 +30,16 @@ pub fn title(id: &ProblemId) -> String {
 
 /// Adds the table's remedy, with the name of the problem's subject in it.
 pub fn with_usual_remedy(problem: Problem) -> Problem {
-    let remedy = words(&problem.code).remedy.replace("{}", problem.subject.name().unwrap_or("NAME"));
+    let remedy = texts(&problem.code).remedy.replace("{}", problem.subject.name().unwrap_or("NAME"));
     problem.with_hint(remedy)
 }
 
-/// Adds what the feature that has found the problem has left out.
-pub(super) fn complete(problem: &mut Problem) {
+/// Fills in the title, the meaning and the remedy where the feature that has found the problem gave none.
+pub(super) fn fill_in_defaults(problem: &mut Problem) {
     let [title, ..] = titles(&problem.code, problem.subject.name());
     problem.title.get_or_insert(title);
-    problem.meaning.get_or_insert_with(|| words(&problem.code).meaning.to_owned());
+    problem.meaning.get_or_insert_with(|| texts(&problem.code).meaning.to_owned());
+
     let is_in_progress = problem.severity > problem.code.severity();
     // A standstill without a hint has a cause that is a problem of its own.
     if problem.hint.is_none() && !is_in_progress && problem.code != ProblemCode::NoQuorum {
@@ -45,10 +47,10 @@ pub(super) fn complete(problem: &mut Problem) {
     }
 }
 
-/// A problem of which only the id is known.
+/// Builds a problem from its id alone, with the table's texts.
 pub fn usual_problem(id: &ProblemId) -> Problem {
     let mut problem = Problem::new(id.code.clone(), title(id)).about(id.subject.clone());
-    complete(&mut problem);
+    fill_in_defaults(&mut problem);
     problem
 }
 
@@ -61,14 +63,14 @@ mod tests {
     #[test]
     fn every_title_is_short_and_plain_and_every_meaning_is_one_sentence() {
         for code in CODES {
-            let words = words(code);
+            let texts = texts(code);
             assert!(titles(code, Some(&"é".repeat(63))).iter().all(|it| it.chars().count() <= 60), "{code}");
             let has_name = titles(code, Some("living-room-north")).map(|it| it.contains("living-room-north"));
-            assert_eq!(has_name, [words.titles[0].contains("{}"); 3], "{code}");
+            assert_eq!(has_name, [texts.titles[0].contains("{}"); 3], "{code}");
             let jargon = ["quorum", "replica", "ingress", "guard", "volume", "container", "image", "`"];
-            assert!(!jargon.iter().any(|word| words.titles[0].contains(word)), "{code}");
-            assert!(!words.remedy.starts_with("fix "), "{code}: a remedy names a step");
-            assert!(words.meaning.ends_with('.') && !words.meaning.contains(". "), "{code}");
+            assert!(!jargon.iter().any(|word| texts.titles[0].contains(word)), "{code}");
+            assert!(!texts.remedy.starts_with("fix "), "{code}: a remedy names a step");
+            assert!(texts.meaning.ends_with('.') && !texts.meaning.contains(". "), "{code}");
         }
         assert_eq!(titles(&ProblemCode::BackupAtRisk, None)[1], "Sauvegardes à vérifier");
     }
@@ -82,11 +84,12 @@ mod tests {
             | title and code | what it means | what to do |\n|---|---|---|\n"
             .to_owned();
         for code in CODES {
-            let words = words(code);
+            let texts = texts(code);
             let [title, ..] = titles(code, Some("NAME"));
             let remedy = with_usual_remedy(Problem::new(code.clone(), "")).remedy();
-            writeln!(page, "| **{title}** `{code}` | {} | {} |", words.meaning, remedy.unwrap()).unwrap();
+            writeln!(page, "| **{title}** `{code}` | {} | {} |", texts.meaning, remedy.unwrap()).unwrap();
         }
+
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/problems.md");
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             std::fs::write(file, &page).unwrap();
