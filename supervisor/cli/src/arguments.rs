@@ -44,20 +44,21 @@ pub(crate) fn until_signal(
     })
 }
 
-/// The address to listen on. If none is given, the one that this machine uses towards other networks.
+/// Returns the address to listen on. The default is the one that this machine uses towards other networks.
 pub fn listen_address(given: Option<&str>) -> Result<SocketAddr, CommandError> {
     let Some(text) = given else {
-        let found = thermidor_raft::outbound_ip().map(|ip| (ip, HOME_PORT).into());
-        return found.ok_or_else(|| {
+        let detected = thermidor_raft::outbound_ip().map(|ip| (ip, HOME_PORT).into());
+        return detected.ok_or_else(|| {
             CommandError::new("can't detect this machine's address").with_hint("give it with `--listen IP`")
         });
     };
-    text.parse::<SocketAddr>().or_else(|_| text.parse::<IpAddr>().map(|ip| (ip, HOME_PORT).into())).map_err(
-        |_| {
-            CommandError::new(format!("invalid address `{text}`"))
-                .with_hint("give an IP address with an optional port, such as `--listen 192.168.1.11`")
-        },
-    )
+
+    let address =
+        text.parse::<SocketAddr>().or_else(|_| text.parse::<IpAddr>().map(|ip| (ip, HOME_PORT).into()));
+    address.map_err(|_| {
+        CommandError::new(format!("invalid address `{text}`"))
+            .with_hint("give an IP address with an optional port, such as `--listen 192.168.1.11`")
+    })
 }
 
 /// The name that was given to this machine, or else its host name.
@@ -78,7 +79,7 @@ fn named_after(host: &str) -> Result<RadiatorName, CommandError> {
     })
 }
 
-/// For an error that is only its text. One that may have a hint is converted with `From`.
+/// Converts an error that has only a text. An error that may have a hint is converted with `From` instead.
 pub fn refused(error: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!("{error:#}"))
 }
@@ -88,10 +89,10 @@ pub(crate) fn usage_error(text: impl Into<String>) -> CommandError {
     CommandError { exit: 2, ..CommandError::new(text) }
 }
 
-/// For the error about a duration.
+/// The part of a hint that lists the units of a duration.
 pub(crate) const DURATION_UNITS: &str = "the units are s, m, h and d";
 
-/// `90s`, `30m`, `12h`, `7d` in seconds.
+/// Parses a duration such as `90s`, `30m`, `12h` or `7d` into seconds.
 pub fn duration_s(text: &str) -> Result<u64, CommandError> {
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
     let unit_s = match unit {
@@ -101,6 +102,7 @@ pub fn duration_s(text: &str) -> Result<u64, CommandError> {
         "d" => 86400,
         _ => 0,
     };
+
     match number.parse::<u64>() {
         Ok(n) if n > 0 && unit_s > 0 && n < 1_000_000 => Ok(n * unit_s),
         _ => Err(CommandError::new(format!("invalid duration `{text}`"))
@@ -108,37 +110,34 @@ pub fn duration_s(text: &str) -> Result<u64, CommandError> {
     }
 }
 
-/// A time in the home's time zone.
+/// Interprets a date and time in the home's time zone.
 pub(crate) fn local_time(at: jiff::civil::DateTime) -> Result<jiff::Timestamp, jiff::Error> {
     Ok(at.to_zoned_datetime(thermidor_host::time_zone::get())?.timestamp())
 }
 
-/// A date, perhaps with a time of day; in the home's time zone unless the text has an offset.
+/// Parses a date, perhaps with a time of day. It is in the home's time zone unless the text has an offset.
 pub(crate) fn date_and_time(text: &str) -> Result<jiff::Timestamp, jiff::Error> {
     text.parse().or_else(|_| text.parse().and_then(local_time))
 }
 
-/// A time to come, as Unix ms: a duration from now, the next such time of day, `tomorrow`, or a date.
+/// Parses a future time into Unix milliseconds: a duration from now, the next such time of day, `tomorrow`, or a date.
 pub(crate) fn moment_ms(text: &str) -> Result<u64, CommandError> {
     moment_near(text, &thermidor_host::time_zone::now(), 1)
 }
 
-/// The same backwards: `1h` is an hour ago, and `08:00` the last such time.
+/// Parses a past time into Unix milliseconds: `1h` is an hour ago, and `08:00` the last such time.
 pub(crate) fn past_moment_ms(text: &str) -> Result<u64, CommandError> {
     moment_near(text, &thermidor_host::time_zone::now(), -1)
 }
 
+/// Parses a time relative to `now`. `direction` is 1 for the future and -1 for the past.
 fn moment_near(text: &str, now: &jiff::ZonedDateTime, direction: i64) -> Result<u64, CommandError> {
     let on_day = |days: i64, time: jiff::civil::Time| {
         let day = now.date().checked_add(jiff::Span::new().days(days)).ok()?;
-        Some(
-            day.to_datetime(time)
-                .to_zoned_datetime(now.time_zone().clone())
-                .ok()?
-                .timestamp()
-                .as_millisecond(),
-        )
+        let zoned = day.to_datetime(time).to_zoned_datetime(now.time_zone().clone()).ok()?;
+        Some(zoned.timestamp().as_millisecond())
     };
+
     let now_ms = now.timestamp().as_millisecond();
     let midnight = jiff::civil::Time::midnight();
     let at_ms = match (text, duration_s(text), jiff::civil::Time::strptime("%H:%M", text)) {
@@ -151,6 +150,7 @@ fn moment_near(text: &str, now: &jiff::ZonedDateTime, direction: i64) -> Result<
         ("yesterday", ..) => on_day(-1, midnight),
         _ => date_and_time(text).ok().map(|at| at.as_millisecond()),
     };
+
     at_ms.map(|ms| ms.max(0).cast_unsigned()).ok_or_else(|| {
         CommandError::new(format!("invalid date or duration `{text}`")).with_hint(format!(
             "give a time such as 18:00, a date such as 2027-09-15, or a duration such as 14d: {DURATION_UNITS}"

@@ -12,10 +12,10 @@ use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// A shorter wait for the start is not explained.
-const SAY_WAITING_AFTER: Duration = Duration::from_secs(3);
+/// How long a command may wait for its start before the reason is printed.
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(3);
 
-/// The most input in one message, bytes.
+/// The most input that is sent in one message, in bytes.
 const INPUT_MAX: usize = 256 << 10;
 
 /// The codes that a shell gives for SIGPIPE and SIGTERM.
@@ -24,15 +24,17 @@ const EXIT_TERMINATED: i32 = 143;
 
 type CommandEnd = Result<i32, CommandError>;
 
-/// Returns the command's exit code.
+/// Runs a command on this program's standard streams, and returns its exit code.
 pub fn run(paths: &Paths, order: CommandOrder) -> CommandEnd {
     let has_terminal = order.command.has_terminal;
     let socket = start(paths, order)?;
     let _raw = has_terminal.then(RawTerminal::begin).transpose().map_err(refused)?;
-    let mut writer = socket.try_clone().map_err(lost)?;
+
+    let mut writer = socket.try_clone().map_err(connection_lost)?;
     let (outgoing, queue) = sync_channel::<StreamMessage>(1);
     // If the daemon has closed the connection, its last message says why.
     thread::spawn(move || queue.iter().try_for_each(|message| message.write_to(&mut writer)));
+
     let (end, ended) = channel();
     if has_terminal {
         let outgoing = outgoing.clone();
@@ -44,6 +46,7 @@ pub fn run(paths: &Paths, order: CommandOrder) -> CommandEnd {
     });
     in_thread(&end, move || Some(pass_output(socket, stdout())));
     drop(end);
+
     ended.recv().map_err(refused)?
 }
 
@@ -57,38 +60,40 @@ pub fn run_aside(paths: &Paths, order: CommandOrder) -> CommandEnd {
 
 fn start(paths: &Paths, order: CommandOrder) -> Result<UnixStream, CommandError> {
     let mut socket = client::send(paths, &request::Attach.into_table(), None)?;
-    StreamMessage::Open(order.into()).write_to(&mut socket).map_err(lost)?;
+    StreamMessage::Open(order.into()).write_to(&mut socket).map_err(connection_lost)?;
     wait_for_start(&mut socket)?;
     Ok(socket)
 }
 
-/// The first thread that returns something ends the command.
+/// Runs `work` in a new thread. The first thread that returns something ends the command.
 fn in_thread(end: &Sender<CommandEnd>, work: impl FnOnce() -> Option<CommandEnd> + Send + 'static) {
     let end = end.clone();
     thread::spawn(move || work().is_some_and(|outcome| end.send(outcome).is_ok()));
 }
 
-fn lost(why: io::Error) -> CommandError {
+fn connection_lost(error: io::Error) -> CommandError {
     let text = "the command may not have finished: lost the connection to the daemon";
-    CommandError::new(if why.kind() == io::ErrorKind::UnexpectedEof {
+    CommandError::new(if error.kind() == io::ErrorKind::UnexpectedEof {
         text.into()
     } else {
-        format!("{text}: {why}")
+        format!("{text}: {error}")
     })
 }
 
 fn wait_for_start(socket: &mut UnixStream) -> Result<(), CommandError> {
     let began = Instant::now();
-    let mut said = String::new();
+    let mut last_reason = String::new();
     loop {
-        match StreamMessage::read_from(socket).map_err(lost)? {
+        match StreamMessage::read_from(socket).map_err(connection_lost)? {
             StreamMessage::Started => return Ok(()),
             StreamMessage::Failed(error) => return Err(error),
-            StreamMessage::Waits(why)
-                if why != said && began.elapsed() >= SAY_WAITING_AFTER && stderr().is_terminal() =>
+            StreamMessage::Waits(reason)
+                if reason != last_reason
+                    && began.elapsed() >= WAIT_NOTICE_DELAY
+                    && stderr().is_terminal() =>
             {
-                eprintln!("Waiting: {why}.");
-                said = why;
+                eprintln!("Waiting: {reason}.");
+                last_reason = reason;
             }
             _ => {}
         }
@@ -102,6 +107,7 @@ fn pass_input(outgoing: &SyncSender<StreamMessage>) -> io::Result<()> {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
             read => read?,
         };
+
         let message = if length == 0 {
             StreamMessage::StdinEnd
         } else {
@@ -115,13 +121,14 @@ fn pass_input(outgoing: &SyncSender<StreamMessage>) -> io::Result<()> {
 
 fn pass_output(mut socket: UnixStream, mut output: impl Write) -> CommandEnd {
     loop {
-        let written = match StreamMessage::read_from(&mut socket).map_err(lost)? {
+        let written = match StreamMessage::read_from(&mut socket).map_err(connection_lost)? {
             StreamMessage::Stdout(data) => output.write_all(&data).and_then(|()| output.flush()),
             StreamMessage::Stderr(data) => stderr().write_all(&data),
             StreamMessage::Exit(code) => return Ok(u8::try_from(code).unwrap_or(u8::MAX).into()),
             StreamMessage::Failed(error) => return Err(error),
             _ => Ok(()),
         };
+
         match written {
             Err(e) if e.kind() == io::ErrorKind::BrokenPipe => return Ok(EXIT_PIPE),
             written => written.map_err(|e| CommandError::new(format!("can't write the output: {e}")))?,

@@ -9,7 +9,7 @@ use thermidor_services::docker::compose_project::{ComposeProject, RanImage};
 use thermidor_services::docker::{Engine, EngineConfig, ImageSource, usual_socket};
 use tokio::runtime::Runtime;
 
-/// The daemon's engine, unless Docker's own commands are told another one of this machine.
+/// Returns the socket of the daemon's engine, unless `DOCKER_HOST` names another engine of this machine.
 pub fn project_socket() -> PathBuf {
     let of_docker = std::env::var("DOCKER_HOST").ok().filter(|host| host.starts_with("unix://"));
     engine_socket(of_docker.or_else(|| std::env::var("THERMIDOR_DOCKER").ok()).as_deref())
@@ -26,7 +26,7 @@ impl ProjectEngine {
         Ok(Self { runtime: runtime()?, engine: Engine::new(config)? })
     }
 
-    /// `folder` has the app's Compose file.
+    /// Inspects the app's Compose project. `folder` is the folder of its Compose file.
     pub fn project(&self, app: &AppSpec, folder: Option<&Path>) -> anyhow::Result<ComposeProject> {
         let named = app.contents.values().filter_map(|content| match &content.origin {
             Origin::DockerVolume(name) => Some(name.clone()),
@@ -35,13 +35,13 @@ impl ProjectEngine {
         Ok(self.runtime.block_on(self.engine.compose_project(&app.project, folder, named.collect()))?)
     }
 
-    /// What each part has run, as far as Docker knows.
+    /// Returns the image that each part has run, as far as Docker knows.
     pub fn ran_images(
         &self,
         app: &AppSpec,
         project: &ComposeProject,
     ) -> anyhow::Result<BTreeMap<PartName, RanImage>> {
-        let mut all = BTreeMap::new();
+        let mut ran_by_part = BTreeMap::new();
         for (name, part) in &app.parts {
             let of_part = project.containers.iter().filter(|it| it.part.as_ref() == Some(name));
             let container = of_part.max_by_key(|it| it.is_running);
@@ -50,10 +50,13 @@ impl ProjectEngine {
                 version: None,
                 platform: part.options.platform.clone(),
             });
+
             let ran = self.runtime.block_on(self.engine.ran_image(container, declared.as_ref()))?;
-            all.extend(ran.map(|ran| (name.clone(), ran)));
+            if let Some(ran) = ran {
+                ran_by_part.insert(name.clone(), ran);
+            }
         }
-        Ok(all)
+        Ok(ran_by_part)
     }
 }
 

@@ -14,13 +14,14 @@ use thermidor_model::spec::app_paths::clean;
 use thermidor_model::{ServiceName, State};
 
 /// How long to wait for a radiator that has the app's containers.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RADIATOR_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The folders at the root of an app's volume.
 const VOLUME_ROOTS: [&str; 8] =
     ["folder", "outside", "paths", "volumes", "unnamed", "configs", "secrets", ".thermidor"];
 
-/// `with_part` is how the command takes a path together with a part.
+/// Explains why a path was not found in the volume. `with_part` shows how the command takes a part with a path.
+#[deprecated = "unplaced=>container_path_error"]
 pub fn unplaced(error: ContainerPathError, app: &ServiceName, with_part: &str) -> CommandError {
     refused(format!("{app}: {error}")).with_hint(match error {
         ContainerPathError::Outside { .. } => {
@@ -40,6 +41,7 @@ pub fn part_view(
     if app.is_folder {
         return PartView::containing(app, &ImageVolumes::new(), part, path);
     }
+
     let images = image_volumes(paths, name).unwrap_or_else(|e| {
         eprintln!(
             "warning: only the mounts in the Compose file are known, not the volumes of its images: {e:#}"
@@ -51,13 +53,14 @@ pub fn part_view(
 
 /// The volumes that an app's images declare.
 pub fn image_volumes(paths: &Paths, name: &ServiceName) -> anyhow::Result<ImageVolumes> {
-    match LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, PATIENCE), &[])? {
+    match LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, RADIATOR_TIMEOUT), &[])? {
         LiveAnswer::ImageVolumes(images) => Ok(images),
         _ => Err(UnexpectedAnswer.into()),
     }
 }
 
-/// The path of the radiator that is meant, if it is in a backed-up `host:` folder. It may be given as it is, too.
+/// Returns the radiator's path that `path` stands for, if it is in a backed-up `host:` folder. `path` may also be
+/// the radiator's path already.
 fn in_host_folder(state: &State, name: &ServiceName, part: Option<&str>, path: &str) -> Option<String> {
     let service = state.declared_service(name)?;
     let as_given = part.is_none().then(|| path.to_owned());
@@ -65,8 +68,8 @@ fn in_host_folder(state: &State, name: &ServiceName, part: Option<&str>, path: &
     meanings.find(|path| service.host_path_in_backup(path).is_some())
 }
 
-/// Turns `/PATH` or `PART:/PATH` in a container of an app into a path from the root of its volume. What already is such
-/// a path stays, and so does a part of any other service.
+/// Turns `/PATH` or `PART:/PATH` in a container of an app into a path from the root of its volume. A path that
+/// starts at that root already is returned unchanged, and so is the argument for a service that is no app.
 pub fn for_restore(
     paths: &Paths,
     state: &State,
@@ -78,17 +81,23 @@ pub fn for_restore(
         _ => (None, typed),
     };
     let is_plain = text.starts_with('/') && !text.split('/').any(|step| step == "..");
-    let Some(app) = state.declared_app(name).filter(|_| is_plain) else { return Ok(typed.into()) };
+    let app = match state.declared_app(name) {
+        Some(app) if is_plain => app,
+        _ => return Ok(typed.into()),
+    };
+
     if let Some(on_radiator) = in_host_folder(state, name, part, &clean(text)) {
         eprintln!("{on_radiator} is in a `host:` folder of {name}.");
         return Ok(on_radiator);
     }
+
     let path = rooted(text);
     if part.is_none() && is_volume_path(&path, app.contents.keys().chain(state.settled_contents(name).keys()))
     {
         return Ok(typed.into());
     }
-    let advised = |e| unplaced(e, name, &format!("PART:{text}"));
+
+    let with_hint = |e| unplaced(e, name, &format!("PART:{text}"));
     let view = match part_view(paths, name, app, part, &path) {
         // A backup may have mounts that the volume has never had.
         Err(ContainerPathError::Outside { .. })
@@ -96,14 +105,15 @@ pub fn for_restore(
         {
             return Ok(typed.into());
         }
-        view => view.map_err(advised)?,
+        view => view.map_err(with_hint)?,
     };
-    let place = view.place(&path).map_err(advised)?;
-    // That stops other apps too, and `--keep` and `--undo` would need the folder's name.
+    let place = view.place(&path).map_err(with_hint)?;
+    // Restoring a shared folder stops other apps too, and `--keep` and `--undo` would need the folder's name.
     if let Some(folder) = &view.shared_folder {
         return Err(refused(format!("{text} is in the shared folder {folder}, which has its own backups"))
             .with_hint(format!("run `thermidor restore {folder}` with the path /{}", place.display())));
     }
+
     for point in
         view.mounts_below(&path).filter(|point| !view.place(point).is_ok_and(|it| it.starts_with(&place)))
     {

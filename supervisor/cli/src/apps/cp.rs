@@ -22,8 +22,8 @@ use thermidor_host::paths::Paths;
 use thermidor_model::spec::AppSpec;
 use thermidor_model::{ServiceName, State};
 
-/// How long it waits for the app's volume, as in a failover.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// How long the command waits for the app's volume, which may be away during a failover.
+const VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
 pub struct CpArgs {
@@ -61,7 +61,7 @@ impl<'a> AppPath<'a> {
     }
 }
 
-/// The app's side, and whether it is the destination.
+/// Returns the path that is in the app, and whether it is the destination.
 fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
     let wrong = |text: &str, hint: &str| Err(usage_error(text).with_hint(hint));
     match (AppPath::of(&args.source), AppPath::of(&args.destination)) {
@@ -81,7 +81,7 @@ fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
     }
 }
 
-fn declared<'a>(state: &'a State, name: &ServiceName) -> Result<&'a AppSpec, CommandError> {
+fn declared_app<'a>(state: &'a State, name: &ServiceName) -> Result<&'a AppSpec, CommandError> {
     match state.declared_app(name) {
         Some(app) => Ok(app),
         None if state.services.contains_key(name) => {
@@ -96,14 +96,15 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let (side, is_inward) = app_side(args)?;
     let name = ServiceName::new(side.app)?;
     let state: State = client::ask(paths, request::State)?;
-    let view = part_view(paths, &name, declared(&state, &name)?, side.part, &rooted(side.path))
+    let view = part_view(paths, &name, declared_app(&state, &name)?, side.part, &rooted(side.path))
         .map_err(|e| unplaced(e, &name, &format!("{name}/PART:PATH")))?;
     let view = match args.set_aside {
         Some(set) => view.set_aside(set),
         None => view,
     };
     let name = view.shared_folder.clone().unwrap_or(name);
-    let failed = |e: anyhow::Error| {
+
+    let explain = |e: anyhow::Error| {
         let hint = e.downcast_ref().map(|refusal| database_hint(refusal, &name));
         let error = CommandError::from(e).context(&name);
         match hint {
@@ -111,22 +112,25 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
             None => error,
         }
     };
+
     if !is_inward {
         let ends = CopyEnds { from: side.path, to: &args.destination, keeps_owners: args.archive };
-        let mut line = CopyConnection::waiting(paths, &name, 0, PATIENCE);
-        let fetched = fetch(&mut line, &view, &ends, caller()).map_err(|e| match args.set_aside {
+        let mut connection = CopyConnection::waiting(paths, &name, 0, VOLUME_TIMEOUT);
+        let fetched = fetch(&mut connection, &view, &ends, caller()).map_err(|e| match args.set_aside {
             Some(set) if e.is::<NothingThere>() => {
                 CommandError::new(format!("{name} has set nothing aside at {} in set {set}", side.path.display()))
                     .with_hint("a rollback sets only changed files aside, and `thermidor status` says how many sets there are")
             }
-            _ => failed(e),
+            _ => explain(e),
         });
         return report(&fetched?, args);
     }
+
     if let Some(problem) = state.awaited_data_problem(&name) {
         return Err(problem.into());
     }
-    let _alone = args.moves.then(|| lock_inbox(&args.source)).transpose()?;
+
+    let _inbox_lock = args.moves.then(|| lock_inbox(&args.source)).transpose()?;
     let quiet_since = args.moves.then(|| (unix_ms() / 1000) as i64 - QUIET_S);
     let outgoing = Outgoing::of(&args.source, quiet_since)?;
     if !outgoing.unfinished.is_empty() {
@@ -135,18 +139,20 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     if outgoing.entries == 0 {
         return Ok(());
     }
+
     if outgoing.bytes >= LARGE_WRITE_BYTES {
         let home: HomeStatus = client::ask(paths, request::Status)?;
-        home.check_replica_disks(&[(name.as_str(), outgoing.bytes)]).map_err(|e| failed(e.into()))?;
+        home.check_replica_disks(&[(name.as_str(), outgoing.bytes)]).map_err(|e| explain(e.into()))?;
     }
-    let mut line = CopyConnection::waiting(paths, &name, outgoing.bytes, PATIENCE);
+
+    let mut connection = CopyConnection::waiting(paths, &name, outgoing.bytes, VOLUME_TIMEOUT);
     let sent = outgoing.send(
-        &mut line,
+        &mut connection,
         &view,
         &CopyEnds { from: &args.source, to: side.path, keeps_owners: args.archive },
     );
-    line.end_stage();
-    report(&sent.map_err(failed)?, args)
+    connection.end_stage();
+    report(&sent.map_err(explain)?, args)
 }
 
 fn database_hint(refusal: &DatabaseRefusal, app: &ServiceName) -> String {
@@ -164,7 +170,7 @@ fn database_hint(refusal: &DatabaseRefusal, app: &ServiceName) -> String {
     }
 }
 
-/// Two commands would each deliver a file.
+/// Locks the folder or file that `--move` empties, because two commands would both deliver each file.
 fn lock_inbox(path: &Path) -> Result<File, CommandError> {
     if !path.is_dir() && !path.is_file() {
         return Err(refused(format!("there is no file or folder {}", path.display())));
@@ -189,6 +195,7 @@ fn report(tally: &CopyTally, args: &CpArgs) -> Result<(), CommandError> {
     let verb = if args.moves { "Moved" } else { "Copied" };
     let files = if tally.files == 1 { "file" } else { "files" };
     eprintln!("{verb} {} {files} ({}) to {}.", tally.files, bytes(tally.bytes), args.destination.display());
+
     if !tally.skipped.is_empty() {
         eprintln!(
             "warning: left out, as special files, links that lead out of the copy or mounts outside the volume: {}",
@@ -207,6 +214,7 @@ fn report(tally: &CopyTally, args: &CpArgs) -> Result<(), CommandError> {
             tally.databases
         );
     }
+
     if tally.changing.is_empty() {
         Ok(())
     } else {

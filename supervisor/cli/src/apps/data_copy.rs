@@ -1,4 +1,4 @@
-//! The command line's end of a copy into an app's volume: its connection to the daemon, its progress and its patience.
+//! The command line's end of a copy into an app's volume: its connection to the daemon, its progress and its retries.
 
 use crate::backups::restore::progress_bar::{DRAW_INTERVAL, ProgressBar, seconds_left};
 use crate::standard_streams::write_progress;
@@ -21,16 +21,18 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::AppSpec;
 
 /// How long a copy waits for the app's radiator, which downloads the images first.
+#[deprecated = "COPY_PATIENCE=>COPY_TIMEOUT"]
 pub const COPY_PATIENCE: Duration = Duration::from_secs(3600);
 
-const RECORD_PATIENCE: Duration = Duration::from_secs(15);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(15);
 
-const AGAIN_EVERY: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// A shorter wait is not mentioned, and no reason follows another sooner.
-const WAIT_TOLD: Duration = Duration::from_secs(3);
+/// The reason for a wait is printed after this long, and a new reason no sooner than this after the last.
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// Writes to standard error. A terminal that is gone must not end the command while containers are stopped.
+#[deprecated = "say=>print_notice"]
 pub fn say(text: &str) {
     write_progress(text);
 }
@@ -40,6 +42,8 @@ pub struct CopyConnection<'a> {
     app: &'a ServiceName,
     stream: Option<UnixStream>,
     session: u64,
+    /// How long interruptions may go on before the copy fails.
+    #[deprecated = "patience=>timeout"]
     pub patience: Duration,
     /// Set when a person wants the command to end.
     pub is_cancelled: Arc<AtomicBool>,
@@ -47,35 +51,36 @@ pub struct CopyConnection<'a> {
     unchecked_bytes: Option<u64>,
     /// The first and the last of the interruptions since something was written.
     waiting: Option<(Instant, Instant)>,
-    told: (String, Instant),
+    /// The last reason for waiting that was printed, and when.
+    last_notice: (String, Instant),
     bar: ProgressBar,
     total_bytes: u64,
     began: Instant,
-    drawn: Instant,
+    last_drawn: Instant,
 }
 
 impl<'a> CopyConnection<'a> {
-    pub fn waiting(paths: &'a Paths, app: &'a ServiceName, total_bytes: u64, patience: Duration) -> Self {
+    pub fn waiting(paths: &'a Paths, app: &'a ServiceName, total_bytes: u64, timeout: Duration) -> Self {
         let now = Instant::now();
         Self {
             paths,
             app,
             stream: None,
             session: 0,
-            patience,
+            patience: timeout,
             is_cancelled: Arc::default(),
             unchecked_bytes: None,
             waiting: None,
-            told: (String::new(), now),
+            last_notice: (String::new(), now),
             bar: ProgressBar::new(io::stderr().is_terminal()),
             total_bytes,
             began: now,
-            drawn: now,
+            last_drawn: now,
         }
     }
 
-    /// Has this copy refused if the replicas' disks lack the room for it. That shows only when its first session begins,
-    /// because a new volume has no replicas before.
+    /// Makes this copy fail if the replicas' disks lack the room for it. The check waits until the first session
+    /// begins, because a new volume has no replicas before.
     pub fn require_room_for(&mut self, copy: &DataCopy) {
         let stored_bytes: u64 = copy.surveys.iter().map(|survey| survey.stored_bytes).sum();
         self.unchecked_bytes = (stored_bytes >= LARGE_WRITE_BYTES).then_some(stored_bytes);
@@ -105,7 +110,7 @@ impl<'a> CopyConnection<'a> {
         self.waiting.is_some_and(|(first, last)| last - first >= self.patience)
     }
 
-    /// Later passes go through everything, and send only what differs.
+    /// Labels the progress as "checked", because later passes go through everything and send only what differs.
     pub fn show_as_checked(&mut self) {
         self.bar.label = "checked ";
     }
@@ -118,18 +123,20 @@ impl<'a> CopyConnection<'a> {
                 client::send(self.paths, &opening, Some(ORDER_MAX * 2)).map_err(io::Error::other)?
             }
         };
+
         stream.write_all(&(request.len() as u32).to_be_bytes())?;
         stream.write_all(request)?;
+
         let mut length = [0; 4];
         stream.read_exact(&mut length)?;
         let length = u32::from_be_bytes(length) as usize;
         if length > MESSAGE_MAX {
             return Err(io::Error::other("it runs another version than this command"));
         }
-        let mut answer = vec![0; length];
-        stream.read_exact(&mut answer)?;
+        let mut response = vec![0; length];
+        stream.read_exact(&mut response)?;
         self.stream = Some(stream);
-        Ok(answer)
+        Ok(response)
     }
 }
 
@@ -137,48 +144,53 @@ impl Destination for CopyConnection<'_> {
     fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyAnswer> {
         ensure!(!self.is_cancelled.load(Ordering::SeqCst), "the copy was interrupted");
         if matches!(order, CopyOrder::Begin) {
-            (self.session, self.began) = (rand::random(), Instant::now());
+            self.session = rand::random();
+            self.began = Instant::now();
         }
+
         let request = CopyRequest { app: self.app.clone(), session: self.session, order }.encode(bytes)?;
         ensure!(request.len() <= MESSAGE_MAX, "a file has too many extended attributes to be copied");
-        let answer = self
+        let response = self
             .exchange(&request)
             .map_err(|e| CopyInterrupted(format!("no answer from the daemon: {e}")))?;
-        let answer = serde_json::from_slice::<CopyAnswer>(&answer)?.into_result()?;
-        if matches!(&answer, CopyAnswer::Awaited(contents) if !contents.is_empty()) {
+        let response = serde_json::from_slice::<CopyAnswer>(&response)?.into_result()?;
+
+        if matches!(&response, CopyAnswer::Awaited(contents) if !contents.is_empty()) {
             self.ensure_room_on_disks()?;
         }
-        if !bytes.is_empty() || matches!(answer, CopyAnswer::Live(_)) {
+        if !bytes.is_empty() || matches!(response, CopyAnswer::Live(_)) {
             self.waiting = None;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn show_progress(&mut self, bytes: u64) {
-        if self.total_bytes == 0 || self.drawn.elapsed() < DRAW_INTERVAL {
+        if self.total_bytes == 0 || self.last_drawn.elapsed() < DRAW_INTERVAL {
             return;
         }
-        self.drawn = Instant::now();
+        self.last_drawn = Instant::now();
+
         let taken = self.began.elapsed();
         let total = self.total_bytes.max(bytes);
         let left_s = seconds_left(total - bytes, bytes, taken);
         say(&self.bar.update(taken, bytes, total, left_s).unwrap_or_default());
     }
 
-    fn wait(&mut self, why: &CopyInterrupted) -> anyhow::Result<()> {
+    fn wait(&mut self, reason: &CopyInterrupted) -> anyhow::Result<()> {
         let now = Instant::now();
-        // After so long without an interruption it has made progress, if only in comparing.
+        // After so long without an interruption the copy has made progress, if only in comparing.
         let since =
             self.waiting.filter(|(_, last)| now - *last < ORDER_MAX * 3).map_or(now, |(first, _)| first);
         self.waiting = Some((since, now));
         if now - since >= self.patience {
-            bail!("{why}");
+            bail!("{reason}");
         }
-        if now - since.max(self.told.1) >= WAIT_TOLD && self.told.0 != why.0 {
-            say(&format!("{}Waiting: {why}\n", self.bar.clear()));
-            self.told = (why.0.clone(), now);
+
+        if now - since.max(self.last_notice.1) >= WAIT_NOTICE_DELAY && self.last_notice.0 != reason.0 {
+            say(&format!("{}Waiting: {reason}\n", self.bar.clear()));
+            self.last_notice = (reason.0.clone(), now);
         }
-        std::thread::sleep(AGAIN_EVERY);
+        std::thread::sleep(RETRY_DELAY);
         Ok(())
     }
 }
@@ -186,10 +198,11 @@ impl Destination for CopyConnection<'_> {
 /// Records in the volume what a copy has brought, so that `apply` can tell later edits from the app's own changes.
 pub fn record_copied(paths: &Paths, name: &ServiceName, app: &AppSpec, copy: &DataCopy) {
     let record = || {
-        let mut line = CopyConnection::waiting(paths, name, 0, RECORD_PATIENCE);
+        let mut connection = CopyConnection::waiting(paths, name, 0, RECORD_TIMEOUT);
         let now_ms = unix_ms() as i64;
         for folder in FollowedFolder::copied(app, &copy.sources, (now_ms / 1000, now_ms % 1000 * 1_000_000)) {
-            FolderEdits::find(&mut line, folder, &paths.data, &Default::default())?.send(&mut line, false)?;
+            FolderEdits::find(&mut connection, folder, &paths.data, &Default::default())?
+                .send(&mut connection, false)?;
         }
         anyhow::Ok(())
     };
@@ -198,14 +211,14 @@ pub fn record_copied(paths: &Paths, name: &ServiceName, app: &AppSpec, copy: &Da
     }
 }
 
-/// What a person should know before a copy.
+/// Warns, before a copy, of the files that it will skip.
 pub fn warn_of_skipped(app: &ServiceName, copy: &DataCopy) {
-    for words in copy.surveys.iter().filter_map(|survey| survey.skipped_text()) {
-        say(&format!("warning: {app}: {words}\n"));
+    for text in copy.surveys.iter().filter_map(|survey| survey.skipped_text()) {
+        say(&format!("warning: {app}: {text}\n"));
     }
 }
 
-/// And after it.
+/// Warns, after a copy, of the paths at which the volume has kept its own files.
 pub fn warn_of_kept(app: &ServiceName, copy: &DataCopy) {
     for path in &copy.kept {
         say(&format!(

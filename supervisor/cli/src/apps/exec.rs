@@ -99,7 +99,7 @@ impl CommandOptions {
     }
 }
 
-/// Exits with the command's code.
+/// Runs `thermidor run APP`, and exits with the command's code.
 pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
     let command = UserCommand { entrypoint: args.entrypoint.clone(), ..args.options.command(&args.words)? };
     let state: State = client::ask(paths, request::State)?;
@@ -108,9 +108,13 @@ pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
         let hint = format!("run `thermidor exec {service} -- COMMAND`");
         return Err(refused(format!("{service} is a service, not an app")).with_hint(hint));
     }
+
     let place = CommandPlace::OneOff { with_dependencies: !args.no_deps };
-    let declared = state.declared_app(&service).zip(part.as_deref()).filter(|_| !args.no_deps);
-    for job in declared.map(|(app, part)| app.jobs_before(part)).unwrap_or_default() {
+    let jobs = match state.declared_app(&service).zip(part.as_deref()) {
+        Some((app, part)) if !args.no_deps => app.jobs_before(part),
+        _ => Default::default(),
+    };
+    for job in jobs {
         eprintln!("Running {service}/{job} first.");
         let order = CommandOrder {
             service: service.clone(),
@@ -124,15 +128,17 @@ pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
                 .with_hint("`--no-deps` runs the command anyway"));
         }
     }
+
     std::process::exit(attach::run(paths, CommandOrder { service, part, place, command })?)
 }
 
-/// Exits with the command's code.
+/// Runs `thermidor exec`, and exits with the command's code.
 pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
     let wanted = args.options.command(&args.words)?;
     let state: State = client::ask(paths, request::State)?;
     let identity = Identity::load(&paths.data)?;
     let (service, part) = find_part(&state, &args.target, "exec")?;
+
     if state
         .declared_app(&service)
         .zip(part.as_ref())
@@ -141,18 +147,23 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
         let hint = format!("`thermidor run {} COMMAND` uses a new container", args.target);
         return Err(refused(format!("{} is in an inactive profile", args.target)).with_hint(hint));
     }
+
     let Some(active) = state.services[&service].active else {
-        let hint = match part.filter(|_| state.overrides.stopped.contains(&service)) {
-            Some(part) => format!("`thermidor run {service}/{part} COMMAND` works for a stopped app"),
-            None => format!("see `thermidor explain {service}`"),
+        let hint = match part {
+            Some(part) if state.overrides.stopped.contains(&service) => {
+                format!("`thermidor run {service}/{part} COMMAND` works for a stopped app")
+            }
+            _ => format!("see `thermidor explain {service}`"),
         };
         return Err(refused(format!("{service} is not running on any radiator")).with_hint(hint));
     };
+
     // The engine's own client outlives the daemon, but variables would show on its command line.
     if active != identity.own.node || !wanted.environment.is_empty() {
         let order = CommandOrder { service, part, place: CommandPlace::Exec, command: wanted };
         std::process::exit(attach::run(paths, order)?);
     }
+
     let engine =
         Engine::new(EngineConfig::new(identity.own.home.to_string(), &paths.data)).map_err(refused)?;
     let container = match part {
@@ -165,15 +176,16 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
         }
         None => engine.container(&service),
     };
+
     let mut command = engine_client();
     command.args(["exec", if wanted.has_terminal { "-it" } else { "-i" }]);
     command.args(wanted.working_dir.map(|folder| format!("--workdir={folder}")));
     command.args(wanted.user.map(|user| format!("--user={user}"))).arg(container).args(&args.words);
-    let why = command.exec();
-    Err(no_client(&command, &why))
+    let error = command.exec();
+    Err(no_client(&command, &error))
 }
 
-/// `docker` or `podman`, for the engine that the daemon uses.
+/// Returns a `docker` or `podman` command for the engine that the daemon uses.
 pub fn engine_client() -> Command {
     let socket = own_engine();
     let mut command =
@@ -182,18 +194,20 @@ pub fn engine_client() -> Command {
     command
 }
 
-pub fn no_client(command: &Command, why: &std::io::Error) -> CommandError {
-    CommandError::new(format!("can't run `{}`: {why}", command.get_program().display()))
+#[deprecated = "no_client=>missing_client_error"]
+pub fn no_client(command: &Command, error: &std::io::Error) -> CommandError {
+    CommandError::new(format!("can't run `{}`: {error}", command.get_program().display()))
         .with_hint("install the engine's command line client on this radiator")
 }
 
-/// The service and the part that are meant. An app's only part need not be named.
+/// Returns the service and the part that `target` names. An app's only part need not be named.
 fn find_part(state: &State, target: &str, verb: &str) -> Result<(ServiceName, Option<String>), CommandError> {
     let (name, part) = target.split_once('/').map_or((target, None), |(app, part)| (app, Some(part)));
     let name = ServiceName::new(name)?;
     if !state.services.contains_key(&name) {
         return Err(state.unknown_service(&name).into());
     }
+
     let app = state.declared_app(&name);
     let parts: Vec<&str> = app.iter().flat_map(|app| app.parts.keys()).map(String::as_str).collect();
     let part = match (part, parts.as_slice()) {

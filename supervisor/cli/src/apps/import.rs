@@ -32,11 +32,11 @@ use thermidor_model::update::UpdateOrder;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::compose_project::{ComposeProject, ProjectContainer};
 
-/// After a first pass that took so long, a second one is made while the project still runs.
+/// If the first pass takes this long, a second one is made while the project still runs.
 const LONG_PASS: Duration = Duration::from_secs(60);
 
 /// How long the project stays stopped while the app's radiator can't be reached.
-const STOPPED_PATIENCE: Duration = Duration::from_secs(120);
+const STOPPED_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
 pub struct ImportArgs {
@@ -63,55 +63,39 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     if args.start_empty {
         return start_empty(paths, args, &state);
     }
+
     let engine = ProjectEngine::new(paths).map_err(refused)?;
     // `apply` has made the folder and the origins absolute.
     let project = engine.project(app, Some(Path::new(&app.folder))).map_err(refused)?;
     let origins =
         AppOrigins { settled: state.settled_contents(name), project: &project, base: Path::new("/") };
-    let without = format!("`thermidor import {name} --start-empty` starts it without its data");
-    let mut copy = origins.for_import(app).map_err(|e| refused(e).with_hint(without.clone()))?;
+    let start_empty_hint = format!("`thermidor import {name} --start-empty` starts it without its data");
+    let mut copy = origins.for_import(app).map_err(|e| refused(e).with_hint(start_empty_hint.clone()))?;
     if project.containers.is_empty() && copy.sources.is_empty() {
         let text = format!("Docker on this machine has nothing of the Compose project {}", app.project);
-        return Err(CommandError::new(text).with_hint(format!("run this where the project is; {without}")));
+        return Err(
+            CommandError::new(text).with_hint(format!("run this where the project is; {start_empty_hint}"))
+        );
     }
+
     let first = first_versions(&state, name, app, &engine.ran_images(app, &project).map_err(refused)?);
-    show(&copy, &project.containers);
+    print_plan(&copy, &project.containers);
     first.shown.iter().for_each(|line| print_line(line));
-    for job in &app.once {
-        if project.containers.iter().any(|it| it.part.as_ref() == Some(job) && it.has_succeeded) {
-            print_line(&format!("= {job}: has completed under Compose, and does not run again"));
-            copy.completed_jobs.insert(job.clone());
-        } else {
-            say(&format!(
-                "warning: the job {job} has no completed container here, so it will run on the imported data\n"
-            ));
-        }
-    }
+    record_completed_jobs(app, &project.containers, &mut copy);
+
     warn_of_skipped(name, &copy);
     let volume = state.volumes.get(name.as_str()).filter(|volume| !volume.driver.is_folder());
     let advice = media_advice(app, Path::new("/"), &copy, volume.map(|it| it.size_bytes)).map_err(refused)?;
-    if let Some(why) = volume.and_then(|volume| copy.size_refusal(name, volume.size_bytes, &advice)) {
-        return Err(
-            CommandError::new(why).with_hint("then run `thermidor apply home.yaml`, and this command again")
-        );
+    if let Some(reason) = volume.and_then(|volume| copy.size_refusal(name, volume.size_bytes, &advice)) {
+        return Err(CommandError::new(reason)
+            .with_hint("then run `thermidor apply home.yaml`, and this command again"));
     }
     let undeclared = origins.undeclared_mounts(app);
-    if !undeclared.is_empty() {
-        let text = format!(
-            "the project mounts what the Compose files of {name} don't have, and the app would start without it: {}",
-            undeclared.join(", ")
-        );
-        let how =
-            "list the file with these mounts under the app's `compose:`, and run `thermidor apply home.yaml`";
-        if args.yes && !args.dry_run {
-            return Err(CommandError::new(text)
-                .with_hint(format!("{how}; to import it without them, leave out `--yes`")));
-        }
-        say(&format!("warning: {text}. To bring it along, {how}\n"));
+    check_undeclared_mounts(args, &undeclared)?;
+    for warning in &first.unlike {
+        say(&format!("warning: {name} may open its data with another version: {warning}\n"));
     }
-    for words in &first.unlike {
-        say(&format!("warning: {name} may open its data with another version: {words}\n"));
-    }
+
     let old = DockerContainers {
         engine: &engine,
         name,
@@ -122,30 +106,33 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
             "- network {network}  (is removed once {name} has its data, to free its subnet)"
         ));
     }
-    for words in lost_connections(app, &project) {
-        say(&format!("warning: {words}\n"));
+    for warning in lost_connections(app, &project) {
+        say(&format!("warning: {warning}\n"));
     }
     let declared = state.declared_service(name);
     crate::every_day::checks::firewall::warn_of_closed(paths, &NeededPorts::of_services(declared));
-    let risks = [
-        (!first.unlike.is_empty(), "with these images"),
-        (
-            app.once.iter().any(|job| !copy.completed_jobs.contains(job)),
-            "with these jobs running on the data",
-        ),
-        (!undeclared.is_empty(), "without these mounts"),
-    ];
-    let risks: Vec<&str> =
-        risks.into_iter().filter_map(|(is_there, words)| is_there.then_some(words)).collect();
-    if !agreed(args, &question(args, &risks)?)? {
+
+    let mut risks = Vec::new();
+    if !first.unlike.is_empty() {
+        risks.push("with these images");
+    }
+    if app.once.iter().any(|job| !copy.completed_jobs.contains(job)) {
+        risks.push("with these jobs running on the data");
+    }
+    if !undeclared.is_empty() {
+        risks.push("without these mounts");
+    }
+    if !should_proceed(args, &question(args, &risks)?)? {
         return Ok(());
     }
+
     if !first.versions.is_empty() {
         send_order(paths, name, UpdateOrder::Adopt { versions: first.versions.clone() })?;
     }
     let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_PATIENCE);
-    let imported =
-        import(&mut copy, &mut to, &old, &project.containers, |to| until_prepared(paths, name, &first, to));
+    let imported = import(&mut copy, &mut to, &old, &project.containers, |to| {
+        wait_until_prepared(paths, name, &first, to)
+    });
     to.end_stage();
     warn_of_kept(name, &copy);
     imported.map_err(|e| {
@@ -159,7 +146,43 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// The import with which `thermidor add` ends.
+/// Marks the jobs that have completed under Compose, so that they don't run again, and warns of the others.
+fn record_completed_jobs(app: &AppSpec, containers: &[ProjectContainer], copy: &mut DataCopy) {
+    for job in &app.once {
+        if containers.iter().any(|it| it.part.as_ref() == Some(job) && it.has_succeeded) {
+            print_line(&format!("= {job}: has completed under Compose, and does not run again"));
+            copy.completed_jobs.insert(job.clone());
+        } else {
+            say(&format!(
+                "warning: the job {job} has no completed container here, so it will run on the imported data\n"
+            ));
+        }
+    }
+}
+
+/// Warns of mounts that the app would lack. With `--yes` they are an error, except in a dry run.
+fn check_undeclared_mounts(args: &ImportArgs, undeclared: &[String]) -> Result<(), CommandError> {
+    if undeclared.is_empty() {
+        return Ok(());
+    }
+
+    let name = &args.app;
+    let text = format!(
+        "the project mounts what the Compose files of {name} don't have, and the app would start without it: {}",
+        undeclared.join(", ")
+    );
+    let how =
+        "list the file with these mounts under the app's `compose:`, and run `thermidor apply home.yaml`";
+    if args.yes && !args.dry_run {
+        return Err(
+            CommandError::new(text).with_hint(format!("{how}; to import it without them, leave out `--yes`"))
+        );
+    }
+    say(&format!("warning: {text}. To bring it along, {how}\n"));
+    Ok(())
+}
+
+/// Runs the import with which `thermidor add` ends.
 pub fn after_add(paths: &Paths, app: &ServiceName, consent: &Consent) -> Result<(), CommandError> {
     let args = ImportArgs {
         app: app.clone(),
@@ -188,6 +211,7 @@ fn waiting_app<'a>(
             }
         }));
     };
+
     let awaited = state.awaited_contents(name);
     if awaited.is_empty() {
         return Err(CommandError::new(format!("{name} has its data already, and nothing is copied over that")).with_hint(
@@ -212,7 +236,7 @@ fn waiting_app<'a>(
     Ok(app)
 }
 
-fn show(copy: &DataCopy, containers: &[ProjectContainer]) {
+fn print_plan(copy: &DataCopy, containers: &[ProjectContainer]) {
     for (source, survey) in copy.sources.iter().zip(&copy.surveys) {
         print_line(&format!("+ {}: from {}, {}", source.at, source.origin.display(), bytes(survey.bytes)));
     }
@@ -224,7 +248,7 @@ fn show(copy: &DataCopy, containers: &[ProjectContainer]) {
     }
 }
 
-/// What a person is asked. `--yes` alone answers only the plain question.
+/// Returns the question that a person must confirm. `--yes` alone answers it only if there are no risks.
 fn question(args: &ImportArgs, risks: &[&str]) -> Result<String, CommandError> {
     if risks.is_empty() {
         return Ok("Import?".to_owned());
@@ -239,8 +263,8 @@ fn question(args: &ImportArgs, risks: &[&str]) -> Result<String, CommandError> {
     Ok(format!("Import {risks}?"))
 }
 
-/// `false` for a dry run.
-fn agreed(args: &ImportArgs, question: &str) -> Result<bool, CommandError> {
+/// Asks for confirmation unless `--yes` was given. Returns `false` for a dry run.
+fn should_proceed(args: &ImportArgs, question: &str) -> Result<bool, CommandError> {
     if !args.dry_run && !args.yes {
         ensure_confirmed(question, Some("`--yes` does not ask"))?;
     }
@@ -253,7 +277,7 @@ fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), Co
     for (at, content) in &awaited {
         print_line(&format!("- {}  (stays where it is, and can't be copied later)", content.source_text(at)));
     }
-    if !agreed(args, &format!("Start {name} without that?"))? {
+    if !should_proceed(args, &format!("Start {name} without that?"))? {
         return Ok(());
     }
     let mut copy =
@@ -265,7 +289,7 @@ fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), Co
 }
 
 /// Waits until the app's radiator has the project's images, so that the app can start when the project has stopped.
-fn until_prepared(
+fn wait_until_prepared(
     paths: &Paths,
     name: &ServiceName,
     first: &FirstVersions,
@@ -274,10 +298,9 @@ fn until_prepared(
     if first.versions.is_empty() {
         return Ok(());
     }
-    let ask = Prepared { service: name.clone(), versions: first.versions.clone() };
-    let request = request::Update(ask);
-    while let Some(why) = client::ask(paths, request.clone()).unwrap_or_else(|e| Some(e.text)) {
-        to.wait(&CopyInterrupted(why))?;
+    let request = request::Update(Prepared { service: name.clone(), versions: first.versions.clone() });
+    while let Some(reason) = client::ask(paths, request.clone()).unwrap_or_else(|e| Some(e.text)) {
+        to.wait(&CopyInterrupted(reason))?;
     }
     Ok(())
 }
@@ -287,19 +310,20 @@ fn import(
     to: &mut CopyConnection<'_>,
     old: &DockerContainers<'_>,
     containers: &[ProjectContainer],
-    until_prepared: impl FnOnce(&mut CopyConnection<'_>) -> anyhow::Result<()>,
+    wait_until_prepared: impl FnOnce(&mut CopyConnection<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     say(&format!("Copying {}. The project is not touched until that is done.\n", bytes(copy.bytes())));
     to.require_room_for(copy);
     let began = Instant::now();
     copy.in_use(to)?;
-    until_prepared(to)?;
+    wait_until_prepared(to)?;
     to.show_as_checked();
     if began.elapsed() >= LONG_PASS && containers.iter().any(|container| container.is_running) {
         copy.in_use(to)?;
     }
     to.end_stage();
-    // That may have taken hours.
+
+    // The copy may have taken hours, so the project is inspected again.
     let project = old.project()?;
     let networks = old.networks_in_the_way(&project)?;
     let now = project.containers;
@@ -309,11 +333,13 @@ fn import(
             .eq(containers.iter().map(|it| (&it.mounts, &it.image_id))),
         "the project's containers were replaced by others with other volumes or images"
     );
-    to.patience = STOPPED_PATIENCE;
+
+    to.patience = STOPPED_TIMEOUT;
     old.cancel_at_signals(&to.is_cancelled)?;
     say("Stopping the project. Everything is checked, and only the difference is copied.\n");
     take_over(copy, to, old, &stop_order(old.app, now))?;
-    // Only now, because the old containers can't start without their networks.
+
+    // The networks are removed only now, because the old containers can't start without them.
     for network in networks {
         if let Err(e) = old.engine.runtime.block_on(old.engine.engine.remove_project_network(&network)) {
             say(&format!("warning: {e}. The app can't start here before `docker network rm {network}`\n"));
@@ -333,7 +359,7 @@ impl DockerContainers<'_> {
         self.engine.project(self.app, Some(Path::new(&self.app.folder)))
     }
 
-    /// The project's networks whose subnets the app needs. Fails if one could not be removed.
+    /// Returns the project's networks whose subnets the app needs. Fails if other containers use one of them.
     fn networks_in_the_way(&self, project: &ComposeProject) -> anyhow::Result<BTreeSet<String>> {
         let old: BTreeSet<String> = project.networks.keys().cloned().collect();
         let networks = self

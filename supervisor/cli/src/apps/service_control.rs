@@ -12,7 +12,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::{RadiatorName, ServiceName, State};
 use tokio::signal::unix::{SignalKind, signal};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// `SERVICE`, `APP` or `APP/PART`.
 #[derive(Debug, Clone)]
@@ -40,7 +40,7 @@ impl std::fmt::Display for ServiceOrPart {
 }
 
 impl ServiceOrPart {
-    /// Until it is stopped, or else until it runs.
+    /// Returns the progress towards being stopped if `stopped` is set, and otherwise towards running.
     fn progress(&self, home: &HomeStatus, stopped: bool) -> Progress {
         let service = self.service.as_str();
         match &self.part {
@@ -89,10 +89,10 @@ pub struct MoveArgs {
 
 pub fn move_service(paths: &Paths, args: MoveArgs) -> Result<(), CommandError> {
     let MoveArgs { service, radiator, yes, wait } = args;
-    let left: Vec<String> =
+    let left_behind: Vec<String> =
         client::ask(paths, request::LeftByMove { service: service.clone(), radiator: radiator.clone() })?;
-    left.iter().for_each(|sentence| eprintln!("warning: {sentence}"));
-    if !left.is_empty() && !yes {
+    left_behind.iter().for_each(|sentence| eprintln!("warning: {sentence}"));
+    if !left_behind.is_empty() && !yes {
         let hint =
             "`thermidor status` says how to bring that data into a volume; to move without it, add `--yes`";
         ensure_confirmed(&format!("Move {service} anyway?"), Some(hint))?;
@@ -112,17 +112,19 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             wait.until(paths, &stopping, |home| name.progress(home, true))?;
         }
         ServiceVerb::Start(ServiceArgs { name, wait }) => {
-            let needless = if name.part.is_none() { needless_start(paths, &name.service) } else { None };
-            // Sent in any case: this radiator may not have heard of a stop yet.
+            let needless =
+                if name.part.is_none() { needless_start_message(paths, &name.service) } else { None };
+            // The request is sent in any case, because this radiator may not have learned of a stop yet.
             set_stopped(paths, &name, false)?;
-            let said = needless.unwrap_or_else(|| starts(&name));
-            wait.only_if_watched().until(paths, &said, |home| name.progress(home, false))?;
+            let message = needless.unwrap_or_else(|| starting_message(&name));
+            wait.only_if_watched().until(paths, &message, |home| name.progress(home, false))?;
         }
         ServiceVerb::Restart(ServiceArgs { name, wait }) => {
             confirm_restart(&client::ask(paths, request::Status)?, &name)?;
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
-            wait.only_if_watched().until(paths, &starts(&name), |home| name.progress(home, false))?;
+            wait.only_if_watched()
+                .until(paths, &starting_message(&name), |home| name.progress(home, false))?;
         }
         ServiceVerb::AcceptFolders { name } => {
             let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
@@ -139,7 +141,7 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
 }
 
 fn set_stopped(paths: &Paths, name: &ServiceOrPart, stopped: bool) -> Result<(), CommandError> {
-    // The switch would undo it.
+    // The switch to a new version would undo the stop.
     if stopped {
         thermidor_api::upgrade::ensure_not_switching(paths)?;
     }
@@ -151,19 +153,19 @@ fn set_stopped(paths: &Paths, name: &ServiceOrPart, stopped: bool) -> Result<(),
     }
 }
 
-fn starts(service: &ServiceOrPart) -> String {
+fn starting_message(service: &ServiceOrPart) -> String {
     format!("{service} is starting. `thermidor status` shows where.")
 }
 
-/// Asks if a restart would leave a service down.
+/// Asks for confirmation if a restart would leave a service down.
 fn confirm_restart(home: &HomeStatus, name: &ServiceOrPart) -> Result<(), CommandError> {
-    let Some(why) = would_wait(home, &name.service) else { return Ok(()) };
-    eprintln!("warning: {why}");
+    let Some(reason) = would_wait(home, &name.service) else { return Ok(()) };
+    eprintln!("warning: {reason}");
     let hint = format!("`thermidor stop {name}` stops it in any case");
     ensure_confirmed(&format!("Stop {name} anyway?"), Some(&hint))
 }
 
-/// Why a running service could not start again at once.
+/// Returns the reason why a running service could not start again at once, if there is one.
 fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
     let line = outcome::line(home, service.as_str())?;
     (matches!(line.state, ServiceState::Runs | ServiceState::Sick) && line.ready.is_empty()).then(|| {
@@ -171,12 +173,13 @@ fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
     })
 }
 
-/// What to say of a service that nobody has stopped, if that can be found out.
-fn needless_start(paths: &Paths, service: &ServiceName) -> Option<String> {
+/// Returns the message for a service that nobody has stopped, or `None` if it is stopped or that is unknown.
+fn needless_start_message(paths: &Paths, service: &ServiceName) -> Option<String> {
     let state: State = client::ask(paths, request::State).ok()?;
     if state.overrides.stopped.contains(service) || !state.stopped_parts(service).is_empty() {
         return None;
     }
+
     let home: HomeStatus = client::ask(paths, request::Status).ok()?;
     let line = home.services.into_iter().find(|line| line.name == service.as_str());
     Some(match line.filter(|line| line.state == ServiceState::Runs).and_then(|line| line.active) {
@@ -191,6 +194,7 @@ async fn restart(paths: &Paths, service: &ServiceOrPart) -> Result<(), CommandEr
     let listen = |kind| signal(kind).map_err(refused);
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
+
     set_stopped(paths, service, true)?;
     eprintln!("Waiting for {service} to stop.");
     let waited = tokio::select! {
@@ -198,13 +202,16 @@ async fn restart(paths: &Paths, service: &ServiceOrPart) -> Result<(), CommandEr
         _ = interrupt.recv() => Err(CommandError::new("the restart was interrupted")),
         _ = terminate.recv() => Err(CommandError::new("the restart was interrupted")),
     };
+
     let hint = format!("{service} is stopped: `thermidor service start {service}` starts it");
-    let started =
-        waited.and_then(|()| repeat_jobs(paths, service)).and_then(|()| set_stopped(paths, service, false));
+    let started = waited.and_then(|()| {
+        repeat_jobs(paths, service)?;
+        set_stopped(paths, service, false)
+    });
     started.map_err(|e| e.with_hint(hint))
 }
 
-/// A stop and a start alone skip the jobs that have completed.
+/// Makes the completed jobs run again, which a stop and a start alone would skip.
 fn repeat_jobs(paths: &Paths, name: &ServiceOrPart) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let recorded = state.declared_service(&name.service).into_iter().flat_map(|spec| spec.recorded_jobs());
@@ -216,22 +223,23 @@ fn repeat_jobs(paths: &Paths, name: &ServiceOrPart) -> Result<(), CommandError> 
     client::ask(paths, request::RepeatJobs { app: name.service.clone(), jobs }).map(drop)
 }
 
-/// Also ends if somebody else starts the service meanwhile.
+/// Waits until the service or part has stopped, or until somebody else has started it again.
 async fn wait_until_stopped(paths: &Paths, name: &ServiceOrPart) -> Result<(), CommandError> {
     let ServiceOrPart { service, part } = name;
-    // This radiator may hear of the stop a moment after the leader.
-    let mut has_heard = false;
+    // This radiator may learn of the stop a moment after the leader.
+    let mut has_seen_request = false;
     loop {
         let state: State = client::ask(paths, request::State)?;
-        let is_asked = state.overrides.stopped.contains(service)
+        let is_stop_requested = state.overrides.stopped.contains(service)
             || part.as_ref().is_some_and(|part| state.stopped_parts(service).contains(part));
-        has_heard |= is_asked;
+        has_seen_request |= is_stop_requested;
+
         let has_stopped =
             matches!(name.progress(&client::ask(paths, request::Status)?, true), Progress::Done(_));
-        if has_heard && (has_stopped || !is_asked) {
+        if has_seen_request && (has_stopped || !is_stop_requested) {
             return Ok(());
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

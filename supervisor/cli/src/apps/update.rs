@@ -17,10 +17,10 @@ use thermidor_model::update::{UPDATE_LIMIT_MAX_S, UpdateOrder, UpdateWish};
 use thermidor_model::way_back::WayBack;
 use thermidor_model::{ServiceName, State};
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long the daemon may be away while an update is followed.
-const AWAY_MAX: Duration = Duration::from_secs(60);
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct UpdateArgs {
@@ -67,7 +67,7 @@ impl Default for UpdateLimits {
 }
 
 impl UpdateLimits {
-    /// `--wait` and `--timeout`.
+    /// Returns `--wait` and `--timeout` in seconds.
     pub fn seconds(&self) -> Result<(u64, u64), CommandError> {
         Ok((limit_s(&self.wait)?, limit_s(&self.timeout)?))
     }
@@ -85,13 +85,13 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
     let format = args.output.format;
     let mut offers = Vec::new();
     let mut ends = Vec::new();
-    let done = match args.app.clone().filter(|_| args.cancel || args.undo) {
+    let done = match args.app.clone() {
         Some(service) if args.undo => undo(paths, &service, args.yes, &mut ends),
-        Some(service) => client::ask(paths, request::Update(Cancel { service })).map(|line| {
+        Some(service) if args.cancel => client::ask(paths, request::Update(Cancel { service })).map(|line| {
             eprintln!("{}.", line.text);
             ends.push(line);
         }),
-        None => {
+        _ => {
             let limits = args.limits.seconds()?;
             let check = Check { service: args.app.clone(), skips_backup: args.limits.no_backup };
             offers = client::wait_for(paths, request::Update(check))?;
@@ -103,6 +103,7 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
             update_all(paths, args, limits, &offers, &mut ends)
         }
     };
+
     if format != Format::Table {
         print(&serde_json::json!({ "version": VERSION, "items": offers, "updates": ends }), format)?;
     }
@@ -110,15 +111,16 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
 }
 
 fn limit_s(text: &str) -> Result<u64, CommandError> {
-    let too_long = || {
+    let seconds = duration_s(text)?;
+    if seconds > UPDATE_LIMIT_MAX_S {
         let text = format!("`{text}` is too long: a snapshot does not last for ever");
-        CommandError::new(text).with_hint(format!("give at most {}h", UPDATE_LIMIT_MAX_S / 3600))
-    };
-    Some(duration_s(text)?).filter(|seconds| *seconds <= UPDATE_LIMIT_MAX_S).ok_or_else(too_long)
+        return Err(CommandError::new(text).with_hint(format!("give at most {}h", UPDATE_LIMIT_MAX_S / 3600)));
+    }
+    Ok(seconds)
 }
 
 fn offers_text(offers: &[UpdateOffer]) -> String {
-    // As Docker shortens an id.
+    // A digest is shortened as Docker shortens an id.
     let short =
         |digest: &str| digest.strip_prefix("sha256:").map(|hex| hex.chars().take(12).collect::<String>());
     let mut rows = Vec::new();
@@ -134,16 +136,19 @@ fn offers_text(offers: &[UpdateOffer]) -> String {
             ]);
         }
     }
-    let mut lines = vec![match rows.is_empty() {
-        true if offers.iter().any(|offer| !offer.errors.is_empty()) => {
-            match offers.iter().all(|offer| !offer.errors.is_empty()) {
-                true => "The check for newer versions failed.".to_owned(),
-                false => "Not all could be checked; the others have no newer version.".to_owned(),
-            }
-        }
-        true => "No newer version was found.".to_owned(),
-        false => table(["NAME", "IMAGE", "RUNS", "NEWEST"], rows),
-    }];
+
+    let failed_count = offers.iter().filter(|offer| !offer.errors.is_empty()).count();
+    let summary = if !rows.is_empty() {
+        table(["NAME", "IMAGE", "RUNS", "NEWEST"], rows)
+    } else if failed_count == 0 {
+        "No newer version was found.".to_owned()
+    } else if failed_count == offers.len() {
+        "The check for newer versions failed.".to_owned()
+    } else {
+        "Not all could be checked; the others have no newer version.".to_owned()
+    };
+
+    let mut lines = vec![summary];
     for offer in offers {
         lines.extend(offer.notes.iter().map(|note| format!("{}: {note}", offer.service)));
         lines.extend(offer.errors.iter().map(|error| format!("! {}: {error}", offer.service)));
@@ -151,7 +156,8 @@ fn offers_text(offers: &[UpdateOffer]) -> String {
     lines.join("\n")
 }
 
-/// Updates one after another. One with an error is left out whole: its parts may need one another's versions.
+/// Updates the services one after another. A service whose check had an error is left out entirely, because its
+/// parts may need one another's versions.
 fn update_all(
     paths: &Paths,
     args: &UpdateArgs,
@@ -161,6 +167,7 @@ fn update_all(
 ) -> Result<(), CommandError> {
     let with_errors = offers.iter().filter(|offer| !offer.errors.is_empty());
     let mut failed: Vec<String> = with_errors.map(|offer| offer.service.to_string()).collect();
+
     let due: Vec<_> =
         offers.iter().filter(|o| !args.check && o.errors.is_empty() && !o.changes.is_empty()).collect();
     if !due.is_empty() {
@@ -169,6 +176,7 @@ fn update_all(
             return Err(CommandError::new("nothing was updated").with_hint("answer `y`, or give `--yes`"));
         }
     }
+
     for UpdateOffer { service, changes, .. } in due {
         let wish = UpdateWish { changes: changes.clone(), wait_s, timeout_s };
         let begun = client::ask(paths, request::Update(Begin { service: service.clone(), wish }))?;
@@ -181,6 +189,7 @@ fn update_all(
         }
         ends.push(end);
     }
+
     if failed.is_empty() {
         return Ok(());
     }
@@ -200,7 +209,11 @@ fn undo(
     if matches!(way, Some(WayBack::Backup(_))) {
         restore::mention_undecided(&state, service);
     }
-    if !yes && let Some(way) = way.filter(|_| !state.is_restoring(service)) {
+
+    if !yes
+        && let Some(way) = way
+        && !state.is_restoring(service)
+    {
         eprintln!("{}", consequence(service, way));
         if state.updates[service].to_undo().former().is_some() {
             eprintln!(
@@ -245,7 +258,7 @@ pub fn send_order(
     client::ask(paths, request::Update(Order { service: service.clone(), order }))
 }
 
-/// Follows the update that [`send_order`] has returned. `None`: it waits for another command.
+/// Follows the update that [`send_order`] has returned. Returns `None` if the update waits for another command.
 pub fn follow_order(
     paths: &Paths,
     service: &ServiceName,
@@ -267,21 +280,22 @@ pub fn follow_order(
 /// Prints each stage, and returns the last one.
 fn follow(paths: &Paths, service: &ServiceName, mut line: UpdateLine) -> Result<UpdateLine, CommandError> {
     eprintln!("{}.{}", line.text, if line.over { "" } else { " This goes on if the command is ended." });
-    let mut heard = Instant::now();
+    let mut last_response = Instant::now();
     while !line.over {
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
         match client::ask(paths, request::Update(Show { service: service.clone() })) {
             Ok(Some(now)) if now.number == line.number => {
                 if now.text != line.text {
                     eprintln!("{}.", now.text);
                 }
-                (line, heard) = (now, Instant::now());
+                line = now;
+                last_response = Instant::now();
             }
             // A daemon that has just started may not know the latest state.
-            _ if heard.elapsed() < AWAY_MAX => {}
+            _ if last_response.elapsed() < DAEMON_TIMEOUT => {}
             lost => {
-                let why = lost.map_or_else(|e| e.text, |_| "it is no longer known".to_owned());
-                let error = CommandError::new(format!("can't follow the update of {service}: {why}"));
+                let reason = lost.map_or_else(|e| e.text, |_| "it is no longer known".to_owned());
+                let error = CommandError::new(format!("can't follow the update of {service}: {reason}"));
                 return Err(error.with_hint("`thermidor events` shows how it ends"));
             }
         }
@@ -305,9 +319,9 @@ mod tests {
             notes: vec![],
             errors: vec!["it runs nowhere".into()],
         };
-        let words = offers_text(&[offer]).split_whitespace().collect::<Vec<_>>().join(" ");
+        let text = offers_text(&[offer]).split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(
-            words,
+            text,
             "NAME IMAGE RUNS NEWEST mail db db:1 aaaaaaaaaaaa bbbbbbbbbbbb ! mail: it runs nowhere"
         );
         assert_eq!(offers_text(&[]), "No newer version was found.");

@@ -1,4 +1,4 @@
-//! `thermidor web`
+//! `thermidor web`: lists the sites, their certificates and the DNS entries to make.
 
 use crate::arguments::{refused, runtime};
 use crate::console::output::{Format, local_time, print, print_line};
@@ -17,8 +17,8 @@ use thermidor_model::{ServiceName, State};
 use thermidor_services::probe::web::{SiteCertificate, certificate, fault};
 use thermidor_services::recipe::web_authority::WebRoot;
 
-/// Time limit for a handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+/// How long a TLS handshake with a site may take.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default, Serialize)]
 struct WebReport {
@@ -46,10 +46,11 @@ struct SiteReport {
     signed_at_home: bool,
     #[serde(skip)]
     is_for_lan_only: bool,
-    /// Whether the home writes its DNS record.
+    /// Whether the home writes the site's DNS record.
     #[serde(skip)]
     is_kept: bool,
     certificate: Option<SiteCertificate>,
+    #[deprecated = "trouble=>problem"]
     trouble: Option<String>,
 }
 
@@ -73,6 +74,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let mut report = WebReport { version: VERSION, ..WebReport::default() };
     let Some(home) = state.spec() else { return Ok(report) };
+
     for (service, settings) in state.mail_services() {
         report
             .mail_hosts
@@ -86,24 +88,27 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
         }
         return Ok(report);
     };
+
     let published =
         |target| server.ports.iter().find(|port| port.target == target).map(|port| port.published);
     let radiator = state.members.values().find(|member| member.role == Role::Radiator);
     report.address = home.address.map(|floating| floating.ip).or(radiator.map(|member| member.address.ip()));
-    (report.http_port, report.https_port) = (published(WEB_HTTP), published(WEB_HTTPS));
+    report.http_port = published(WEB_HTTP);
+    report.https_port = published(WEB_HTTPS);
     report.router_forwards = home.router_forwards;
-    report.gateway = home
-        .gateway
-        .as_ref()
-        .filter(|_| state.gateway_passes_web() == Some(true))
-        .map(|it| it.via.to_string());
+    if let Some(gateway) = &home.gateway
+        && state.gateway_passes_web() == Some(true)
+    {
+        report.gateway = Some(gateway.via.to_string());
+    }
     let Some(address) = report.address.zip(report.https_port).map(SocketAddr::from) else {
         return Ok(report);
     };
+
     let names = home.web_names();
     let kept = home.kept_sites();
-    let asked = names.iter().map(|(_, name)| certificate(address, name, HANDSHAKE_MAX));
-    let shown = runtime()?.block_on(futures::future::join_all(asked));
+    let handshakes = names.iter().map(|(_, name)| certificate(address, name, HANDSHAKE_TIMEOUT));
+    let shown = runtime()?.block_on(futures::future::join_all(handshakes));
     for ((service, name), shown) in names.iter().zip(shown) {
         let trouble = match &shown {
             Ok(shown) => fault(shown.as_ref(), unix_ms()),
@@ -120,7 +125,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
         });
     }
 
-    // Asked last, because the root may be made while the sites are tried.
+    // The root is requested last, because it may be made while the sites are tried.
     report.root = root(paths)?;
     Ok(report)
 }
@@ -141,6 +146,7 @@ fn site_lines(report: &WebReport) -> Vec<String> {
     let (Some(ip), Some(https), false) = (report.address, report.https_port, report.sites.is_empty()) else {
         return vec!["The home has no sites. Write `web: NAME` at a service or an app in home.yaml.".into()];
     };
+
     let port = if https == WEB_HTTPS { String::new() } else { format!(":{https}") };
     let mut lines = Vec::new();
     for site in &report.sites {
@@ -154,6 +160,7 @@ fn site_lines(report: &WebReport) -> Vec<String> {
         };
         lines.push(format!("https://{}{port} ({}): {state}", site.name, site.service));
     }
+
     let (own, public): (Vec<_>, Vec<_>) = report.sites.iter().partition(|site| site.signed_at_home);
     let kind = if ip.is_ipv4() { "A" } else { "AAAA" };
     if !public.is_empty() {
@@ -168,6 +175,7 @@ fn site_lines(report: &WebReport) -> Vec<String> {
         let kept = if site.is_kept { " (the home writes it)" } else { "" };
         lines.push(format!("  {}  {record}{kept}", site.name));
     }
+
     if report.gateway.is_none() && public.iter().any(|site| !site.is_for_lan_only) {
         lines.push(if report.router_forwards {
             "The home asks the router for these forwards; `thermidor status` names any that it refuses:"
@@ -178,7 +186,8 @@ fn site_lines(report: &WebReport) -> Vec<String> {
         lines.extend(report.http_port.map(|http| format!("  80/tcp to {}", SocketAddr::new(ip, http))));
         lines.push(format!("  443/tcp and 443/udp to {}", SocketAddr::new(ip, https)));
     }
-    // The radiators answer for NAME.local themselves, but many devices ask them for no longer name.
+
+    // The radiators answer for NAME.local themselves, but many devices do not ask them for longer names.
     let needs_record = |name: &str| name.strip_suffix(".local").is_none_or(|rest| rest.contains('.'));
     let unknown = Vec::from_iter(own.iter().filter(|site| needs_record(&site.name)));
     if !unknown.is_empty() {
@@ -188,13 +197,16 @@ fn site_lines(report: &WebReport) -> Vec<String> {
     lines
 }
 
-/// How devices get the home's root certificate, if it signs anything for them.
+/// Explains how devices get the home's root certificate, if it signs anything for them.
 fn root_lines(report: &WebReport) -> Result<Vec<String>, CommandError> {
     let mut signed = Vec::from_iter(report.mail_hosts.iter().map(|host| format!("mail at {host}")));
     if report.sites.iter().any(|site| site.signed_at_home) {
         signed.insert(0, "these names".into());
     }
-    let (Some(root), false) = (&report.root, signed.is_empty()) else { return Ok(Vec::new()) };
+    let Some(root) = &report.root else { return Ok(Vec::new()) };
+    if signed.is_empty() {
+        return Ok(Vec::new());
+    }
 
     let mut lines = vec![
         format!("\nDevices trust {} once they have the certificate \"{}\".", signed.join(" and "), root.name),
@@ -210,7 +222,7 @@ fn root_lines(report: &WebReport) -> Result<Vec<String>, CommandError> {
     Ok(lines)
 }
 
-/// For light text on a dark ground.
+/// Renders a QR code for a terminal with light text on a dark background.
 pub(crate) fn qr_code(text: &str) -> Result<String, CommandError> {
     let code = QrCode::new(text).map_err(refused)?;
     Ok(code.render::<Dense1x2>().dark_color(Dense1x2::Light).light_color(Dense1x2::Dark).build())
@@ -268,6 +280,7 @@ SHA-256: AB CD
 Install it from "
         );
         assert_eq!(code, qr_code("http://192.168.1.50/").unwrap());
+
         let closed = SiteReport { is_for_lan_only: true, is_kept: true, ..site("vault.example.org", false) };
         let address = report.address;
         let https_port = report.https_port;

@@ -82,6 +82,7 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
         return Err(CommandError::new("there is no recovery kit to replace")
             .with_hint("`thermidor kit print` creates one"));
     };
+
     eprintln!("{}", status_text(&kit));
     if !kit.waits.is_empty() {
         kit.waits.iter().for_each(|line| eprintln!("{}", unconfirmed_kit_text(line)));
@@ -89,6 +90,7 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
             "the recovery kit was replaced already, and not every friend has confirmed it yet",
         ));
     }
+
     eprintln!(
         "This creates a new recovery kit; print it at once. Each friend must confirm it, after you have read its \
          words to them by voice. Until a friend confirms, only the old kit opens the backups there; afterwards, only \
@@ -98,6 +100,7 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
         let hint = "`thermidor kit replace --yes` replaces it without asking";
         ensure_confirmed("Replace the recovery kit?", Some(hint))?;
     }
+
     let done: KitReplaced = client::ask(paths, request::ReplaceKit)?;
     eprintln!("The recovery kit was replaced. Print it now with `thermidor kit print`.");
     done.waits.iter().for_each(|line| eprintln!("{}", unconfirmed_kit_text(line)));
@@ -107,22 +110,26 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
 /// The line of `status` about the kit.
 pub fn status_text(kit: &KitLine) -> String {
     let day = |at: u64| crate::console::output::local_time(at).chars().take(10).collect::<String>();
-    let printed = kit.printed_ms.map_or_else(
-        || "never printed: `thermidor kit print`".to_owned(),
-        |at| format!("printed {}", day(at)),
-    );
-    let tried =
-        kit.rehearsed_ms.map_or_else(|| "never tested".to_owned(), |at| format!("tested {}", day(at)));
-    let held = match kit.waits.iter().filter(|it| !it.place).count() {
+    let printed = match kit.printed_ms {
+        Some(at) => format!("printed {}", day(at)),
+        None => "never printed: `thermidor kit print`".to_owned(),
+    };
+    let tested = match kit.rehearsed_ms {
+        Some(at) => format!("tested {}", day(at)),
+        None => "never tested".to_owned(),
+    };
+    let unconfirmed = match kit.waits.iter().filter(|it| !it.place).count() {
         0 if kit.waits.is_empty() => String::new(),
         0 => "; a place still has the old one: `thermidor kit show`".to_owned(),
         1 => "; 1 friend must still confirm it: `thermidor kit show`".to_owned(),
         count => format!("; {count} friends must still confirm it: `thermidor kit show`"),
     };
-    let split = kit.split.as_ref().map_or_else(String::new, |split| {
-        format!(", split {} of {} on {}", split.needed, split.of, day(split.at_ms))
-    });
-    format!("recovery kit of {}, {printed}{split}, {tried}{held}", day(kit.made_ms))
+    let split = match &kit.split {
+        Some(split) => format!(", split {} of {} on {}", split.needed, split.of, day(split.at_ms)),
+        None => String::new(),
+    };
+
+    format!("recovery kit of {}, {printed}{split}, {tested}{unconfirmed}", day(kit.made_ms))
 }
 
 #[derive(Debug, Args)]
@@ -146,6 +153,7 @@ fn split(paths: &Paths, args: &SplitArgs) -> Result<(), CommandError> {
     let request = request::SplitKit { among: args.among.clone(), needed: args.needed };
     let shares: KitShares = client::ask(paths, request)?;
     let pages = &shares.pages;
+
     match &args.to {
         None => {
             write_output(pages.iter().map(|p| p.page.as_str()).collect::<Vec<_>>().join("\n\n").as_bytes())
@@ -156,6 +164,7 @@ fn split(paths: &Paths, args: &SplitArgs) -> Result<(), CommandError> {
             }
         }
     }
+
     eprintln!(
         "Split {}: any {} of these {} pages together are the recovery kit. Give each page to its person, keep none, \
          and leave no copy on a disk or in a printer. Shares of an earlier split of the same kit still work, but only \
@@ -228,10 +237,11 @@ mod tests {
         assert_eq!(path, dir.join("share-2-of-3----La-Plaine.txt"));
         assert_eq!(mode(&path), 0o600);
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "KIT SHARE");
+
         let other = SharePage { page: "another".into(), ..page };
-        let why = write_share(&dir, &other, 3).unwrap_err();
-        assert!(why.to_string().contains("share-2-of-3"), "{why}");
-        assert!(why.hint.as_ref().unwrap().contains("empty folder"), "{why:?}");
+        let error = write_share(&dir, &other, 3).unwrap_err();
+        assert!(error.to_string().contains("share-2-of-3"), "{error}");
+        assert!(error.hint.as_ref().unwrap().contains("empty folder"), "{error:?}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "KIT SHARE");
         assert!(prepare_folder(&path).is_err(), "a file is no folder");
     }

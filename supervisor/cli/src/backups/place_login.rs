@@ -12,12 +12,14 @@ use thermidor_tls::RefusedCertificate;
 
 #[derive(Clone)]
 pub struct PlaceLogin {
-    /// It names no secret yet.
+    /// The place's entry, which names no secret yet.
     pub place: BackupPlaceSpec,
     pub password: Option<String>,
 }
 
 impl PlaceLogin {
+    /// Asks a person to trust the server, and for the password if the address needs one.
+    #[deprecated = "asked=>ask_for"]
     pub fn asked(address: PlaceAddress, consent: ServerConsent<'_>) -> Result<Self, CommandError> {
         let mut place = BackupPlaceSpec::at(address.clone());
         if let PlaceKind::Sftp { host, port, .. } = address.kind() {
@@ -29,9 +31,10 @@ impl PlaceLogin {
             show_host_keys(host, &place.host_keys)?;
             consent.ensure("Trust them?", None)?;
         }
+
         // If the server can't be reached, using the place says so.
         if let Some((host, _)) = address.https_server()
-            && let Ok(Some(refused)) = look_at_certificate(&place)?
+            && let Ok(Some(refused)) = check_certificate(&place)?
         {
             place.certificate = Some(ask_to_pin(host, &refused, consent)?);
         }
@@ -48,8 +51,9 @@ impl PlaceLogin {
     }
 }
 
-/// A known place with the keys or the certificate that its server shows now. If those have changed, a person has to
-/// agree. A server that can't be reached keeps what it has.
+/// Returns a known place with the keys or the certificate that its server shows now. If those have changed, a
+/// person has to agree. A server that can't be reached keeps what it has.
+#[deprecated = "trusted_anew=>renew_trust"]
 pub fn trusted_anew(
     known: &BackupPlaceSpec,
     consent: ServerConsent<'_>,
@@ -66,9 +70,9 @@ pub fn trusted_anew(
     }
 
     if let Some((host, _)) = known.address.https_server()
-        && let Ok(Some(_)) = look_at_certificate(known)?
+        && let Ok(Some(_)) = check_certificate(known)?
     {
-        match look_at_certificate(&BackupPlaceSpec::at(known.address.clone()))? {
+        match check_certificate(&BackupPlaceSpec::at(known.address.clone()))? {
             Ok(Some(refused)) => {
                 warn_of_change(host, "certificate");
                 place.certificate = Some(ask_to_pin(host, &refused, consent)?);
@@ -87,14 +91,14 @@ fn warn_of_change(host: &str, what: &str) {
     );
 }
 
-/// The inner error is why the server can't be reached.
-fn look_at_certificate(
+/// Returns the server's certificate if it is not trusted. The inner error is why the server can't be reached.
+fn check_certificate(
     place: &BackupPlaceSpec,
 ) -> Result<Result<Option<RefusedCertificate>, PlaceError>, CommandError> {
     Ok(crate::arguments::runtime()?.block_on(untrusted_certificate(place)))
 }
 
-/// A further kind of key is no change, since ssh asks for a kind that it knows.
+/// Whether ssh would refuse the `shown` keys. A further kind of key is no change, since ssh asks for a known kind.
 fn have_keys_changed(known: &[String], shown: &[String]) -> bool {
     let is_of_known_kind =
         |key: &&String| known.iter().any(|it| it.split(' ').next() == key.split(' ').next());
@@ -102,7 +106,8 @@ fn have_keys_changed(known: &[String], shown: &[String]) -> bool {
     !shown.is_empty() && (comparable.is_empty() || comparable.iter().any(|key| !known.contains(key)))
 }
 
-/// Empty if no SSH server answers. It connects once for each kind of key, and the server may allow only a few connections.
+/// Returns the server's keys, or none if no SSH server answers. The scan connects once for each kind of key, and
+/// the server may allow only a few connections.
 fn scan_host_keys(host: &str, port: u16) -> Result<Vec<String>, CommandError> {
     let args =
         ["-T", "15", "-t", "ecdsa,ed25519,rsa", "-p", &port.to_string(), host.trim_matches(['[', ']'])];
@@ -126,9 +131,12 @@ fn openssh(program: &str, args: &[&str], input: &str) -> Result<String, CommandE
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()?;
-        child.stdin.take().map_or(Ok(()), |mut stdin| stdin.write_all(input.as_bytes()))?;
+        if let Some(mut stdin) = child.stdin.take() {
+            stdin.write_all(input.as_bytes())?;
+        }
         child.wait_with_output()
     };
+
     let output = run().map_err(|e| {
         CommandError::new(format!("can't run {program}: {e}")).with_hint("run `apt install openssh-client`")
     })?;

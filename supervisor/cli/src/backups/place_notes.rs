@@ -8,13 +8,14 @@ use thermidor_model::backup::Subject;
 use thermidor_model::name::HomeName;
 use thermidor_model::place_address::PlaceKind;
 
-/// What follows the name of a bucket that keeps versions.
+/// The warning that follows the name of a bucket that keeps versions.
 pub const KEEPS_VERSIONS: &str = "\
 keeps old versions, so deleted backups stay stored and billed there. Give the bucket two lifecycle rules: one that \
 deletes noncurrent versions after some days (at Backblaze: \"Keep only the last version\"), and one that aborts incomplete \
 multipart uploads.";
 
-/// Whether a place is a bucket that keeps versions. `None`: it can't be asked, and the task that follows will say why.
+/// Whether a place is a bucket that keeps versions. Returns `None` if the place can't be queried. The task that
+/// follows reports any failure.
 pub fn keeps_versions(paths: &Paths, state: &State, name: &HomeName) -> Option<bool> {
     let Some(place) = state.backup_place(name).filter(|it| matches!(it.address.kind(), PlaceKind::S3 { .. }))
     else {
@@ -29,7 +30,8 @@ pub fn keeps_versions(paths: &Paths, state: &State, name: &HomeName) -> Option<b
     client::wait_for(paths, test).ok().map(|tested| tested.keeps_versions)
 }
 
-/// Those of these places at which a deletion may not be for good, each with a sentence that says so.
+/// Returns the places at which a deletion may not be for good, each with a sentence that says so.
+#[deprecated = "versioned=>versioned_places"]
 pub fn versioned<'a>(paths: &Paths, places: &[&'a str]) -> Result<Vec<(&'a str, String)>, CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let note = |place: &&'a str| match keeps_versions(paths, &state, &HomeName::new(*place).ok()?) {
@@ -42,8 +44,9 @@ pub fn versioned<'a>(paths: &Paths, places: &[&'a str]) -> Result<Vec<(&'a str, 
     Ok(places.iter().filter_map(note).collect())
 }
 
-/// The result of `backup run` or `backup check`. `unusable` could not be started, and `failed` were. Unless a person
-/// has named it, a disk that is away on purpose fails nothing as long as another one stands in for it.
+/// Returns the result of `backup run` or `backup check`. The `unusable` tasks could not be started, and the
+/// `failed` ones were started. Unless a person has named it, a disk that is away on purpose fails nothing as long as
+/// another disk stands in for it.
 pub fn conclude(
     paths: &Paths,
     mut unusable: Vec<String>,
@@ -67,8 +70,9 @@ pub fn conclude(
 
     away.sort();
     away.dedup();
-    away.iter()
-        .for_each(|disk| eprintln!("{disk} is away, which is no failure: it takes turns with another disk."));
+    for disk in away {
+        eprintln!("{disk} is away, which is no failure: it takes turns with another disk.");
+    }
     if unusable.is_empty() {
         return Ok(());
     }

@@ -11,7 +11,7 @@ use thermidor_model::spec::{
 };
 use thermidor_services::docker::compose_project::ComposeNames;
 
-/// The fields of [`EngineOptions`] that Compose calls otherwise.
+/// The fields of [`EngineOptions`] that have another name in Compose.
 const RENAMED: [(&str, &str); 5] = [
     ("cpus_max", "cpus"),
     ("memory_and_swap_bytes", "memswap_limit"),
@@ -20,7 +20,7 @@ const RENAMED: [(&str, &str); 5] = [
     ("shm_size_bytes", "shm_size"),
 ];
 
-/// The texts of the Compose file and of the seccomp profiles that it names.
+/// Returns the Compose file and the seccomp profiles that it names, as texts by file name.
 pub fn files(project: &str, file_name: &str, mut app: AppSpec) -> BTreeMap<String, String> {
     let mut files = BTreeMap::new();
     let mut volumes = BTreeMap::new();
@@ -31,6 +31,7 @@ pub fn files(project: &str, file_name: &str, mut app: AppSpec) -> BTreeMap<Strin
                 *option = format!("seccomp=./{name}.seccomp.json");
             }
         }
+
         for mount in &mut part.mounts {
             // Mounts of one volume differ in their options if they have a `subpath`.
             if let MountSource::Remote { name, options } = &mut mount.source {
@@ -42,15 +43,17 @@ pub fn files(project: &str, file_name: &str, mut app: AppSpec) -> BTreeMap<Strin
             }
         }
     }
+
     let services =
         app.parts.iter().chain(&app.on_demand).map(|(name, part)| (name, service(&app, name, part)));
-    let mut file = given(json!({
+    let mut file = without_empty(json!({
         "name": project,
         "services": Value::from_iter(services),
         "networks": Value::from_iter(app.networks.iter().map(|(name, it)| (name, network(it)))),
         "volumes": volumes,
     }));
     escape(&mut file);
+
     let mut text =
         "# Written by `thermidor export`. It has passwords in clear, with each $ doubled.".to_owned();
     thermidor_app_store::append(&file, 0, &mut text);
@@ -69,7 +72,7 @@ pub fn keep_names(app: &mut AppSpec) {
     }
 }
 
-/// What Compose can't have on a radiator until the app has left the home.
+/// Names the resources that Compose can't get on a radiator until the app has left the home.
 pub fn held_by_home(app: &AppSpec) -> Option<&'static str> {
     let has_ports = !app.loopback_ports.is_empty() || app.parts.values().any(|part| !part.ports.is_empty());
     match (has_ports, app.networks.values().any(|it| !it.subnets.is_empty())) {
@@ -80,7 +83,7 @@ pub fn held_by_home(app: &AppSpec) -> Option<&'static str> {
     }
 }
 
-/// What the app uses and the export lacks.
+/// Returns a warning for each thing that the app uses and the export lacks.
 pub fn left_out(app: &AppSpec) -> BTreeSet<String> {
     let mounts = app.all_parts().flat_map(|part| &part.mounts).filter_map(|mount| match &mount.source {
         MountSource::Host { path, .. } => {
@@ -96,7 +99,7 @@ pub fn left_out(app: &AppSpec) -> BTreeSet<String> {
     mounts.chain(networks).collect()
 }
 
-/// Compose expands variables in all values, and in no key.
+/// Doubles each `$`. Compose expands variables in all values, and in no key.
 fn escape(value: &mut Value) {
     match value {
         Value::String(text) => *text = text.replace('$', "$$"),
@@ -106,8 +109,8 @@ fn escape(value: &mut Value) {
     }
 }
 
-/// A mapping without the keys that say nothing. An empty command does say something: it replaces the image's.
-fn given(mut mapping: Value) -> Value {
+/// Removes the keys that are null, false or empty. An empty command stays, because it replaces the image's.
+fn without_empty(mut mapping: Value) -> Value {
     if let Value::Object(entries) = &mut mapping {
         entries.retain(|key, value| match value {
             Value::Null | Value::Bool(false) => false,
@@ -129,16 +132,18 @@ fn service(app: &AppSpec, name: &str, part: &PartSpec) -> Value {
             keys["environment"][variable] = json!(text);
         }
     }
+
     let loopback =
         app.loopback_ports.iter().filter(|(of, _)| of == name).map(|(_, it)| port("127.0.0.1:", it));
     keys["ports"] = part.ports.iter().map(|it| port("", it)).chain(loopback).collect();
     keys["volumes"] = part.mounts.iter().filter_map(mount).collect();
-    let lent =
+    let volumes_from_entry =
         |(lender, read_only): &(String, bool)| format!("{lender}:{}", if *read_only { "ro" } else { "rw" });
-    keys["volumes_from"] = part.volumes_from.iter().map(lent).collect();
+    keys["volumes_from"] = part.volumes_from.iter().map(volumes_from_entry).collect();
+
     keys["healthcheck"] = json!(part.healthcheck.as_ref().map(healthcheck));
     keys["stop_grace_period"] = json!(format!("{}s", part.stop_grace_s));
-    let hooks = |hooks: &[Hook]| Value::from_iter(hooks.iter().map(|hook| given(json!(hook))));
+    let hooks = |hooks: &[Hook]| Value::from_iter(hooks.iter().map(|hook| without_empty(json!(hook))));
     keys["post_start"] = hooks(&part.post_start);
     keys["pre_stop"] = hooks(&part.pre_stop);
     keys["restart"] = match part.restart {
@@ -147,6 +152,7 @@ fn service(app: &AppSpec, name: &str, part: &PartSpec) -> Value {
         Restart::OnFailureUpTo(times) => json!(format!("on-failure:{times}")),
         Restart::Always => json!("unless-stopped"),
     };
+
     // `up` must not repeat a job that would reset the data.
     if app.once.contains(name) || app.on_demand.contains_key(name) {
         keys["profiles"] = json!(["manual"]);
@@ -160,19 +166,20 @@ fn service(app: &AppSpec, name: &str, part: &PartSpec) -> Value {
         keys["depends_on"][other] =
             json!({ "condition": condition, "required": !need.is_optional, "restart": need.restarts });
     }
+
     match &part.network {
         PartNetwork::Joined(joined) => {
             keys["expose"] = json!(part.inner_ports);
             for (network, it) in joined {
                 let all = json!({ "aliases": it.names, "ipv4_address": it.ipv4_address, "ipv6_address": it.ipv6_address });
-                keys["networks"][network] = given(all);
+                keys["networks"][network] = without_empty(all);
             }
         }
         PartNetwork::OfPart(owner) => keys["network_mode"] = json!(format!("service:{owner}")),
         PartNetwork::Host => keys["network_mode"] = json!("host"),
         PartNetwork::Off => keys["network_mode"] = json!("none"),
     }
-    given(keys)
+    without_empty(keys)
 }
 
 fn options(options: &EngineOptions) -> Value {
@@ -182,6 +189,7 @@ fn options(options: &EngineOptions) -> Value {
     for (ours, theirs) in RENAMED {
         keys[theirs] = keys[ours].take();
     }
+
     keys["devices"] =
         options.devices.iter().map(|it| format!("{}:{}:{}", it.host, it.path, it.permissions)).collect();
     keys["tmpfs"] = options
@@ -192,18 +200,19 @@ fn options(options: &EngineOptions) -> Value {
     for (name, (soft, hard)) in &options.ulimits {
         keys["ulimits"][name] = json!({ "soft": soft, "hard": hard });
     }
+
     if !options.device_requests.is_empty() {
         let devices = options.device_requests.iter().cloned().map(|mut request| {
             request.count = request.count.or(request.device_ids.is_empty().then_some(-1));
             if request.capabilities.is_empty() {
                 request.capabilities.push("gpu".into());
             }
-            given(json!(request))
+            without_empty(json!(request))
         });
         // Compose refuses reservations that disagree with `mem_reservation`.
         let memory = options.memory_reserved_bytes.map(|bytes| bytes.to_string());
         keys["deploy"]["resources"]["reservations"] =
-            given(json!({ "devices": Value::from_iter(devices), "memory": memory }));
+            without_empty(json!({ "devices": Value::from_iter(devices), "memory": memory }));
     }
     keys
 }
@@ -218,7 +227,7 @@ fn mount(mount: &PartMount) -> Option<Value> {
         MountSource::Volume { at, .. } => copied(at),
         MountSource::Shared { folder, at } => copied(&format!("{folder}/{at}")),
         MountSource::Host { path, propagation } => {
-            json!({ "type": "bind", "source": path, "bind": given(json!({ "propagation": propagation })) })
+            json!({ "type": "bind", "source": path, "bind": without_empty(json!({ "propagation": propagation })) })
         }
         MountSource::HostIfThere(path) if !Path::new(path).exists() => return None,
         MountSource::HostIfThere(path) => json!({ "type": "bind", "source": path }),
@@ -227,14 +236,15 @@ fn mount(mount: &PartMount) -> Option<Value> {
             json!({ "type": "volume", "source": name, "volume": { "nocopy": true } })
         }
     };
+
     keys["target"] = json!(mount.path);
     keys["read_only"] = json!(mount.read_only);
-    Some(given(keys))
+    Some(without_empty(keys))
 }
 
-/// Zero leaves a value to the image.
+/// Converts a health check. A value of zero is left out, so that the image's own applies.
 fn healthcheck(health: &HealthSpec) -> Value {
-    given(json!({
+    without_empty(json!({
         "test": health.test,
         "interval": (health.interval_ms > 0).then(|| format!("{}ms", health.interval_ms)),
         "timeout": (health.timeout_ms > 0).then(|| format!("{}ms", health.timeout_ms)),
@@ -244,12 +254,12 @@ fn healthcheck(health: &HealthSpec) -> Value {
 }
 
 fn network(network: &AppNetwork) -> Value {
-    let subnets = Value::from_iter(network.subnets.iter().map(|subnet| given(json!(subnet))));
-    given(json!({
+    let subnets = Value::from_iter(network.subnets.iter().map(|subnet| without_empty(json!(subnet))));
+    without_empty(json!({
         "internal": network.internal,
         "enable_ipv6": network.ipv6,
-        "ipam": given(json!({ "config": subnets })),
-        "driver_opts": given(json!({ "com.docker.network.driver.mtu": network.mtu })),
+        "ipam": without_empty(json!({ "config": subnets })),
+        "driver_opts": without_empty(json!({ "com.docker.network.driver.mtu": network.mtu })),
     }))
 }
 

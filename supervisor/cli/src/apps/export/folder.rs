@@ -107,7 +107,7 @@ impl ExportFolder {
             && is_private_folder(&self.unfinished.symlink_metadata()?))
     }
 
-    /// Where the export is written.
+    /// Returns the folder into which the export is written until it is complete.
     pub fn partial(&self) -> PathBuf {
         self.unfinished.join(PARTIAL)
     }
@@ -135,7 +135,7 @@ impl ExportFolder {
 
     fn move_to_top(&self) -> anyhow::Result<()> {
         let mut entries = durable_file::entries_in(&self.unfinished.join(COMPLETE))?;
-        // People take these two for the sign of a finished export, so they come last.
+        // People take the Compose file and the data for the sign of a finished export, so these come last.
         entries.sort_by_key(|entry| (entry.file_name() == super::COMPOSE, entry.file_name() == DATA));
         for entry in entries {
             let target = self.path.join(entry.file_name());
@@ -156,7 +156,7 @@ impl ExportFolder {
     }
 }
 
-/// Nobody else may enter it: it gets passwords, and an app's files with their set-ID bits.
+/// Closes the folder to other users, because it gets passwords, and an app's files with their set-ID bits.
 fn make_private(folder: &Path) -> io::Result<()> {
     chown(folder, Some(rustix::process::geteuid().as_raw()), None)?;
     fs::set_permissions(folder, Permissions::from_mode(0o700))
@@ -185,7 +185,7 @@ pub(super) mod tests {
         open(path, home, service).err().expect("the folder was accepted").to_string()
     }
 
-    /// An export of wiki that has written everything, and has not finished.
+    /// Returns an export of wiki that has written everything, and has not finished.
     fn written(path: &Path) -> ExportFolder {
         let folder = open(path, "maison", "wiki").unwrap();
         fs::create_dir(folder.partial().join(DATA)).unwrap();
@@ -233,7 +233,9 @@ pub(super) mod tests {
     #[test]
     fn a_folder_that_only_looks_like_an_unfinished_export_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        let [unmarked, linked, shared] = ["unmarked", "linked", "shared"].map(|name| dir.path().join(name));
+        let unmarked = dir.path().join("unmarked");
+        let linked = dir.path().join("linked");
+        let shared = dir.path().join("shared");
         durable_file::make_dir(&unmarked.join(UNFINISHED).join(PARTIAL)).unwrap();
         let folder = written(&shared);
         folder.handle.unlock().unwrap();

@@ -15,7 +15,7 @@ const MEDIA_EXTENSIONS: [&str; 26] = [
     "mkv", "mov", "mp3", "mp4", "mts", "nef", "ogg", "opus", "png", "raf", "webm", "webp",
 ];
 
-/// A snapshot may have a file's new time without its new bytes. After so long they are on the volume.
+/// A snapshot may have a file's new time without its new bytes. After this many seconds the bytes are there too.
 const SETTLE_S: i64 = 600;
 
 type Fingerprint = [u8; 16];
@@ -33,7 +33,7 @@ pub(super) struct SourceState {
 }
 
 impl SourceState {
-    /// `None` if the file must be compared in any case.
+    /// Returns the journal's entry for a file and its copy, or `None` if they must be compared in any case.
     pub fn fingerprint(&self, path: &Path, original: &Metadata, copy: &Metadata) -> Option<Fingerprint> {
         let mut hasher = blake3::Hasher::new();
         let is_settled = original.ctime() < self.time_s - SETTLE_S;
@@ -63,12 +63,12 @@ pub(super) struct CopyJournal {
     file: File,
     /// The entries of earlier runs.
     earlier: HashSet<Fingerprint>,
-    /// These wait until their copies are on the disk.
+    /// The entries that wait until their copies are on the disk.
     pending: Vec<Fingerprint>,
 }
 
 impl CopyJournal {
-    /// The file must be on the same file system as the copies.
+    /// Opens or creates the journal, which must be on the same file system as the copies.
     pub fn open(path: &Path) -> io::Result<Self> {
         let mut file = File::options().read(true).append(true).create(true).open(path)?;
         let mut bytes = Vec::new();
@@ -91,7 +91,7 @@ impl CopyJournal {
 
     /// Flushes the copies, and then writes their entries.
     pub fn commit(&mut self) -> io::Result<()> {
-        // Linux reports a failed write only once, so these must not wait for a second flush.
+        // Linux reports a failed write only once, so these entries must not be kept for a second flush.
         let entries = std::mem::take(&mut self.pending);
         rustix::fs::syncfs(&self.file)?;
         self.file.write_all(entries.as_flattened())

@@ -50,23 +50,23 @@ const DATA: &str = "data";
 
 const COMPOSE: &str = "compose.yaml";
 
-/// Has what an interrupted run has copied, and a later one has found gone, different or unreadable.
+/// The folder for files that an interrupted run has copied, and a later run has found gone, different or unreadable.
 const EARLIER_COPIES: &str = "earlier-copies";
 
-/// The name of a Compose file that would start its app without an image or some of its data. Compose does not look for it.
+/// The name of a Compose file whose app would lack an image or some of its data. Compose does not look for it.
 const INCOMPLETE: &str = "compose.incomplete.yaml";
 
-/// Lists what could not be read of a damaged volume.
+/// The file that lists what could not be read of a damaged volume.
 const UNREADABLE: &str = "unreadable-files.txt";
 
-/// So many of these are printed too.
+/// How many of the unreadable paths are also printed.
 const UNREADABLE_SHOWN: usize = 20;
 
-/// How long the disk may take for a piece of an image.
-const WRITE_MAX: Duration = Duration::from_secs(600);
+/// How long the disk may take to write a chunk of an image.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How long a stopped or removed service may take to end.
-const ENDING_MAX: Duration = Duration::from_secs(600);
+const ENDING_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Args)]
 pub struct ExportArgs {
@@ -81,9 +81,9 @@ pub struct ExportArgs {
 
 pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     home_yaml::ensure_no_witness(paths)?;
-    let ask = || client::ask(paths, request::Export { service: args.app.clone() });
+    let request_plan = || client::ask(paths, request::Export { service: args.app.clone() });
     let accept_outdated = || if args.yes { Ok(()) } else { ensure_confirmed("Export this copy?", None) };
-    let plan = plan_after_end(&args.app, ask, accept_outdated, ENDING_MAX)?;
+    let plan = plan_after_end(&args.app, request_plan, accept_outdated, ENDING_TIMEOUT)?;
 
     let damaged = damaged_volume(&client::ask(paths, request::Status)?, &plan);
 
@@ -92,11 +92,23 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     let export = Export { paths, args, plan, name, began_ms };
     let unreadable = export.run()?;
 
-    export.plan.warnings.iter().for_each(|words| eprintln!("warning: {words}"));
+    export.plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    warn_of_earlier_copies(&args.folder);
+    ensure_complete(args, &unreadable, damaged)?;
+    print_next_steps(args, &export.plan);
+    Ok(())
+}
+
+/// Fails if a finished export lacks files or images.
+fn ensure_complete(
+    args: &ExportArgs,
+    unreadable: &[String],
+    damaged: Option<VolumeName>,
+) -> Result<(), CommandError> {
     let app = &args.app;
     let folder = args.folder.display();
-    warn_of_earlier_copies(&args.folder);
     let from_backup = format!("`thermidor restore {app} --to FOLDER` fetches the files of its last backup");
+
     if !unreadable.is_empty() {
         unreadable.iter().take(UNREADABLE_SHOWN).for_each(|line| eprintln!("unreadable: {line}"));
         let text = format!(
@@ -105,6 +117,7 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
         );
         return Err(CommandError::new(text).with_hint(from_backup));
     }
+
     if let Some(volume) = damaged {
         let text = format!(
             "{folder} has all that is readable of {app}, but files may be missing, because the file system of {volume} \
@@ -112,13 +125,21 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
         );
         return Err(CommandError::new(text).with_hint(from_backup));
     }
+
     if args.folder.join(INCOMPLETE).exists() {
         return Err(CommandError::new(format!(
             "{folder} has all data of {app}, but {INCOMPLETE} can't run it as it was"
         ))
         .with_hint("export it again where its images are, or after `docker pull` or `docker load`"));
     }
-    if let Some(project) = &export.plan.project {
+    Ok(())
+}
+
+/// Prints how to use a complete export.
+fn print_next_steps(args: &ExportArgs, plan: &ExportPlan) {
+    let app = &args.app;
+    let folder = args.folder.display();
+    if let Some(project) = &plan.project {
         eprintln!("Exported {app}, with its passwords in clear. `docker compose up` in {folder} runs it.");
         if let Some(held) = compose_file::held_by_home(project) {
             eprintln!(
@@ -126,10 +147,11 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
                  you haven't yet; they are free some seconds later."
             );
         }
-        return Ok(());
+        return;
     }
+
     eprintln!("Exported the data of {app} to {folder}.");
-    let copies = export.plan.volumes.keys().map(|it| args.folder.join(DATA).join(it.as_str()));
+    let copies = plan.volumes.keys().map(|it| args.folder.join(DATA).join(it.as_str()));
     for copy in copies.filter(|copy| copy.join(MAIL_BOXES).is_dir()) {
         eprintln!("Each account's mail is in {}/ACCOUNT/Maildir.", copy.join(MAIL_BOXES).display());
         match queued_messages(&copy).map(|ids| ids.len()) {
@@ -142,10 +164,10 @@ pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
             Err(e) => eprintln!("warning: can't tell whether the queue has undelivered messages: {e}"),
         }
     }
-    Ok(())
 }
 
-/// A repair that has failed half way may have deleted files, and no read error shows that.
+/// Returns a volume of the plan that is reported as damaged. A repair that has failed half way may have deleted
+/// files, and no read error shows that.
 fn damaged_volume(home: &HomeStatus, plan: &ExportPlan) -> Option<VolumeName> {
     let is_damaged = |volume: &&VolumeName| {
         let subject = ProblemSubject::from(*volume);
@@ -166,16 +188,16 @@ fn warn_of_earlier_copies(export: &Path) {
     }
 }
 
-/// Asks again for as long as the app is ending.
+/// Requests the export's plan, and repeats the request for as long as the app is ending.
 fn plan_after_end(
     app: &ServiceName,
-    mut ask: impl FnMut() -> Result<ExportAnswer, CommandError>,
+    mut request_plan: impl FnMut() -> Result<ExportAnswer, CommandError>,
     accept_outdated: impl FnOnce() -> Result<(), CommandError>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<ExportPlan, CommandError> {
     let mut waits_since = None;
     loop {
-        let radiator = match ask()? {
+        let radiator = match request_plan()? {
             ExportAnswer::Ending { radiator } => radiator,
             ExportAnswer::Ready { plan, is_current } => {
                 if !is_current {
@@ -187,11 +209,12 @@ fn plan_after_end(
                 return Ok(*plan);
             }
         };
+
         let since = waits_since.get_or_insert_with(|| {
             eprintln!("Waiting until {app} has ended on {radiator}.");
             Instant::now()
         });
-        if since.elapsed() >= patience {
+        if since.elapsed() >= timeout {
             let text =
                 format!("{app} has not ended on {radiator} yet, so an export would lack its last writes");
             let hint = format!("check that {radiator} is reachable and that no `thermidor run` uses {app}");
@@ -205,7 +228,8 @@ struct Export<'a> {
     paths: &'a Paths,
     args: &'a ExportArgs,
     plan: ExportPlan,
-    /// That of its snapshots. It also ends the project's name, so that Compose adopts nothing of an earlier project.
+    /// The name of the export's snapshots. It also ends the project's name, so that Compose adopts nothing of an
+    /// earlier project.
     name: SnapshotName,
     began_ms: u64,
 }
@@ -237,8 +261,12 @@ impl Export<'_> {
             warn_of_earlier_copies(&folder.partial());
             CommandError::new(format!("{error:#}; the export in {shown} is unfinished")).with_hint(hint)
         };
+
         let error = match self.write_until_signal(&folder) {
-            Ok(unreadable) => return folder.finish().map(|()| unreadable).map_err(unfinished),
+            Ok(unreadable) => {
+                folder.finish().map_err(unfinished)?;
+                return Ok(unreadable);
+            }
             Err(error) => error,
         };
         match folder.keep_if_begun() {
@@ -279,7 +307,7 @@ impl Export<'_> {
         written
     }
 
-    /// An update, a restore or a start could leave data that does not fit the plan.
+    /// Fails if the plan has changed. An update, a restore or a start could leave data that does not fit the plan.
     fn ensure_unchanged(&self) -> anyhow::Result<()> {
         let now = client::ask(self.paths, request::Export { service: self.args.app.clone() })?;
         let is_same = matches!(now, ExportAnswer::Ready { plan, .. } if *plan == self.plan);
@@ -288,10 +316,10 @@ impl Export<'_> {
     }
 
     /// Takes and mounts the snapshots. Returns where each volume is read.
-    fn sources(&self) -> anyhow::Result<Vec<PathBuf>> {
+    fn mount_sources(&self) -> anyhow::Result<Vec<PathBuf>> {
         for volume in self.replicated() {
             let taken = self.snapshot(volume, SnapshotCommand::Take { name: self.name.clone() })?;
-            taken.warning.iter().for_each(|words| eprintln!("warning: {words}"));
+            taken.warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
         }
         self.ensure_unchanged()?;
         let sources = self.plan.volumes.iter().map(|(volume, source)| match source {
@@ -304,7 +332,7 @@ impl Export<'_> {
         sources.collect()
     }
 
-    /// A snapshot that was given up leaves an empty folder, which can be read without an error.
+    /// Fails if the source is gone. A snapshot that was given up leaves an empty folder, which reads without an error.
     fn ensure_source(&self, volume: &VolumeName, source: &Path) -> anyhow::Result<()> {
         if matches!(self.plan.volumes[volume], ExportSource::Folder { .. }) {
             return self.ensure_unchanged();
@@ -315,12 +343,13 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Where this run puts what it replaces, at the same paths as in the export.
+    /// Returns the folder in which this run puts what it replaces, at the same paths as in the export.
     fn earlier_copies(&self, to: &Path) -> PathBuf {
         to.join(EARLIER_COPIES).join(self.name.as_str())
     }
 
-    /// Of an interrupted run only the present volumes stay in place. Images and Compose files may have changed since.
+    /// Moves aside all that an interrupted run has left, except the plan's volumes. Images and Compose files may
+    /// have changed since.
     fn move_outdated_aside(&self, to: &Path) -> std::io::Result<()> {
         let aside = self.earlier_copies(to);
         for name in durable_file::names_in(to)? {
@@ -345,6 +374,7 @@ impl Export<'_> {
             ensure!(!is_inside, "{folder} is inside of the data that is exported");
             data_bytes += used_bytes(source).await?;
         }
+
         let mut needed = data_bytes;
         for image in self.plan.project.iter().flat_map(images_to_save) {
             needed += engine.image_bytes(image).await?;
@@ -375,12 +405,13 @@ impl Export<'_> {
         to: &Path,
         journal: &mut CopyJournal,
     ) -> anyhow::Result<Vec<String>> {
-        let sources = self.sources()?;
+        let sources = self.mount_sources()?;
         self.move_outdated_aside(to)?;
         let mut progress = ExportProgress::new(self.measure(engine, &sources, to).await?);
 
         fs::create_dir_all(to.join(DATA))?;
         let mut project = self.plan.project.clone();
+
         let mut unreadable = Vec::new();
         let mut warnings = Vec::new();
         for ((volume, kind), source) in self.plan.volumes.iter().zip(&sources) {
@@ -406,17 +437,18 @@ impl Export<'_> {
             if let Some(project) = &mut project
                 && volume.as_str() == self.args.app.as_str()
             {
-                project.once = completed(&project.once, &target)?;
+                project.once = completed_jobs(&project.once, &target)?;
             }
             remove_records(&target)?;
         }
-        // This clears the bar.
+        // Dropping the progress clears the bar.
         drop(progress);
-        warnings.iter().for_each(|words| eprintln!("warning: {words}"));
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
 
         if !unreadable.is_empty() {
             fs::write(to.join(UNREADABLE), unreadable.join("\n") + "\n")?;
         }
+
         if let Some(project) = project {
             let file_name = if unreadable.is_empty() { COMPOSE } else { INCOMPLETE };
             self.write_project(engine, project, to, file_name).await?;
@@ -434,6 +466,7 @@ impl Export<'_> {
         let active = project.parts.iter_mut().map(|it| (it, true));
         for ((name, part), is_active) in active.chain(project.on_demand.iter_mut().map(|it| (it, false))) {
             let image = part.image.clone().unwrap_or_default();
+
             let Some(declared) = engine.volumes_of_image(&image).await? else {
                 let unnamed = to.join(DATA).join(self.args.app.as_str()).join(UNNAMED).join(name);
                 if let Some(loss) = loss_without(&image, &unnamed) {
@@ -444,9 +477,11 @@ impl Export<'_> {
                 }
                 continue;
             };
+
             for path in declared {
                 self.mount_unnamed(name, part, clean(&format!("/{path}")), to);
             }
+
             let file = format!("{}.tar", image.replace(['/', ':'], "_"));
             if !image.contains('@') && !to.join(&file).exists() {
                 eprintln!(
@@ -457,8 +492,9 @@ impl Export<'_> {
                     .with_context(|| format!("can't save {image}"))?;
             }
         }
+
         compose_file::keep_names(&mut project);
-        compose_file::left_out(&project).iter().for_each(|words| eprintln!("warning: {words}"));
+        compose_file::left_out(&project).iter().for_each(|warning| eprintln!("warning: {warning}"));
         for (file, text) in
             compose_file::files(&format!("{}-{}", self.args.app, self.name), file_name, project)
         {
@@ -467,7 +503,7 @@ impl Export<'_> {
         Ok(())
     }
 
-    /// Compose would give the part an empty volume at a path that only its image declares.
+    /// Mounts the copy of a volume that only the part's image declares. Compose would give the part an empty one.
     fn mount_unnamed(&self, name: &str, part: &mut PartSpec, path: String, to: &Path) {
         if part.mounts.iter().map(|it| &it.path).chain(part.options.tmpfs.keys()).any(|it| clean(it) == path)
         {
@@ -486,12 +522,12 @@ impl Export<'_> {
     }
 }
 
-/// Those without a digest in a registry.
+/// Returns the project's images that have no digest in a registry.
 fn images_to_save(project: &AppSpec) -> BTreeSet<&str> {
     project.all_parts().filter_map(|part| part.image.as_deref()).filter(|it| !it.contains('@')).collect()
 }
 
-/// What an export loses if an image is not here. `unnamed` is the folder of its part's volumes without a name.
+/// Describes what an export loses if an image is not here. `unnamed` is the folder of its part's unnamed volumes.
 fn loss_without(image: &str, unnamed: &Path) -> Option<&'static str> {
     if unnamed.exists() {
         return Some("which alone says where its volumes are mounted");
@@ -503,7 +539,8 @@ fn unreadable_line(volume: &VolumeName, Unreadable { path, error, saved }: &Unre
     format!("{DATA}/{volume}/{}: {error}; {saved}", path.display()).replace(char::is_control, "?")
 }
 
-/// Of a damaged volume `du` counts what is readable, and then fails.
+/// Measures a folder with `du`, whose exit code is ignored: on a damaged volume it counts what is readable, and
+/// then fails.
 async fn used_bytes(folder: &Path) -> anyhow::Result<u64> {
     let mut du = tokio::process::Command::new("du");
     let done = du.args(["-s", "-B1", "--"]).arg(folder.join(".")).kill_on_drop(true).output().await?;
@@ -511,8 +548,8 @@ async fn used_bytes(folder: &Path) -> anyhow::Result<u64> {
     total.with_context(|| format!("can't measure the data: {}", String::from_utf8_lossy(&done.stderr).trim()))
 }
 
-/// The jobs whose completion is recorded in this copy of their app's volume. Compose must still run the others.
-fn completed(jobs: &BTreeSet<String>, copy: &Path) -> anyhow::Result<BTreeSet<String>> {
+/// Returns the jobs whose completion is recorded in this copy of the app's volume. Compose must still run the rest.
+fn completed_jobs(jobs: &BTreeSet<String>, copy: &Path) -> anyhow::Result<BTreeSet<String>> {
     let root = OpenFolder::open(copy)?;
     let mut done = BTreeSet::new();
     for job in jobs {
@@ -540,12 +577,12 @@ fn remove_records(copy: &Path) -> std::io::Result<()> {
 }
 
 async fn save_image(engine: &Engine, image: &str, to: &Path) -> anyhow::Result<()> {
-    let (pieces, mut coming) = tokio::sync::mpsc::channel(16);
-    let sent = async move { anyhow::Ok(engine.export_image(image, &pieces, WRITE_MAX).await?) };
+    let (chunk_sender, mut chunk_receiver) = tokio::sync::mpsc::channel(16);
+    let sent = async move { anyhow::Ok(engine.export_image(image, &chunk_sender, WRITE_TIMEOUT).await?) };
     let written = async {
         let mut file = File::create_new(to)?;
-        while let Some(piece) = coming.recv().await {
-            file.write_all(&piece)?;
+        while let Some(chunk) = chunk_receiver.recv().await {
+            file.write_all(&chunk)?;
         }
         anyhow::Ok(())
     };
@@ -569,8 +606,8 @@ mod tests {
         }
     }
 
-    /// A daemon that gives these answers, one to each request.
-    fn answer_with(paths: &Paths, plans: Vec<ExportPlan>) {
+    /// Starts a daemon that responds to each request with the next of these plans.
+    fn serve_plans(paths: &Paths, plans: Vec<ExportPlan>) {
         let listener = UnixListener::bind(paths.api_socket()).unwrap();
         std::thread::spawn(move || {
             for plan in plans {
@@ -590,7 +627,7 @@ mod tests {
         fs::create_dir_all(volume.join(APP_RECORDS)).unwrap();
         fs::write(volume.join("db"), "old").unwrap();
         fs::write(volume.join("db-wal"), "old").unwrap();
-        answer_with(&paths, [1, 2, 2, 2, 2].map(|epoch| plan_of_folder(&volume, epoch)).into());
+        serve_plans(&paths, [1, 2, 2, 2, 2].map(|epoch| plan_of_folder(&volume, epoch)).into());
 
         let args = ExportArgs { app: "wiki".parse().unwrap(), folder: dir.path().join("out"), yes: false };
         let owner = folder::tests::owner_of("maison", "wiki");
@@ -637,7 +674,7 @@ mod tests {
         let app = ServiceName::new("wiki").unwrap();
         let ending = || Ok(ExportAnswer::Ending { radiator: "salon".into() });
         let mut answers = [ending(), Err(CommandError::new("refused"))].into_iter();
-        let plan = plan_after_end(&app, || answers.next().unwrap(), || Ok(()), ENDING_MAX);
+        let plan = plan_after_end(&app, || answers.next().unwrap(), || Ok(()), ENDING_TIMEOUT);
         assert!(plan.is_err_and(|e| e.text == "refused"));
         assert!(plan_after_end(&app, ending, || Ok(()), Duration::ZERO).is_err());
     }
@@ -653,7 +690,7 @@ mod tests {
                 Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current })
             };
             let answer = || if agrees { Ok(()) } else { Err(CommandError::new("no")) };
-            plan_after_end(&ServiceName::new("wiki").unwrap(), ready, answer, ENDING_MAX).is_ok()
+            plan_after_end(&ServiceName::new("wiki").unwrap(), ready, answer, ENDING_TIMEOUT).is_ok()
         };
         assert!(is_exported(true, false) && is_exported(false, true));
         assert!(!is_exported(false, false));
@@ -673,11 +710,11 @@ mod tests {
     fn only_a_job_with_a_record_has_completed() {
         let copy = tempfile::tempdir().unwrap();
         let jobs = BTreeSet::from(["migrate", "seed"].map(String::from));
-        assert!(completed(&jobs, copy.path()).unwrap().is_empty());
+        assert!(completed_jobs(&jobs, copy.path()).unwrap().is_empty());
         let records = copy.path().join(APP_RECORDS);
         fs::create_dir(&records).unwrap();
         fs::write(records.join(completion_record("seed")), "true").unwrap();
-        assert_eq!(Vec::from_iter(completed(&jobs, copy.path()).unwrap()), ["seed"]);
+        assert_eq!(Vec::from_iter(completed_jobs(&jobs, copy.path()).unwrap()), ["seed"]);
     }
 
     #[test]

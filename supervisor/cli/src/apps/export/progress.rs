@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal};
 use std::time::Instant;
 
 pub(super) struct ExportProgress {
-    /// Bytes of the originals' blocks, as `du` counts them.
+    /// The size of the originals' blocks in bytes, as `du` counts them.
     total: u64,
     pub done: u64,
     /// Bytes that were equal in original and copy.
@@ -14,21 +14,21 @@ pub(super) struct ExportProgress {
     pub copied: u64,
     bar: ProgressBar,
     began: Instant,
-    drawn: Instant,
+    last_drawn: Instant,
 }
 
 impl ExportProgress {
     pub fn new(total: u64) -> Self {
         let now = Instant::now();
         let bar = ProgressBar::new(io::stderr().is_terminal());
-        Self { total, done: 0, compared: 0, copied: 0, bar, began: now, drawn: now }
+        Self { total, done: 0, compared: 0, copied: 0, bar, began: now, last_drawn: now }
     }
 
     pub fn show(&mut self) {
-        if self.total == 0 || self.drawn.elapsed() < DRAW_INTERVAL {
+        if self.total == 0 || self.last_drawn.elapsed() < DRAW_INTERVAL {
             return;
         }
-        self.drawn = Instant::now();
+        self.last_drawn = Instant::now();
 
         let elapsed = self.began.elapsed();
         let done = self.done.min(self.total);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// By the attribute's name, so that a million files give one warning.
+/// The rejections, grouped by the attribute's name so that a million files give one warning.
 #[derive(Default)]
 pub(super) struct RejectedAttributes(BTreeMap<Vec<u8>, Rejections>);
 

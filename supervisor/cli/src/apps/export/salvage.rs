@@ -5,13 +5,13 @@ use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// What can't be read is left out in pieces of this size.
-const PIECE_BYTES: usize = 4096;
+/// What can't be read is left out in chunks of this size.
+const CHUNK_BYTES: usize = 4096;
 
 /// A file or folder that is not in the copy as a whole.
 #[derive(Debug)]
 pub(super) struct Unreadable {
-    /// From the root of the volume.
+    /// The path from the root of the volume.
     pub path: PathBuf,
     pub error: io::Error,
     pub saved: Saved,
@@ -29,20 +29,21 @@ pub(super) enum Saved {
     Content,
 }
 
-/// Writes a copy that has zeros for what can't be read. Returns whether there was any such piece.
-pub(super) fn save_pieces(file: &File, length: u64, to: &Path) -> io::Result<bool> {
-    let marked = File::options().write(true).create_new(true).mode(0o000).open(to)?;
+/// Writes a copy that has zeros for the chunks that can't be read. Returns whether there was any such chunk.
+pub(super) fn save_readable_chunks(file: &File, length: u64, to: &Path) -> io::Result<bool> {
+    let copy = File::options().write(true).create_new(true).mode(0o000).open(to)?;
     let mut is_damaged = false;
-    for offset in (0..length).step_by(PIECE_BYTES) {
-        let mut piece = [0; PIECE_BYTES];
-        match file.read_at(&mut piece, offset) {
-            Ok(length) if piece.iter().any(|byte| *byte != 0) => {
-                marked.write_all_at(&piece[..length], offset)?
+    for offset in (0..length).step_by(CHUNK_BYTES) {
+        let mut chunk = [0; CHUNK_BYTES];
+        match file.read_at(&mut chunk, offset) {
+            Ok(length) if chunk.iter().any(|byte| *byte != 0) => {
+                copy.write_all_at(&chunk[..length], offset)?
             }
             Ok(_) => {}
             Err(_) => is_damaged = true,
         }
     }
-    marked.set_len(length)?;
+
+    copy.set_len(length)?;
     Ok(is_damaged)
 }

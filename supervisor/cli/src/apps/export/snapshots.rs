@@ -11,7 +11,7 @@ use thermidor_api::{CommandError, SnapshotCommand};
 use thermidor_model::{SnapshotName, VolumeName};
 use thermidor_volume::snapshot::SnapshotPurpose;
 
-/// In the run folder. Each running export holds a shared lock on it.
+/// A file in the run folder, on which each running export holds a shared lock.
 const LOCK_FILE: &str = "export.lock";
 
 /// A `du` that was just killed may keep a snapshot busy for a moment.
@@ -31,8 +31,8 @@ impl Export<'_> {
         snapshots::ask(self.paths, volume, Some(self.plan.radiator.clone()), order)
     }
 
-    /// Removes the snapshots of exports that were killed, unless another export runs. This one counts as running for as
-    /// long as the returned file is open.
+    /// Removes the snapshots of exports that were killed, unless another export runs. The calling export counts as
+    /// running for as long as the returned file is open.
     pub(super) fn remove_abandoned_snapshots(&self) -> anyhow::Result<File> {
         let path = self.paths.run.join(LOCK_FILE);
         let lock = File::create(&path).with_context(|| format!("can't create {}", path.display()))?;
@@ -66,7 +66,8 @@ impl Export<'_> {
         if list.silent.is_empty() && list.items.iter().all(|it| it.name != name.as_str()) {
             return Ok(());
         }
-        // If it stays mounted, the removal says so.
+
+        // If the snapshot stays mounted, the removal below reports it.
         for _ in 0..UNMOUNT_RETRIES {
             if self.snapshot(volume, SnapshotCommand::Unmount { name: name.clone() }).is_ok() {
                 break;

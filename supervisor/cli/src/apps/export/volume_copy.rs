@@ -27,7 +27,7 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// The journal is committed after so many bytes. A kill or a power cut costs the comparison of that much.
 const COMMIT_BYTES: u64 = 1 << 30;
 
-/// The beginnings of so many files are read before their turn.
+/// How many files have their beginnings read before their turn.
 const READ_AHEAD_FILES: usize = 32;
 const READ_AHEAD_BYTES: Option<NonZeroU64> = NonZeroU64::new(128 << 10);
 
@@ -41,7 +41,7 @@ pub(super) struct VolumeCopy<'a> {
     /// Fails if the source is gone. A snapshot that was given up looks empty or damaged, which must not cost the copy.
     pub ensure_source: &'a dyn Fn() -> anyhow::Result<()>,
     pub target: &'a Path,
-    /// Gets what an earlier run has copied and is gone, different or unreadable now. Each run needs its own.
+    /// The folder for earlier copies whose originals are gone, different or unreadable now. Each run needs its own.
     pub rescued: &'a Path,
     pub rejected: &'a mut RejectedAttributes,
     pub journal: &'a mut CopyJournal,
@@ -70,7 +70,7 @@ impl VolumeCopy<'_> {
                 let was_there = folder.earlier_names.contains(&name);
                 let path = folder.path.join(name);
                 folder.read_ahead(&walk.source_root, 1)?;
-                // Otherwise the one would be taken for an earlier copy of the other, and moved aside.
+                // Otherwise one entry would be taken for an earlier copy of another, and moved aside.
                 ensure!(
                     was_there || walk.earlier_copy(&path)?.is_none(),
                     "can't copy {}: the target folder takes it for another name, as disks do that ignore case; \
@@ -80,10 +80,11 @@ impl VolumeCopy<'_> {
                 walk.visit(&path).await.with_context(|| format!("can't copy {}", path.display()))?;
             } else if let Some(EnteredFolder { path, original, .. }) = walk.folders.pop() {
                 // Each new entry has changed the folder's time.
-                let given = walk.copy_attributes(&path, &original);
-                given.with_context(|| format!("can't copy {} with its owner and mode", path.display()))?;
+                let copied = walk.copy_attributes(&path, &original);
+                copied.with_context(|| format!("can't copy {} with its owner and mode", path.display()))?;
             }
         }
+
         walk.unreadable.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(walk.unreadable)
     }
@@ -92,17 +93,17 @@ impl VolumeCopy<'_> {
 struct EnteredFolder {
     path: PathBuf,
     original: Metadata,
-    /// Those that are still to be copied.
+    /// The entries that are still to be copied.
     names: BTreeSet<OsString>,
-    /// Those of them that the target had when the folder was entered.
+    /// The entries that the target already had when the folder was entered.
     earlier_names: BTreeSet<OsString>,
-    /// The others, as far as the kernel was not yet asked to read them.
+    /// The entries that the target lacked, and that the kernel was not yet asked to read ahead.
     unread_names: BTreeSet<OsString>,
 }
 
 impl EnteredFolder {
-    /// Has the kernel begin to read so many more files. A snapshot answers each read only after several processes have
-    /// run, and a copy of small files would mostly wait.
+    /// Has the kernel begin to read `count` more files. A snapshot serves each read only after several processes
+    /// have run, so a copy of small files would mostly wait.
     fn read_ahead(&mut self, source_root: &OpenFolder, count: usize) -> io::Result<()> {
         for name in std::iter::from_fn(|| self.unread_names.pop_first()).take(count) {
             // Not every entry is a file, and the copy reports the errors of those that are.
@@ -120,12 +121,12 @@ enum FileFailure {
     Copy(io::Error),
 }
 
-/// All paths in here start at the root of the volume.
+/// The state of a depth-first copy. All paths in it start at the root of the volume.
 struct CopyWalk<'a> {
     copy: VolumeCopy<'a>,
     source_root: OpenFolder,
     target_root: OpenFolder,
-    /// From the root to the current one.
+    /// The folders from the root down to the current one.
     folders: Vec<EnteredFolder>,
     /// Where each original with several names was copied.
     first_names: HashMap<(u64, u64), PathBuf>,
@@ -151,9 +152,9 @@ impl CopyWalk<'_> {
             self.enter_folder(path, original)?;
         } else if let Some(first_name) = first_name {
             self.link(&first_name, path)?;
-            self.remember(path, &original)?;
+            self.add_to_journal(path, &original)?;
         } else if self.copy_entry(path, &original).await? {
-            self.remember(path, &original)?;
+            self.add_to_journal(path, &original)?;
             if original.nlink() > 1 {
                 self.first_names.insert(inode(&original), path.into());
             }
@@ -168,7 +169,7 @@ impl CopyWalk<'_> {
         Ok(())
     }
 
-    /// This is also where Ctrl-C ends the copy.
+    /// Draws the progress and yields, which is where Ctrl-C ends the copy.
     async fn show_progress(&mut self) {
         self.copy.progress.show();
         tokio::task::yield_now().await;
@@ -179,6 +180,7 @@ impl CopyWalk<'_> {
         if self.folders.iter().any(|folder| inode(&folder.original) == inode(&original)) {
             return self.leave_out(path, Errno::LOOP.into());
         }
+
         let target = self.copy.target.join(path);
         if !self.earlier_copy(path)?.is_some_and(|earlier| earlier.is_dir()) {
             self.rescue(path)?;
@@ -225,10 +227,14 @@ impl CopyWalk<'_> {
         let is_same_kind = self.earlier_copy(path)?.is_some_and(|earlier| {
             earlier.file_type() == original.file_type() && earlier.rdev() == original.rdev()
         });
+
         if original.is_symlink() {
             let destination = match fs::read_link(self.copy.source.join(path)) {
                 Ok(destination) => destination,
-                Err(error) => return self.leave_out(path, error).map(|()| false),
+                Err(error) => {
+                    self.leave_out(path, error)?;
+                    return Ok(false);
+                }
             };
             self.make_room(path, is_same_kind && fs::read_link(&target)? == destination)?;
             std::os::unix::fs::symlink(destination, &target)?;
@@ -260,13 +266,17 @@ impl CopyWalk<'_> {
 
         let file = match self.source_root.file(path, false) {
             Ok(file) => file,
-            Err(error) => return self.leave_out(path, error).map(|()| false),
+            Err(error) => {
+                self.leave_out(path, error)?;
+                return Ok(false);
+            }
         };
-        let offset = match self.keep_if_beginning(path, &file, original.len()).await {
+        let offset = match self.keep_if_prefix(path, &file, original.len()).await {
             Ok(offset) => offset,
             Err(FileFailure::Copy(error)) => return Err(error.into()),
             Err(FileFailure::Original(error)) => {
-                return self.save_pieces(path, &file, original.len(), error).map(|()| false);
+                self.save_readable_chunks(path, &file, original.len(), error)?;
+                return Ok(false);
             }
         };
 
@@ -279,13 +289,14 @@ impl CopyWalk<'_> {
                 if is_new {
                     remove(&target)?;
                 }
-                self.save_pieces(path, &file, original.len(), error).map(|()| false)
+                self.save_readable_chunks(path, &file, original.len(), error)?;
+                Ok(false)
             }
         }
     }
 
     /// Moves an earlier copy aside unless the original begins with it. Returns how many bytes are in place.
-    async fn keep_if_beginning(&mut self, path: &Path, file: &File, length: u64) -> Result<u64, FileFailure> {
+    async fn keep_if_prefix(&mut self, path: &Path, file: &File, length: u64) -> Result<u64, FileFailure> {
         let Some(earlier) = self.earlier_copy(path).map_err(FileFailure::Copy)? else {
             return Ok(0);
         };
@@ -339,7 +350,7 @@ impl CopyWalk<'_> {
         copy.set_len(length).map_err(FileFailure::Copy)
     }
 
-    /// How far an earlier copy equals its original, in whole chunks.
+    /// Returns for how many bytes an earlier copy equals its original, in whole chunks.
     async fn equal_bytes(&mut self, file: &File, length: u64, copy: &File) -> Result<u64, FileFailure> {
         if length == 0 {
             return Ok(0);
@@ -374,7 +385,7 @@ impl CopyWalk<'_> {
         }
     }
 
-    /// Returns whether all of them were readable.
+    /// Copies an entry's owner, mode, times and extended attributes. Returns whether all of them were readable.
     fn copy_attributes(&mut self, path: &Path, original: &Metadata) -> anyhow::Result<bool> {
         let read = self.source_root.hold(path).and_then(|held| FileAttributes::of(&held));
         let is_readable = read.is_ok();
@@ -404,7 +415,7 @@ impl CopyWalk<'_> {
         Ok(is_readable)
     }
 
-    fn remember(&mut self, path: &Path, original: &Metadata) -> io::Result<()> {
+    fn add_to_journal(&mut self, path: &Path, original: &Metadata) -> io::Result<()> {
         if self.lacking_attributes.contains(&inode(original)) {
             return Ok(());
         }
@@ -431,7 +442,13 @@ impl CopyWalk<'_> {
         Ok(())
     }
 
-    fn save_pieces(&mut self, path: &Path, file: &File, length: u64, error: io::Error) -> anyhow::Result<()> {
+    fn save_readable_chunks(
+        &mut self,
+        path: &Path,
+        file: &File,
+        length: u64,
+        error: io::Error,
+    ) -> anyhow::Result<()> {
         (self.copy.ensure_source)()?;
         self.rescue(path)?;
 
@@ -440,7 +457,7 @@ impl CopyWalk<'_> {
         let saved = if is_name_taken {
             Saved::Nothing
         } else {
-            let is_damaged = salvage::save_pieces(file, length, &self.copy.target.join(marked))?;
+            let is_damaged = salvage::save_readable_chunks(file, length, &self.copy.target.join(marked))?;
             // An error that does not come again is no damage, so the next run can copy the file.
             ensure!(is_damaged, error);
             Saved::SomePieces
@@ -449,7 +466,7 @@ impl CopyWalk<'_> {
         Ok(())
     }
 
-    /// An earlier run's copy is from another time, so it can't stay among the data.
+    /// Moves an earlier run's copy aside, if there is one. It is from another time, so it can't stay among the data.
     fn rescue(&self, path: &Path) -> io::Result<()> {
         if self.earlier_copy(path)?.is_none() {
             return Ok(());
@@ -469,7 +486,7 @@ fn inode(metadata: &Metadata) -> (u64, u64) {
     (metadata.dev(), metadata.ino())
 }
 
-/// The first offset from here on that is not in a hole.
+/// Returns the first offset at or after `offset` that is not in a hole.
 fn next_data(file: &File, offset: u64) -> io::Result<Option<u64>> {
     match rustix::fs::seek(file, SeekFrom::Data(offset)) {
         Ok(found) => Ok(Some(found)),

@@ -40,13 +40,12 @@ pub struct RepairArgs {
 
 pub(super) fn forget(paths: &Paths, args: ForgetArgs) -> Result<(), CommandError> {
     let before_s = args.older_than.as_deref().map(moment_s).transpose()?;
-    let change =
-        before_s.map_or(BackupChange::ForgetAll, |s| BackupChange::ForgetBefore(s.saturating_mul(1000)));
-    carry_out(
-        paths,
-        ChangeRequest { subject: subject(&args.service)?, at: args.at, change, dry_run: true },
-        args.yes,
-    )
+    let change = match before_s {
+        Some(before_s) => BackupChange::ForgetBefore(before_s.saturating_mul(1000)),
+        None => BackupChange::ForgetAll,
+    };
+    let subject = subject(&args.service)?;
+    carry_out(paths, ChangeRequest { subject, at: args.at, change, dry_run: true }, args.yes)
 }
 
 pub(super) fn repair(paths: &Paths, args: RepairArgs) -> Result<(), CommandError> {
@@ -55,11 +54,13 @@ pub(super) fn repair(paths: &Paths, args: RepairArgs) -> Result<(), CommandError
     carry_out(paths, ChangeRequest { subject, at: Some(args.at), change, dry_run: true }, args.yes)
 }
 
+/// Shows what the dry run `request` would lose, asks, and then makes the change at each place and friend.
 fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), CommandError> {
     let planned: StartedTasks = client::ask(paths, request::ChangeBackups { request: request.clone() })?;
     let friends: Vec<&str> = planned.pairs.iter().map(|(_, friend, _)| friend.as_str()).collect();
     let list: BackupList = client::ask(paths, request::Backups)?;
     let name = request.subject.as_str();
+
     let (versioned, notes): (Vec<_>, Vec<_>) =
         crate::backups::place_notes::versioned(paths, &friends)?.into_iter().unzip();
     losses(name, &friends, &versioned, request.change, &list.items)
@@ -73,33 +74,39 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
             BackupChange::Repair => {}
         }
     }
+
     let question = if request.change == BackupChange::Repair { "Repair them?" } else { "Delete them?" };
     if !yes {
         ensure_confirmed(question, Some("add `--yes` to do it without asking"))?;
     }
+
     let mut failed = Vec::new();
-    // Only at the friends that were named, whatever has changed meanwhile.
+    // Only the friends that were shown are changed, whatever has happened meanwhile.
     for friend in friends {
         let at = Some(HomeName::new(friend).map_err(|e| CommandError::new(e.to_string()))?);
-        let one = request::ChangeBackups { request: ChangeRequest { at, dry_run: false, ..request.clone() } };
-        let started: StartedTasks = client::ask(paths, one)?;
+        let at_friend =
+            request::ChangeBackups { request: ChangeRequest { at, dry_run: false, ..request.clone() } };
+        let started: StartedTasks = client::ask(paths, at_friend)?;
         eprintln!(
             "Started at {friend}. Ctrl-C does not stop it there; `thermidor backup ls` shows the progress."
         );
+
         for (_, _, at_ms) in started.pairs {
-            let (line, why) = wait(|| client::ask(paths, request::Backups), name, friend, at_ms, None)?;
+            let (line, failure) = wait(|| client::ask(paths, request::Backups), name, friend, at_ms, None)?;
             let deletions = client::ask(paths, request::Backups)?.deletions;
             let own =
                 deletions.iter().find(|it| it.subject == name && it.friend == friend && it.begun_ms >= at_ms);
             let done = outcome(request.change, &line, own.map(|it| it.count));
-            println!("{name} at {friend}: {}", why.as_ref().unwrap_or(&done));
-            failed.extend(why.map(|_| format!("{name} at {friend}")));
+            println!("{name} at {friend}: {}", failure.as_ref().unwrap_or(&done));
+            if failure.is_some() {
+                failed.push(format!("{name} at {friend}"));
+            }
         }
     }
     if failed.is_empty() { Ok(()) } else { Err(CommandError::new(format!("failed: {}", failed.join(", ")))) }
 }
 
-/// `count` is how many backups were deleted, if that is known.
+/// Describes a finished change. `count` is how many backups were deleted, if that is known.
 fn outcome(change: BackupChange, line: &BackupLine, count: Option<usize>) -> String {
     let mut text = match (change, count) {
         (BackupChange::Repair, _) => {
@@ -116,6 +123,7 @@ fn outcome(change: BackupChange, line: &BackupLine, count: Option<usize>) -> Str
         (_, Some(1)) => "deleted 1 backup".into(),
         (_, Some(count)) => format!("deleted {count} backups"),
     };
+
     if line.state == BackupState::BeingDeleted {
         text += ". A friend frees at most half of a home's data in two weeks; the rest follows automatically";
     }
@@ -125,7 +133,7 @@ fn outcome(change: BackupChange, line: &BackupLine, count: Option<usize>) -> Str
     text
 }
 
-/// One sentence for each thing that is lost. The `versioned` places may keep what is deleted.
+/// Returns one sentence for each thing that is lost. The `versioned` places may keep what is deleted.
 fn losses(
     name: &str,
     friends: &[&str],
@@ -155,6 +163,7 @@ fn losses(
             ),
         }
     };
+
     let others: Vec<&str> =
         kept().map(|line| line.friend.as_str()).filter(|other| !friends.contains(other)).collect();
     let elsewhere = match others[..] {
@@ -174,13 +183,13 @@ mod tests {
         let record = BackupRecord { made: Some(1), ..BackupRecord::default() };
         let pairs = [("films", "alpes"), ("films", "plaine"), ("mail", "lac")];
         let lines = pairs.map(|(name, friend)| BackupLine::of(name, friend, &record, None));
-        let said = |friends| losses("films", friends, &[], BackupChange::ForgetAll, &lines);
-        let one = said(&["alpes"]);
+        let sentences = |friends| losses("films", friends, &[], BackupChange::ForgetAll, &lines);
+        let one = sentences(&["alpes"]);
         assert!(
             one[0].starts_with("All backups of films at alpes are deleted for good; the last one is from 19")
         );
         assert_eq!(one[1], "The backups at plaine are not touched.");
-        assert_eq!(said(&["alpes", "plaine"])[2], "No other place or friend has a backup of films.");
-        assert!(said(&["lac"])[0].contains("knows of no complete backup of films at lac"));
+        assert_eq!(sentences(&["alpes", "plaine"])[2], "No other place or friend has a backup of films.");
+        assert!(sentences(&["lac"])[0].contains("knows of no complete backup of films at lac"));
     }
 }

@@ -11,7 +11,7 @@ use thermidor_backup::spread::{JoinError, join};
 use thermidor_backup::vault::Folder;
 use thermidor_model::name::HomeName;
 
-const MORE_FOLDERS: &str = "join again into another folder, with the folders of more friends";
+const MORE_FOLDERS_HINT: &str = "join again into another folder, with the folders of more friends";
 
 #[derive(Debug, Args)]
 pub struct JoinFoldersArgs {
@@ -33,7 +33,8 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
         return Err(CommandError::new(format!("{} exists already", password_file.display()))
             .with_hint("delete it, or choose another folder for the repository"));
     }
-    let joined = join(&out, &args.folders).map_err(explained)?;
+
+    let joined = join(&out, &args.folders).map_err(join_error)?;
     for (folder, count) in &joined.damaged {
         eprintln!("warning: damaged files in {}: {count}", folder.display());
     }
@@ -46,6 +47,7 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
         joined.snapshots,
         joined.packs
     );
+
     let mut is_checked = false;
     match password {
         Some(password) => {
@@ -63,12 +65,13 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
             "Its password comes from the recovery kit; `--kit FILE` writes it beside the repository."
         ),
     }
+
     if is_checked {
         eprintln!("restic has checked the repository: its snapshots are complete.");
         return Ok(());
     }
     eprintln!("`restic check` tells whether its snapshots lack a file.");
-    let why = match (joined.lost.first(), joined.left_out) {
+    let reason = match (joined.lost.first(), joined.left_out) {
         (None, 0) => return Ok(()),
         (None, count) => format!(
             "snapshots may be missing or incomplete: files that too few of the folders have were left out: {count}"
@@ -78,10 +81,11 @@ pub(super) fn main(args: &JoinFoldersArgs) -> Result<(), CommandError> {
             joined.lost.len()
         ),
     };
-    Err(CommandError::new(why).with_hint(MORE_FOLDERS))
+    Err(CommandError::new(reason).with_hint(MORE_FOLDERS_HINT))
 }
 
-/// Only restic can tell a leftover from a file that a snapshot needs. Returns `false` if it is not installed.
+/// Runs `restic check`, because only restic can tell a leftover from a file that a snapshot needs. Returns `false`
+/// if restic is not installed.
 fn check(repository: &Path, password_file: &Path) -> Result<bool, CommandError> {
     let mut restic = std::process::Command::new("restic");
     restic.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
@@ -90,7 +94,7 @@ fn check(repository: &Path, password_file: &Path) -> Result<bool, CommandError> 
         Ok(status) if status.success() => Ok(true),
         Ok(_) => Err(CommandError::new(format!("`restic check` has failed for {}", repository.display()))
             .with_hint(format!(
-                "if the password is wrong, give the home's newest kit; otherwise {MORE_FOLDERS}"
+                "if the password is wrong, give the home's newest kit; otherwise {MORE_FOLDERS_HINT}"
             ))),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(false),
         Err(e) => Err(CommandError::new(format!("can't start restic: {e}"))),
@@ -105,12 +109,13 @@ fn password(kit: &Path, folders: &[PathBuf]) -> Result<Secret, CommandError> {
         )
         .with_hint("give one of them its name back, such as `photos.spread`. A full copy needs no joining: see `thermidor backup password --help`")
     })?;
-    let paper =
-        EnteredKit::read(&crate::emergencies::recover::read_paper(kit)?).map_err(|why| why.problem())?;
+
+    let paper = EnteredKit::read(&crate::emergencies::recover::read_paper(kit)?)
+        .map_err(|reason| reason.problem())?;
     paper.kit.password(&HomeName::spread(), &folder).map_err(|e| CommandError::new(e.to_string()))
 }
 
-fn explained(error: JoinError) -> CommandError {
+fn join_error(error: JoinError) -> CommandError {
     let hint = match error {
         JoinError::Io(..) => return CommandError::new(error.to_string()),
         JoinError::NoShares(_) => "in a vault's volume that folder is `friends/HOME/repo/SERVICE.spread`",

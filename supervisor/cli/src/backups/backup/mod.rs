@@ -28,9 +28,9 @@ use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
 
 /// How often the progress is read.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A radiator that neither works on a task nor has ended it for so long is off, or its daemon was restarted.
-const GONE: Duration = Duration::from_secs(15);
+const TASK_LOST_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
@@ -107,7 +107,7 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
 fn row(line: &BackupLine) -> [String; 7] {
     let state = match (&line.progress, &line.failure) {
         (Some((done, total)), _) if *total > 0 => format!("running: {} of {}", bytes(*done), bytes(*total)),
-        (_, Some(why)) => format!("{}: {why}", state_text(&line.state)),
+        (_, Some(reason)) => format!("{}: {reason}", state_text(&line.state)),
         _ if line.is_partial() => {
             format!("lacks {}", line.missing.join(" and "))
         }
@@ -118,8 +118,8 @@ fn row(line: &BackupLine) -> [String; 7] {
         line.friend.clone(),
         time_or_dash(line.made_ms),
         time_or_dash(line.proved_ms),
-        tried(line),
-        asked(line),
+        restore_test_text(line),
+        spot_check_text(line),
         state,
     ]
 }
@@ -135,7 +135,7 @@ fn state_text(state: &BackupState) -> String {
     }
 }
 
-/// What a spread backup bears, and a line for each of its friends.
+/// Describes how many losses a spread backup can bear, with a line for each of its friends.
 fn spread_text(line: &BackupLine) -> Option<String> {
     let spread = line.spread.as_ref()?;
     let mut text = format!("\n{} is spread: {}.", line.subject, spread.text);
@@ -150,19 +150,19 @@ fn spread_text(line: &BackupLine) -> Option<String> {
 }
 
 /// The result of the last restore test.
-fn tried(line: &BackupLine) -> String {
+fn restore_test_text(line: &BackupLine) -> String {
     let Some(test_restore) = &line.drill else { return time_or_dash(line.drilled_ms) };
     let at = local_time(test_restore.at_ms);
     match (&test_restore.failure, test_restore.by_imap) {
-        (Some(why), _) if test_restore.inconclusive => format!("inconclusive {at}: {why}"),
-        (Some(why), _) => format!("failed {at}: {why}"),
+        (Some(reason), _) if test_restore.inconclusive => format!("inconclusive {at}: {reason}"),
+        (Some(reason), _) => format!("failed {at}: {reason}"),
         (None, Some(shown)) => format!("{at}, {shown} messages"),
         (None, None) => at,
     }
 }
 
-/// Whether the friend still had the random ranges of the stored backups that it was asked for.
-fn asked(line: &BackupLine) -> String {
+/// Describes whether the friend still had the random ranges of the stored backups that were requested from it.
+fn spot_check_text(line: &BackupLine) -> String {
     match (line.kept_ranges, line.asked_ranges) {
         (_, 0) => "-".into(),
         (kept, ranges) if kept == ranges => "passed".into(),
@@ -191,7 +191,7 @@ fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
     }
 }
 
-/// A service's name, or `home-itself`.
+/// Parses a service's name, or `home-itself`.
 fn subject(text: &str) -> Result<Subject, CommandError> {
     if text == HOME_ITSELF {
         return Ok(Subject::HomeItself);
@@ -199,6 +199,8 @@ fn subject(text: &str) -> Result<Subject, CommandError> {
     ServiceName::new(text).map(Subject::Service).map_err(|e| CommandError::new(e.to_string()))
 }
 
+/// Starts a task for the selected services and places, waits for each to end, and prints the results.
+#[deprecated = "order=>run_task"]
 pub(crate) fn order(
     paths: &Paths,
     service: Option<&str>,
@@ -213,13 +215,17 @@ pub(crate) fn order(
             && to.as_ref().is_none_or(|to| *to == it.target)
     });
     unusable.iter().for_each(|it| eprintln!("warning: {}", it.warning));
+
     let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to: to.clone(), task })?;
     // Whoever collects the output reads it when all is done.
     if std::io::stderr().is_terminal() {
         eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
     }
-    for (name, spec) in state.spec().filter(|_| service.is_none()).into_iter().flat_map(|spec| &spec.services)
-    {
+    let services = match state.spec() {
+        Some(spec) if service.is_none() => Some(&spec.services),
+        _ => None,
+    };
+    for (name, spec) in services.into_iter().flatten() {
         let is_meant = |at: &HomeName| state.takes_backups(at) && to.as_ref().is_none_or(|to| to == at);
         if spec.backup.iter().flat_map(|it| &it.to).any(is_meant)
             && ordered.pairs.iter().all(|it| it.0 != name.as_str())
@@ -233,35 +239,27 @@ pub(crate) fn order(
             }
         }
     }
+
     unusable.retain(|it| {
         !ordered.pairs.iter().any(|pair| pair.0 == it.service.as_str() && pair.1 == it.target.as_str())
     });
     let mut failed = Vec::from_iter(unusable.iter().map(|it| format!("{} at {}", it.service, it.target)));
     failed.dedup();
+
     let mut failed_tasks = Vec::new();
     for (subject, friend, at_ms) in &ordered.pairs {
         match wait(|| client::ask(paths, request::Backups), subject, friend, *at_ms, Some(task))? {
-            (line, None) => match line.drill.filter(|d| task == BackupTask::Drill && d.at_ms >= *at_ms) {
-                Some(test_restore) => println!("{subject} at {friend}: done: {}", test_restore.text),
-                None if task == BackupTask::Make => {
-                    println!("{subject} at {friend}: done{}", size_text(paths, subject, friend)?)
-                }
-                None => {
-                    println!("{subject} at {friend}: done");
-                    line.failure.iter().for_each(|why| {
-                        eprintln!("warning: the last attempt at a new backup at {friend} has failed: {why}")
-                    });
-                }
-            },
-            (line, Some(why)) => {
+            (line, None) => print_success(paths, subject, friend, task, &line, *at_ms)?,
+            (line, Some(reason)) => {
                 let is_inconclusive =
                     task == BackupTask::Drill && line.drill.is_some_and(|test| test.inconclusive);
                 let remark = if is_inconclusive { "the test is inconclusive: " } else { "" };
-                eprintln!("{subject} at {friend}: {remark}{why}");
+                eprintln!("{subject} at {friend}: {remark}{reason}");
                 failed_tasks.push((self::subject(subject)?, HomeName::new(friend).map_err(refused)?));
             }
         }
     }
+
     for (place, _) in state.backup_places().filter(|(name, _)| state.accepts_only_old_kit(name)) {
         eprintln!(
             "warning: {place} did not have the new recovery kit yet: keep it connected until `thermidor kit show` no longer names it, and back up again"
@@ -270,7 +268,33 @@ pub(crate) fn order(
     super::place_notes::conclude(paths, failed, &failed_tasks, to.is_some())
 }
 
-/// What the last backup contains.
+/// Prints the result of a task that was started at `at_ms` and has succeeded.
+fn print_success(
+    paths: &Paths,
+    subject: &str,
+    friend: &str,
+    task: BackupTask,
+    line: &BackupLine,
+    at_ms: u64,
+) -> Result<(), CommandError> {
+    match &line.drill {
+        Some(test_restore) if task == BackupTask::Drill && test_restore.at_ms >= at_ms => {
+            println!("{subject} at {friend}: done: {}", test_restore.text)
+        }
+        _ if task == BackupTask::Make => {
+            println!("{subject} at {friend}: done{}", size_text(paths, subject, friend)?)
+        }
+        _ => {
+            println!("{subject} at {friend}: done");
+            if let Some(reason) = &line.failure {
+                eprintln!("warning: the last attempt at a new backup at {friend} has failed: {reason}");
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Describes the number of files and the size of the last backup.
 fn size_text(paths: &Paths, name: &str, friend: &str) -> Result<String, CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let size = state.backups.get(&subject(name)?).and_then(|records| records.get(friend)?.size);
@@ -285,20 +309,21 @@ fn size_text(paths: &Paths, name: &str, friend: &str) -> Result<String, CommandE
 /// did. `task` is `None` for a deletion or a repair: no other task was running at `at_ms`, so the first end is its own,
 /// even if the next task runs.
 fn wait(
-    mut ask: impl FnMut() -> Result<BackupList, CommandError>,
+    mut list_backups: impl FnMut() -> Result<BackupList, CommandError>,
     subject: &str,
     friend: &str,
     at_ms: u64,
     task: Option<BackupTask>,
 ) -> Result<(BackupLine, Option<String>), CommandError> {
     let on_terminal = std::io::stderr().is_terminal();
-    let mut seen = Instant::now();
+    let mut last_seen_running = Instant::now();
     let mut own = None;
     loop {
-        let list = ask()?;
+        let list = list_backups()?;
         let line = list.items.iter().find(|l| l.subject == subject && l.friend == friend);
         let line =
             line.ok_or_else(|| CommandError::new(format!("{friend} is no longer a friend or a place")))?;
+
         // Later tasks may replace the result. They are waited for, since `forget` and `repair` refuse to run beside them.
         own = own.or_else(|| Some((line.clone(), list.ended_request(line, task?, at_ms)?.failure.clone())));
         let ended = line
@@ -308,19 +333,21 @@ fn wait(
         if on_terminal {
             write_progress("\r\x1b[K");
         }
-        if let Some((_, why)) = ended {
-            return Ok(own.unwrap_or_else(|| (line.clone(), why.clone())));
+        if let Some((_, reason)) = ended {
+            return Ok(own.unwrap_or_else(|| (line.clone(), reason.clone())));
         }
+
         if line.state == BackupState::Runs {
-            seen = Instant::now();
-        } else if seen.elapsed() > GONE {
-            let why = format!(
+            last_seen_running = Instant::now();
+        } else if last_seen_running.elapsed() > TASK_LOST_TIMEOUT {
+            let reason = format!(
                 "interrupted: the radiator that worked on it is off or was restarted; run the command again{}",
                 list.silent.iter().map(|silent| format!(" (no answer from {silent})")).collect::<String>()
             );
-            return Ok(own.unwrap_or_else(|| (line.clone(), Some(why))));
+            return Ok(own.unwrap_or_else(|| (line.clone(), Some(reason))));
         }
-        if let (Some((done, total)), true) = (line.progress, on_terminal) {
+
+        if on_terminal && let Some((done, total)) = line.progress {
             match total {
                 0 => write_progress(&format!("\r{subject} at {friend}: working …")),
                 _ if done >= total => write_progress(&format!(
@@ -332,7 +359,7 @@ fn wait(
             // The line is drawn again in half a second.
             let _ = std::io::stderr().flush();
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -359,9 +386,11 @@ fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
         Err(_) if spread.is_some() => Ok(HomeName::spread()),
         _ => Err(crate::emergencies::recover::place_address(&args.at)?),
     };
+
     let kit = EnteredKit::read(&crate::emergencies::recover::read_paper(&args.kit)?)
-        .map_err(|why| why.problem())?
+        .map_err(|reason| reason.problem())?
         .kit;
+
     if named.is_ok() {
         eprintln!("This password fits only if `{}` is spelled as it was in home.yaml.", args.at);
     }
@@ -372,6 +401,7 @@ fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
             async { crate::emergencies::recover::connect_to_place(&login, &kit).await.map(|it| it.vault) };
         crate::arguments::runtime()?.block_on(name).map_err(|e| refused(format!("{}: {e:#}", args.at)))
     })?;
+
     crate::console::output::print_line(
         kit.password(&name, &spread.unwrap_or(Folder::ROOT)).map_err(refused)?.expose(),
     );
@@ -388,10 +418,12 @@ fn list_history(paths: &Paths, subject: Subject, format: Format) -> Result<(), C
     if format != Format::Table {
         return print_list(history.items, format);
     }
+
     if history.items.is_empty() {
         eprintln!("No backup of {subject} was found. `thermidor backup ls` shows where they are to go.");
         return Ok(());
     }
+
     let header = ["SNAPSHOT", "MADE", "AT", "SIZE", "FILES", "CHANGE", "STATE"];
     print_line(&table(header, history.items.iter().map(history_row)));
     if let Subject::Service(service) = subject {
@@ -429,7 +461,7 @@ fn history_row(line: &StoredBackupLine) -> [String; 7] {
 
 pub struct UnusableName<'a> {
     pub service: &'a ServiceName,
-    /// The name itself, or `spread`.
+    /// The name of the place or friend, or `spread` for a name under `spread:`.
     pub target: HomeName,
     pub warning: String,
 }
@@ -442,14 +474,14 @@ pub fn unusable_names<'a>(spec: &'a HomeSpec, state: &State) -> Vec<UnusableName
         for (key, name, target) in
             copies.chain(backup.spread.iter().map(|name| ("spread", name, HomeName::spread())))
         {
-            if let Some(reason) =
-                state.why_not_lending(name).filter(|_| !spec.backup_places.contains_key(name))
+            if let Some(reason) = state.why_not_lending(name)
+                && !spec.backup_places.contains_key(name)
             {
-                let (why, hint) = reason.explained(name);
+                let (problem, hint) = reason.explained(name);
                 all.push(UnusableName {
                     service,
                     target,
-                    warning: format!("`{key}:` of {service} names {name}, but {why}: {hint}"),
+                    warning: format!("`{key}:` of {service} names {name}, but {problem}: {hint}"),
                 });
             }
         }
@@ -465,9 +497,9 @@ mod tests {
     #[test]
     fn a_command_reports_its_own_task_among_several_of_its_kind() {
         let task = BackupTask::Drill;
-        let after = |(begun_ms, why, state): (u64, Option<&str>, _)| {
+        let after = |(begun_ms, reason, state): (u64, Option<&str>, _)| {
             let line = BackupLine::of("mail", "alpes", &Default::default(), None);
-            let failure = why.map(String::from);
+            let failure = reason.map(String::from);
             let items =
                 vec![BackupLine { state, ended: Some((begun_ms + 10, failure.clone())), ..line.clone() }];
             let ended = EndedRequest { subject: line.subject, friend: line.friend, task, begun_ms, failure };
@@ -479,7 +511,7 @@ mod tests {
             (20, None, BackupState::Proved),
         ];
         let mut lists = ends.into_iter().map(after);
-        let (_, why) = wait(|| lists.next().unwrap(), "mail", "alpes", 5, Some(task)).unwrap();
-        assert_eq!((why.as_deref(), lists.len()), (Some("own"), 0));
+        let (_, reason) = wait(|| lists.next().unwrap(), "mail", "alpes", 5, Some(task)).unwrap();
+        assert_eq!((reason.as_deref(), lists.len()), (Some("own"), 0));
     }
 }

@@ -31,8 +31,10 @@ pub(super) fn main(
     if kept.is_empty() && !state.services.contains_key(&service) {
         return Err(state.unknown_service(&service).into());
     }
-    if let Some(id) = snapshot.as_ref().filter(|_| !kept.is_empty()) {
-        kept = kept_as(paths, &service, id, kept)?;
+    if let Some(id) = &snapshot
+        && !kept.is_empty()
+    {
+        kept = matching_snapshot(paths, &service, id, kept)?;
     }
     if kept.is_empty() {
         let which = snapshot.map(|id| format!(" {id}")).unwrap_or_default();
@@ -41,8 +43,8 @@ pub(super) fn main(
     }
 
     if snapshot.is_none() && kept.len() > 1 && !yes {
-        for one in &kept {
-            eprintln!("This releases the last backup of {service} from before {}.", one.reason);
+        for backup in &kept {
+            eprintln!("This releases the last backup of {service} from before {}.", backup.reason);
         }
         let hint =
             "name one of them as `thermidor backup ls SERVICE` lists it, or add `--yes` to release all";
@@ -50,24 +52,25 @@ pub(super) fn main(
     }
 
     client::ask(paths, request::ReleaseBackups { service: service.clone(), kept: kept.clone() })?;
-    for one in kept {
+    for backup in kept {
         eprintln!(
             "Released the last backup of {service} from before {}. It expires like any other.",
-            one.reason
+            backup.reason
         );
     }
     Ok(())
 }
 
-/// Those of `kept` that stand for a snapshot. The places are asked only if the home does not know its name.
-fn kept_as(
+/// Returns the backups of `kept` that stand for the snapshot `id`. The places are queried only if the home does
+/// not know that id.
+fn matching_snapshot(
     paths: &Paths,
     service: &ServiceName,
     id: &SnapshotId,
     mut kept: Vec<KeptBackup>,
 ) -> Result<Vec<KeptBackup>, CommandError> {
     let is_named =
-        |one: &KeptBackup| one.newest.as_ref().is_some_and(|it| id.as_str().starts_with(&it.snapshot));
+        |backup: &KeptBackup| backup.newest.as_ref().is_some_and(|it| id.as_str().starts_with(&it.snapshot));
     if kept.iter().any(is_named) {
         kept.retain(is_named);
         return Ok(kept);
@@ -79,6 +82,6 @@ fn kept_as(
         eprintln!("warning: {warning}");
     }
     let line = history.items.iter().find(|line| line.snapshot.starts_with(id.as_str()));
-    kept.retain(|one| line.is_some_and(|line| line.kept.contains(one)));
+    kept.retain(|backup| line.is_some_and(|line| line.kept.contains(backup)));
     Ok(kept)
 }

@@ -8,16 +8,16 @@ use thermidor_api::friends::{FriendInvitation, FriendLine, FriendList, Invitatio
 /// How often the daemon is asked whether somebody has used the code.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How many times in a row the daemon may fail to answer: an upgrade or restart takes up to a minute.
-const SILENT_MAX: u32 = 240;
+const FAILED_POLLS_MAX: u32 = 240;
 /// How many times the new friend may still be missing after the code was used: it is recorded a moment later.
-const NOTED_WITHIN: u32 = 4;
+const POLLS_AFTER_USE_MAX: u32 = 4;
 
 pub(super) trait InviteEnvironment {
     /// The friends and the code, as the home has them now.
     fn ask(&mut self) -> Result<FriendList, CommandError>;
     /// Sleeps for [`POLL_INTERVAL`].
     fn pause(&mut self);
-    /// The time, Unix ms.
+    /// Returns the time in Unix milliseconds.
     fn now_ms(&self) -> u64;
     /// Prints a message for the user.
     fn tell(&mut self, text: &str);
@@ -25,48 +25,50 @@ pub(super) trait InviteEnvironment {
 
 /// Waits until a home has paired with the code. `before` are the friends from before the code was created.
 pub(super) fn wait(
-    world: &mut impl InviteEnvironment,
+    environment: &mut impl InviteEnvironment,
     before: &[FriendLine],
-    given: &FriendInvitation,
+    invitation: &FriendInvitation,
 ) -> Result<FriendLine, CommandError> {
-    let mut silent = 0;
-    let mut burnt = 0;
+    let mut failed_polls = 0;
+    let mut polls_after_use = 0;
+
     loop {
-        world.pause();
-        let list = match world.ask() {
+        environment.pause();
+        let list = match environment.ask() {
             Ok(list) => list,
             // The code is part of the home's state, so it stays valid while the daemon restarts.
-            Err(why) if silent < SILENT_MAX => {
-                if silent == 0 {
-                    world.tell(&format!("{}. The code stays valid; still waiting.", why.text));
+            Err(error) if failed_polls < FAILED_POLLS_MAX => {
+                if failed_polls == 0 {
+                    environment.tell(&format!("{}. The code stays valid; still waiting.", error.text));
                 }
-                silent += 1;
+                failed_polls += 1;
                 continue;
             }
-            Err(why) => {
+            Err(error) => {
                 return Err(CommandError {
                     text: format!(
                         "{}; the code stays valid, and `thermidor friend ls` shows who used it",
-                        why.text
+                        error.text
                     ),
-                    ..why
+                    ..error
                 });
             }
         };
-        if std::mem::take(&mut silent) > 0 {
-            world.tell("The daemon answers again.");
+        if std::mem::take(&mut failed_polls) > 0 {
+            environment.tell("The daemon answers again.");
         }
+
         if let Some(met) = list.items.iter().find(|line| is_new(line, before)) {
             return Ok(met.clone());
         }
-        match list.invitation.filter(|open| open.id == given.id) {
+        match list.invitation.filter(|open| open.id == invitation.id) {
             None => {
                 return Err(CommandError::new("a newer code was created, so this one is no longer valid"));
             }
-            Some(InvitationLine { refusal: Some(why), hint, .. }) => {
-                return Err(CommandError { hint, ..CommandError::new(why) });
+            Some(InvitationLine { refusal: Some(reason), hint, .. }) => {
+                return Err(CommandError { hint, ..CommandError::new(reason) });
             }
-            Some(open) if open.burnt && burnt < NOTED_WITHIN => burnt += 1,
+            Some(open) if open.burnt && polls_after_use < POLLS_AFTER_USE_MAX => polls_after_use += 1,
             Some(open) if open.burnt => {
                 return Err(CommandError::new(
                     "somebody tried the code and the pairing failed, so it is no longer valid",
@@ -76,7 +78,7 @@ pub(super) fn wait(
                      `--as NAME`",
                 ));
             }
-            Some(_) if given.until_ms <= world.now_ms() => {
+            Some(_) if invitation.until_ms <= environment.now_ms() => {
                 return Err(CommandError::new("the code has expired, and nobody used it")
                     .with_hint("run `thermidor friend invite` again"));
             }
@@ -85,7 +87,7 @@ pub(super) fn wait(
     }
 }
 
-/// Whether this home has paired since; one that was known and paired again has other words.
+/// Whether a home has paired since `before`. A known home that has paired again has other words.
 fn is_new(line: &FriendLine, before: &[FriendLine]) -> bool {
     !line.confirmed && before.iter().all(|known| known.home != line.home || known.words != line.words)
 }
@@ -95,21 +97,21 @@ mod tests {
     use super::*;
     use std::collections::VecDeque;
 
-    /// The daemon's answers in turn; the last one is repeated.
-    struct Story {
-        heard: VecDeque<Result<FriendList, CommandError>>,
+    /// Gives the daemon's responses in turn, and repeats the last one.
+    struct FakeEnvironment {
+        responses: VecDeque<Result<FriendList, CommandError>>,
         now_ms: u64,
-        looks: u32,
-        told: Vec<String>,
+        polls: u32,
+        messages: Vec<String>,
     }
 
-    impl InviteEnvironment for Story {
+    impl InviteEnvironment for FakeEnvironment {
         fn ask(&mut self) -> Result<FriendList, CommandError> {
-            self.looks += 1;
-            assert!(self.looks < 1000, "it waits for ever");
-            match self.heard.len() {
-                1 => self.heard[0].clone(),
-                _ => self.heard.pop_front().unwrap(),
+            self.polls += 1;
+            assert!(self.polls < 1000, "it waits for ever");
+            match self.responses.len() {
+                1 => self.responses[0].clone(),
+                _ => self.responses.pop_front().unwrap(),
             }
         }
 
@@ -122,7 +124,7 @@ mod tests {
         }
 
         fn tell(&mut self, text: &str) {
-            self.told.push(text.to_owned());
+            self.messages.push(text.to_owned());
         }
     }
 
@@ -164,29 +166,32 @@ mod tests {
         Err(CommandError::new("no daemon answers"))
     }
 
-    fn waits(heard: Vec<Result<FriendList, CommandError>>) -> (Result<FriendLine, String>, Story) {
-        let mut story = Story { heard: heard.into(), now_ms: 0, looks: 0, told: vec![] };
-        let ended = wait(&mut story, &known(), &given());
-        (ended.map_err(|why| why.to_string()), story)
+    fn waits(
+        responses: Vec<Result<FriendList, CommandError>>,
+    ) -> (Result<FriendLine, String>, FakeEnvironment) {
+        let mut environment =
+            FakeEnvironment { responses: responses.into(), now_ms: 0, polls: 0, messages: vec![] };
+        let ended = wait(&mut environment, &known(), &given());
+        (ended.map_err(|error| error.to_string()), environment)
     }
 
-    fn fails(heard: Vec<Result<FriendList, CommandError>>, because: &str) -> Story {
-        let (ended, story) = waits(heard);
-        let why = ended.map(|met| met.home).unwrap_err();
-        assert!(why.contains(because), "{why}");
-        story
+    fn fails(responses: Vec<Result<FriendList, CommandError>>, because: &str) -> FakeEnvironment {
+        let (ended, environment) = waits(responses);
+        let error = ended.map(|met| met.home).unwrap_err();
+        assert!(error.contains(because), "{error}");
+        environment
     }
 
     #[test]
     fn a_home_that_paired_since_is_returned_and_no_friend_from_before() {
         let carol = met("carol", "new", false);
-        let (ended, story) = waits(vec![open(), open(), heard(&with(carol), 7, true)]);
-        assert_eq!((ended.unwrap().home.as_str(), story.looks), ("carol", 3));
+        let (ended, environment) = waits(vec![open(), open(), heard(&with(carol), 7, true)]);
+        assert_eq!((ended.unwrap().home.as_str(), environment.polls), ("carol", 3));
         // A known home that paired again has other words now.
         let bob = met("bob", "new", false);
         let (ended, _) = waits(vec![open(), heard(&with(bob), 7, true)]);
         assert_eq!(ended.unwrap().words[0], "new");
-        assert_eq!(story.told, Vec::<String>::new());
+        assert_eq!(environment.messages, Vec::<String>::new());
     }
 
     #[test]
@@ -199,21 +204,21 @@ mod tests {
 
     #[test]
     fn a_code_is_invalid_after_one_failed_try() {
-        let story = fails(vec![open(), heard(&known(), 7, true)], "the pairing failed");
-        assert_eq!(story.looks, 2 + NOTED_WITHIN);
+        let environment = fails(vec![open(), heard(&known(), 7, true)], "the pairing failed");
+        assert_eq!(environment.polls, 2 + POLLS_AFTER_USE_MAX);
     }
 
     #[test]
     fn a_clash_of_names_ends_the_waiting_at_once_with_its_reason() {
         let mut list = heard(&known(), 7, true).unwrap();
         list.invitation.as_mut().unwrap().refusal = Some("both homes are called `maison`".into());
-        assert_eq!(fails(vec![open(), Ok(list)], "both homes are called").looks, 2);
+        assert_eq!(fails(vec![open(), Ok(list)], "both homes are called").polls, 2);
     }
 
     #[test]
     fn a_code_that_nobody_used_in_time_ends_the_waiting() {
-        let story = fails(vec![open()], "nobody used it");
-        assert_eq!(story.now_ms, UNTIL_MS);
+        let environment = fails(vec![open()], "nobody used it");
+        assert_eq!(environment.now_ms, UNTIL_MS);
     }
 
     #[test]
@@ -226,24 +231,28 @@ mod tests {
     #[test]
     fn a_daemon_that_is_away_for_a_while_ends_nothing() {
         let carol = met("carol", "new", false);
-        let (ended, story) =
+        let (ended, environment) =
             waits(vec![open(), away(), away(), open(), away(), heard(&with(carol), 7, true)]);
         assert_eq!(ended.unwrap().home, "carol");
         assert_eq!(
-            story.told.len(),
+            environment.messages.len(),
             4,
             "one message each time it is gone, and one each time it is back: {:?}",
-            story.told
+            environment.messages
         );
-        assert!(story.told[0].contains("no daemon answers. The code stays valid"), "{:?}", story.told);
-        assert_eq!(story.told[1], "The daemon answers again.");
+        assert!(
+            environment.messages[0].contains("no daemon answers. The code stays valid"),
+            "{:?}",
+            environment.messages
+        );
+        assert_eq!(environment.messages[1], "The daemon answers again.");
     }
 
     #[test]
     fn a_daemon_that_stays_away_is_not_waited_for_for_ever() {
-        let story =
+        let environment =
             fails(vec![open(), away()], "no daemon answers; the code stays valid, and `thermidor friend ls`");
-        assert_eq!(story.looks, 1 + SILENT_MAX + 1);
-        assert_eq!(story.told.len(), 1);
+        assert_eq!(environment.polls, 1 + FAILED_POLLS_MAX + 1);
+        assert_eq!(environment.messages.len(), 1);
     }
 }

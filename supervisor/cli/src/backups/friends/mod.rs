@@ -108,9 +108,14 @@ fn friends(paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
 }
 
 fn offer_vault(paths: &Paths, yes: bool, question: &str) -> Result<(), CommandError> {
-    if yes || !can_ask() || vault::has_vault(&client::ask(paths, request::State)?) || !confirmed(question)? {
+    if yes || !can_ask() {
         return Ok(());
     }
+    let has_vault = vault::has_vault(&client::ask(paths, request::State)?);
+    if has_vault || !confirmed(question)? {
+        return Ok(());
+    }
+
     vault::add(
         paths,
         "home.yaml".as_ref(),
@@ -120,10 +125,12 @@ fn offer_vault(paths: &Paths, yes: bool, question: &str) -> Result<(), CommandEr
 }
 
 fn suggest_backup(friend: Option<HomeName>) {
-    friend.iter().for_each(|name| eprintln!("`thermidor add backup --to {name}` backs this home up there."));
+    if let Some(name) = friend {
+        eprintln!("`thermidor add backup --to {name}` backs this home up there.");
+    }
 }
 
-/// Returns the new friend, once it is confirmed.
+/// Prints an invitation code and waits for its use. Returns the new friend, once it is confirmed.
 pub(crate) fn invite(
     paths: &Paths,
     ttl: &str,
@@ -133,11 +140,12 @@ pub(crate) fn invite(
 ) -> Result<Option<HomeName>, CommandError> {
     let ttl_s = crate::arguments::duration_s(ttl)?;
     let before = friends(paths, false)?;
-    let given: FriendInvitation = client::ask(paths, request::InviteFriend { ttl_s, name })?;
-    print_line(&given.code);
+    let invitation: FriendInvitation = client::ask(paths, request::InviteFriend { ttl_s, name })?;
+
+    print_line(&invitation.code);
     eprintln!("Valid for {ttl}, for one try. Give it to the other person by voice, not by mail. They run:");
-    eprintln!("    thermidor friend accept {} {}", given.code, given.addresses.join(" "));
-    if thermidor_transport::are_private(&given.addresses) {
+    eprintln!("    thermidor friend accept {} {}", invitation.code, invitation.addresses.join(" "));
+    if thermidor_transport::are_private(&invitation.addresses) {
         eprintln!(
             "warning: a friend outside your network can't reach that address. Forward its port in your router, and put \
              your public address or name into the vault's `addresses:`. A home without one needs `gateway:`"
@@ -146,11 +154,12 @@ pub(crate) fn invite(
     if no_wait {
         return Ok(None);
     }
+
     eprintln!(
         "Waiting for them. After Ctrl-C the code stays valid; `thermidor friend ls` shows who used it."
     );
-    let met = invite_wait::wait(&mut Daemon(paths), &before.items, &given)?;
-    compare(paths, &met.home, &met.words, yes)
+    let paired = invite_wait::wait(&mut Daemon(paths), &before.items, &invitation)?;
+    compare_words(paths, &paired.home, &paired.words, yes)
 }
 
 /// This radiator's daemon.
@@ -189,6 +198,7 @@ fn accept(
         return Err(CommandError::new("the code and the address are swapped: the code comes first")
             .with_hint(format!("run `thermidor friend accept {last} {addresses}`")));
     }
+
     if Code::read(&code).is_ok() {
         offer_vault(
             paths,
@@ -196,18 +206,19 @@ fn accept(
             "This home has no vault, so it can't keep that friend's backups. Set one up first?",
         )?;
     }
-    let met: PairedHome = client::ask(paths, request::AcceptFriend { code, addresses, name })?;
-    if met.addresses.is_empty() {
+
+    let paired: PairedHome = client::ask(paths, request::AcceptFriend { code, addresses, name })?;
+    if paired.addresses.is_empty() {
         eprintln!(
             "{} lends no space: it can keep its backups here, but keeps none of this home's.",
-            met.home
+            paired.home
         );
     }
-    compare(paths, &met.home, &met.words, yes).map(suggest_backup)
+    compare_words(paths, &paired.home, &paired.words, yes).map(suggest_backup)
 }
 
 /// Shows the words, and confirms the friend once the user agrees that both people read the same ones.
-fn compare(
+fn compare_words(
     paths: &Paths,
     home: &str,
     words: &[String; 4],
@@ -215,6 +226,7 @@ fn compare(
 ) -> Result<Option<HomeName>, CommandError> {
     eprintln!("Connected to {home}. The other person must see the same words:");
     print_line(&format!("    {}", words.join(" ")));
+
     let later = format!(
         "Compare the words by voice, then run `thermidor friend confirm {home}` here. The other home confirms too."
     );
@@ -229,13 +241,14 @@ fn compare(
         );
         return Ok(None);
     }
+
     let home = HomeName::new(home).map_err(refused)?;
     client::ask(paths, request::ConfirmFriend { home: home.clone(), words: words.clone() })?;
     eprintln!("{home} is now a friend.");
     Ok(Some(home))
 }
 
-fn known(paths: &Paths, home: &HomeName, look: bool) -> Result<FriendLine, CommandError> {
+fn find_friend(paths: &Paths, home: &HomeName, look: bool) -> Result<FriendLine, CommandError> {
     let list = friends(paths, look)?;
     list.items.into_iter().find(|line| line.home == home.as_str()).ok_or_else(|| {
         CommandError::new(format!("{home} is not a friend"))
@@ -243,8 +256,8 @@ fn known(paths: &Paths, home: &HomeName, look: bool) -> Result<FriendLine, Comma
     })
 }
 
-/// The one of the new kits reported by a friend that the user means.
-fn claimed<'a>(line: &'a FriendLine, words: Option<&str>) -> Result<&'a [String; 4], CommandError> {
+/// Returns the words of the new kit that the user means, among the kits that a friend reports.
+fn select_kit_claim<'a>(line: &'a FriendLine, words: Option<&str>) -> Result<&'a [String; 4], CommandError> {
     let all = || line.kit_claims.iter().map(|words| format!("    {}", words.join(" "))).collect::<Vec<_>>();
     let meant: Vec<&[String; 4]> = match words {
         Some(words) => {
@@ -253,6 +266,7 @@ fn claimed<'a>(line: &'a FriendLine, words: Option<&str>) -> Result<&'a [String;
         }
         None => line.kit_claims.iter().collect(),
     };
+
     match (&meant[..], words) {
         ([one], _) => Ok(one),
         (_, Some(_)) => Err(CommandError::new(format!(
@@ -274,7 +288,7 @@ fn claimed<'a>(line: &'a FriendLine, words: Option<&str>) -> Result<&'a [String;
 }
 
 fn confirm_kit(paths: &Paths, line: &FriendLine, words: Option<&str>, yes: bool) -> Result<(), CommandError> {
-    let claim = claimed(line, words)?;
+    let claim = select_kit_claim(line, words)?;
     let home = HomeName::new(&line.home).map_err(refused)?;
     eprintln!(
         "{home} reports a new recovery kit. A thief with the old kit could do the same, but with other words. Call its \
@@ -293,7 +307,7 @@ fn ensure_compared(home: &HomeName, question: &str, yes: bool) -> Result<(), Com
 }
 
 fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Result<(), CommandError> {
-    let line = known(paths, home, false)?;
+    let line = find_friend(paths, home, false)?;
     if !line.confirmed {
         eprintln!("The person of {home} must see the same words: {}", line.words.join(" "));
         ensure_compared(home, "Do they?", yes)?;
@@ -301,9 +315,11 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
         eprintln!("{home} is now a friend.");
         return Ok(());
     }
+
     if !line.kit_claims.is_empty() {
         return confirm_kit(paths, &line, words, yes);
     }
+
     let Some(generation) = line.claims else {
         eprintln!("{home} is already a friend, and there is nothing to confirm.");
         return Ok(());
@@ -350,8 +366,8 @@ struct FriendListing {
 
 fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
     let list = friends(paths, true)?;
-    if let Some(trouble) = &list.vault_trouble {
-        eprintln!("warning: the space that friends use here is unknown: {trouble}");
+    if let Some(problem) = &list.vault_trouble {
+        eprintln!("warning: the space that friends use here is unknown: {problem}");
     }
     match format {
         Format::Table => {
@@ -387,13 +403,13 @@ mod tests {
     #[test]
     fn of_two_new_kits_the_words_select_one() {
         let one = line(&["one two three four"]);
-        assert_eq!(claimed(&one, None).unwrap(), &one.kit_claims[0]);
+        assert_eq!(select_kit_claim(&one, None).unwrap(), &one.kit_claims[0]);
         let two = line(&["one two three four", "five six seven eight"]);
-        let asked = claimed(&two, None).unwrap_err();
+        let asked = select_kit_claim(&two, None).unwrap_err();
         assert!(asked.text.contains("    one two three four\n    five six seven eight"), "{asked}");
         assert!(asked.hint.as_ref().unwrap().contains("friend confirm alice --words"), "{asked:?}");
-        assert_eq!(claimed(&two, Some("Five six  seven eight")).unwrap(), &two.kit_claims[1]);
-        let none = claimed(&two, Some("five six seven nine")).unwrap_err().to_string();
+        assert_eq!(select_kit_claim(&two, Some("Five six  seven eight")).unwrap(), &two.kit_claims[1]);
+        let none = select_kit_claim(&two, Some("five six seven nine")).unwrap_err().to_string();
         assert!(none.contains("no kit with those words"), "{none}");
         assert!(row(&two)[1].contains("thermidor friend confirm alice"));
         assert_eq!(row(&line(&[]))[1], "reachable");

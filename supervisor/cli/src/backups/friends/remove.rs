@@ -13,11 +13,12 @@ use thermidor_model::{Command, Outcome, Proposal, State};
 
 pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool) -> Result<(), CommandError> {
     let list = friends(paths, true)?;
-    let parting = RemovalTarget::of(&list, home, delete_data)?;
+    let target = RemovalTarget::of(&list, home, delete_data)?;
     let state = client::ask(paths, request::State)?;
-    if !yes && matches!(parting, RemovalTarget::Friend(..)) {
+    if !yes && matches!(target, RemovalTarget::Friend(..)) {
         ensure_removable(&state, home)?;
     }
+
     if state.spec().and_then(|spec| spec.gateway.as_ref()).is_some_and(|gateway| gateway.via == *home) {
         eprintln!(
             "{home} is this home's gateway: without it, the internet no longer reaches the mail, web sites and vault here."
@@ -31,20 +32,22 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
     if let Some(warning) = held_mail(&state, home) {
         eprintln!("{warning}");
     }
+
     if !yes {
-        for line in parting.lost(list.vault_trouble.as_deref()) {
+        for line in target.lost(list.vault_trouble.as_deref()) {
             eprintln!("{line}");
         }
         let flag = if delete_data { " --delete-data" } else { "" };
         let hint = format!("`thermidor friend rm {home}{flag} --yes` does it without asking");
-        ensure_confirmed(parting.question(), Some(&hint))?;
+        ensure_confirmed(target.question(), Some(&hint))?;
     }
+
     client::ask(paths, request::RemoveFriend { home: home.clone(), delete_data })?;
-    eprintln!("{}", parting.done());
+    eprintln!("{}", target.done());
     Ok(())
 }
 
-/// Nobody is asked about a removal that the home will refuse.
+/// Fails if the home would refuse the removal, so that nobody is asked to confirm it in vain.
 fn ensure_removable(state: &State, home: &HomeName) -> Result<(), CommandError> {
     let command = Command::RemoveFriend { home: home.clone(), delete_data: false };
     match state.clone().apply(&Proposal { at_ms: unix_ms(), command }) {
@@ -53,7 +56,8 @@ fn ensure_removable(state: &State, home: &HomeName) -> Result<(), CommandError> 
     }
 }
 
-/// The record of a holder outlasts `held_by`, and so may the mail that waits there.
+/// Returns a warning if the friend may hold mail for this home. The record of a holder outlasts `held_by`, and so
+/// may the mail that waits there.
 fn held_mail(state: &State, home: &HomeName) -> Option<String> {
     let is_named = state.mail_services().any(|(_, settings)| settings.features.held_by.contains(home));
     let has_held = state.mail.values().any(|records| records.holding.held_by.contains_key(home));
@@ -89,9 +93,11 @@ impl<'a> RemovalTarget<'a> {
         if let Some(line) = list.items.iter().find(|line| line.home == home.as_str()) {
             return Ok(Self::Friend(line, delete_data));
         }
+
         let unknown = || {
-            let trouble = list.vault_trouble.as_deref().map(|why| format!("; {why}")).unwrap_or_default();
-            CommandError::new(format!("{home} is not a friend{trouble}"))
+            let problem =
+                list.vault_trouble.as_deref().map(|reason| format!("; {reason}")).unwrap_or_default();
+            CommandError::new(format!("{home} is not a friend{problem}"))
                 .with_hint("`thermidor friend ls` lists all friends")
         };
         let left = list.left.iter().find(|line| line.home == home.as_str()).ok_or_else(unknown)?;
@@ -105,20 +111,19 @@ impl<'a> RemovalTarget<'a> {
         Ok(Self::Left(left))
     }
 
-    /// One sentence for each thing that is lost.
+    /// Returns one sentence for each thing that is lost.
     fn lost(&self, vault_trouble: Option<&str>) -> Vec<String> {
         match self {
             Self::Friend(line, delete_data) => {
-                let shares = line.shares.iter().map(|shares| left_of_spread(&line.home, shares));
-                [ours(line)]
-                    .into_iter()
-                    .chain(shares)
-                    .chain([theirs(line, *delete_data, vault_trouble)])
-                    .collect()
+                let shares = line.shares.iter().map(|shares| remaining_shares_text(&line.home, shares));
+                let mut sentences = vec![our_backups_text(line)];
+                sentences.extend(shares);
+                sentences.push(their_backups_text(line, *delete_data, vault_trouble));
+                sentences
             }
             Self::Left(line) => {
-                let much = line.used_bytes.map(|used| format!(" ({})", bytes(used))).unwrap_or_default();
-                vec![format!("The backups of {} here{much} are deleted for good.", line.home)]
+                let size = line.used_bytes.map(|used| format!(" ({})", bytes(used))).unwrap_or_default();
+                vec![format!("The backups of {} here{size} are deleted for good.", line.home)]
             }
         }
     }
@@ -142,6 +147,7 @@ impl<'a> RemovalTarget<'a> {
             }
             Self::Left(_) => String::new(),
         };
+
         if deleted {
             text.push_str(&format!(
                 " The vault is deleting the backups of {home}; `thermidor friend ls` shows what is left."
@@ -155,7 +161,7 @@ impl<'a> RemovalTarget<'a> {
     }
 }
 
-fn ours(line: &FriendLine) -> String {
+fn our_backups_text(line: &FriendLine) -> String {
     match line.newest_there_ms {
         Some(at) => format!(
             "This home loses access to its backups at {}; the last one is from {}.",
@@ -166,7 +172,7 @@ fn ours(line: &FriendLine) -> String {
     }
 }
 
-fn left_of_spread(friend: &str, HeldShares { subject, others, needed }: &HeldShares) -> String {
+fn remaining_shares_text(friend: &str, HeldShares { subject, others, needed }: &HeldShares) -> String {
     format!(
         "Without {friend}, {others} friends have their shares of {subject}; a restore needs {needed}, and a new backup {}. \
          Put another friend in its place in `spread:`.",
@@ -174,9 +180,9 @@ fn left_of_spread(friend: &str, HeldShares { subject, others, needed }: &HeldSha
     )
 }
 
-fn theirs(line: &FriendLine, delete_data: bool, vault_trouble: Option<&str>) -> String {
+fn their_backups_text(line: &FriendLine, delete_data: bool, vault_trouble: Option<&str>) -> String {
     let home = &line.home;
-    let becomes = if delete_data {
+    let consequence = if delete_data {
         "They are deleted for good; pairing again does not bring them back."
     } else {
         "It loses access to them. They stay on this home's disks until you add --delete-data, and it can use them \
@@ -186,14 +192,14 @@ fn theirs(line: &FriendLine, delete_data: bool, vault_trouble: Option<&str>) -> 
         Some(0) => format!("{home} has no backups here."),
         Some(used) => {
             format!(
-                "{home} has {} of backups here, the last one from {}. {becomes}",
+                "{home} has {} of backups here, the last one from {}. {consequence}",
                 bytes(used),
                 time_or_dash(line.newest_here_ms)
             )
         }
         None => {
-            let why = vault_trouble.map(|why| format!(" ({why})")).unwrap_or_default();
-            format!("It is unknown whether {home} has backups here{why}. {becomes}")
+            let reason = vault_trouble.map(|reason| format!(" ({reason})")).unwrap_or_default();
+            format!("It is unknown whether {home} has backups here{reason}. {consequence}")
         }
     }
 }
@@ -255,22 +261,22 @@ mod tests {
         assert!(lost.contains("alice has 3.0 GiB of backups") && lost.contains("deleted for good"), "{lost}");
         assert_eq!(deleted.question(), "Remove this friend and delete its backups here?");
         assert!(deleted.done().contains("is deleting the backups of alice"), "{}", deleted.done());
-        let unknown = theirs(&friend(None), true, Some("vault runs nowhere"));
+        let unknown = their_backups_text(&friend(None), true, Some("vault runs nowhere"));
         assert!(unknown.contains("here (vault runs nowhere). They are deleted"), "{unknown}");
-        assert_eq!(theirs(&friend(Some(0)), true, None), "alice has no backups here.");
+        assert_eq!(their_backups_text(&friend(Some(0)), true, None), "alice has no backups here.");
     }
 
     #[test]
     fn of_a_friend_that_was_removed_before_only_the_backups_can_be_deleted() {
         let list = list();
-        let why = RemovalTarget::of(&list, &home("bob"), false).err().unwrap();
-        assert!(why.to_string().contains("(2.0 GiB)"), "{why}");
-        assert!(why.hint.as_ref().unwrap().contains("friend rm bob --delete-data"), "{why:?}");
+        let error = RemovalTarget::of(&list, &home("bob"), false).err().unwrap();
+        assert!(error.to_string().contains("(2.0 GiB)"), "{error}");
+        assert!(error.hint.as_ref().unwrap().contains("friend rm bob --delete-data"), "{error:?}");
         let left = RemovalTarget::of(&list, &home("bob"), true).unwrap();
         assert_eq!(left.lost(None), ["The backups of bob here (2.0 GiB) are deleted for good."]);
         assert!(left.done().starts_with("The vault is deleting the backups of bob"), "{}", left.done());
-        let why = RemovalTarget::of(&list, &home("dora"), true).err().unwrap().text;
-        assert!(why.contains("dora is not a friend"), "{why}");
+        let error = RemovalTarget::of(&list, &home("dora"), true).err().unwrap().text;
+        assert!(error.contains("dora is not a friend"), "{error}");
         let rows: Vec<_> = list.left.iter().map(row).collect();
         assert!(rows[0][1].contains("friend rm bob --delete-data") && rows[0][3] == "2.0 GiB", "{rows:?}");
         assert_eq!(

@@ -1,7 +1,7 @@
-//! A restore that was asked for on the web page. Its reader has no options to give, so only the result is printed; the page
-//! itself shows what a restore waits for.
+//! A restore that was requested on the web page. Its reader has no options to give, so only the result is printed;
+//! the page itself shows what a restore waits for.
 
-use super::{LOOK_EVERY, moment_s, past_start_s, replaced_text, wait_until_heard};
+use super::{POLL_INTERVAL, moment_s, past_start_s, replaced_text, wait_until_visible};
 use crate::apps::container_path::for_restore;
 use thermidor_api::events::Wording;
 use thermidor_api::page::deed::in_field;
@@ -25,10 +25,10 @@ pub fn restore_part(
         ..RestoreOptions::default()
     };
     match as_of {
-        Some(time) => wish.as_of_s = Some(moment_s(time).map_err(|why| in_field("as_of", why))?),
+        Some(time) => wish.as_of_s = Some(moment_s(time).map_err(|error| in_field("as_of", error))?),
         None => {
             let since_s = deleted_since.map(past_start_s).transpose();
-            wish.deleted_since_s = since_s.map_err(|why| in_field("deleted_since", why))?;
+            wish.deleted_since_s = since_s.map_err(|error| in_field("deleted_since", error))?;
         }
     }
 
@@ -45,18 +45,18 @@ pub fn carry_out(paths: &Paths, service: &ServiceName, ask: RestoreRequest) -> R
     if let Some(replaced) = replaced_text(&before, service, &ask) {
         println!("{replaced}");
     }
-    wait_until_heard(paths, service, &ask, &before)?;
+    wait_until_visible(paths, service, &ask, &before)?;
 
     loop {
         if let Some(result) = result(&client::ask(paths, request::State)?, service, &ask) {
             println!("{}", result?);
             return Ok(());
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// `None` while the restore makes progress.
+/// Returns the final message or error of a restore, or `None` while the restore makes progress.
 fn result(
     state: &State,
     service: &ServiceName,
@@ -65,6 +65,7 @@ fn result(
     if matches!(ask, RestoreRequest::Cancel) {
         return Some(Ok(format!("Nothing more is restored, and {service} goes on with what it has.")));
     }
+
     let Some(restore) = state.restores.get(service) else {
         if matches!(ask, RestoreRequest::Keep) {
             return Some(Ok("The files that were set aside are deleted.".to_owned()));
@@ -76,6 +77,7 @@ fn result(
             Ok(text)
         });
     };
+
     if restore.stage == RestoreStage::Swapped {
         return Some(Ok(format!("{}.", restore.file_sets().describe(service))));
     }
@@ -83,6 +85,7 @@ fn result(
     (!restore.trouble.is_empty()).then(|| Ok(waits.to_owned()))
 }
 
+/// Removes the hints that name commands, which the page's reader can't run. A lack of quorum keeps its hint.
 fn without_commands(error: CommandError) -> CommandError {
     let problem = error.problem();
     match problem.code {

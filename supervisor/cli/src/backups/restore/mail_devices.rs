@@ -6,7 +6,7 @@ use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
 use thermidor_model::{ServiceName, State};
 
-/// For a request that replaces mailboxes. `None` if it only adds messages, or is not about mail.
+/// Returns the warning for a request that replaces mailboxes, or `None` if it only adds messages or is not about mail.
 pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
     let boxes = state.mailboxes(service)?;
     let restore = state.restores.get(service);
@@ -18,6 +18,7 @@ pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest
             .as_ref()
             .is_none_or(|path| Path::new(path).starts_with(&boxes) || Path::new(&boxes).starts_with(path))
     };
+
     match (ask, restore.map(|restore| restore.stage)) {
         (RestoreRequest::Begin { .. }, Some(RestoreStage::Filling { held: true })) => {
             Some(before_loss("the backup"))
@@ -50,7 +51,7 @@ pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest
     }
 }
 
-/// For mail that goes on from `older`, such as "the backup", while the home has nothing newer.
+/// Returns the warning for mail that goes on from `older`, such as "the backup", while the home has nothing newer.
 pub fn before_loss(older: &str) -> String {
     format!(
         "Phones and mail programs will download all mail again, and drop the mail, events and contacts that are newer \
@@ -59,10 +60,10 @@ pub fn before_loss(older: &str) -> String {
     )
 }
 
-/// Prints a warning. If the command `is_asked`, for lack of `--yes`, it takes a yes to go on.
-pub fn warn(warning: &str, is_asked: bool) -> Result<(), CommandError> {
+/// Prints a warning, and asks whether to go on if `must_confirm` is set.
+pub fn warn(warning: &str, must_confirm: bool) -> Result<(), CommandError> {
     eprintln!("warning: {warning}");
-    if is_asked { ensure_confirmed("Go on?", None) } else { Ok(()) }
+    if must_confirm { ensure_confirmed("Go on?", None) } else { Ok(()) }
 }
 
 #[cfg(test)]
@@ -74,24 +75,25 @@ mod tests {
     #[test]
     fn only_a_request_that_takes_mail_away_from_devices_has_a_warning() {
         let mut state = serving_home(3, 1);
-        let said = |state: &State, wish| before_restore(state, &mail(), &RestoreRequest::Begin { wish });
+        let warning = |state: &State, wish| before_restore(state, &mail(), &RestoreRequest::Begin { wish });
         let all = RestoreOptions::default;
-        assert_eq!(said(&state, all()), None, "any service may be called mail");
+        assert_eq!(warning(&state, all()), None, "any service may be called mail");
         state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
-        assert!(said(&state, all()).unwrap().contains("`--path box/boxes`"));
-        assert_eq!(said(&state, RestoreOptions { path: Some("box/boxes".into()), ..all() }), None);
-        assert_eq!(said(&state, RestoreOptions { deleted_since_s: Some(1), ..all() }), None);
+        assert!(warning(&state, all()).unwrap().contains("`--path box/boxes`"));
+        assert_eq!(warning(&state, RestoreOptions { path: Some("box/boxes".into()), ..all() }), None);
+        assert_eq!(warning(&state, RestoreOptions { deleted_since_s: Some(1), ..all() }), None);
         assert_eq!(before_restore(&state, &mail(), &RestoreRequest::Undo), None, "it is refused");
+
         let replace = |path: &str| RestoreOptions { path: Some(path.into()), replace: true, ..all() };
-        assert!(said(&state, replace("box/boxes/marie")).unwrap().contains("leave out `--replace`"));
-        assert!(said(&state, replace("box/.")).is_some());
-        assert_eq!(said(&state, replace("box/webmail/roundcube.db")), None);
+        assert!(warning(&state, replace("box/boxes/marie")).unwrap().contains("leave out `--replace`"));
+        assert!(warning(&state, replace("box/.")).is_some());
+        assert_eq!(warning(&state, replace("box/webmail/roundcube.db")), None);
 
         let mut started_empty = state.clone();
         started_empty.unrestored.insert(mail(), 5000);
-        assert_eq!(said(&started_empty, all()), None, "the old messages are added");
+        assert_eq!(warning(&started_empty, all()), None, "the old messages are added");
         state.restores.insert(mail(), Restore::new(1, all(), true, 0));
-        assert!(said(&state, all()).unwrap().contains("They may have the only copy"));
+        assert!(warning(&state, all()).unwrap().contains("They may have the only copy"));
         state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Swapped;
         let undo = before_restore(&state, &mail(), &RestoreRequest::Undo).unwrap();
         assert!(undo.contains("only in the restored files"), "{undo}");

@@ -24,9 +24,9 @@ use thermidor_model::restore::{FileSets, Restore, RestoreOptions, RestoreStage};
 use thermidor_model::{ServiceName, State};
 
 /// How often the progress is read.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long this radiator may take to receive what another one has decided.
-const HEARD_WITHIN: Duration = Duration::from_secs(30);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
@@ -122,58 +122,38 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         replace: args.replace,
         keep_images: args.keep_images,
     };
+
     if let Some(dir) = args.to {
         let dir =
             std::path::absolute(&dir).map_err(|e| CommandError::new(format!("{}: {e}", dir.display())))?;
-        return into_folder(paths, service, wish, dir);
+        return restore_into_folder(paths, service, wish, dir);
     }
+
     let mut is_source_unknown = false;
-    let ask = match (args.keep, args.undo, args.cancel) {
-        (true, ..) => RestoreRequest::Keep,
-        (_, true, _) => RestoreRequest::Undo,
-        (_, _, true) => RestoreRequest::Cancel,
-        _ => {
-            is_source_unknown = !announce(paths, &service, args.part.as_deref(), &wish)?;
-            RestoreRequest::Begin { wish }
-        }
+    let ask = if args.keep {
+        RestoreRequest::Keep
+    } else if args.undo {
+        RestoreRequest::Undo
+    } else if args.cancel {
+        RestoreRequest::Cancel
+    } else {
+        is_source_unknown = !announce(paths, &service, args.part.as_deref(), &wish)?;
+        RestoreRequest::Begin { wish }
     };
+
     let before: State = client::ask(paths, request::State)?;
-    if replaces_everything(&before, &service, &ask) {
-        for folder in before.declared_service(&service).into_iter().flat_map(|it| it.backed_up_folders()) {
-            eprintln!(
-                "{folder} stays as it is; `thermidor restore {service} {folder}` brings back its files."
-            );
-        }
-        mention_undecided(&before, &service);
-    }
-    let is_asked = !args.yes;
-    if let Some(warning) = mail_devices::before_restore(&before, &service, &ask) {
-        mail_devices::warn(&warning, is_asked)?;
-    } else if is_asked && replaces_everything(&before, &service, &ask) {
-        eprintln!(
-            "This takes all data of {service} back to the backup, and restarts it. Everything newer is set aside, and \
-             `thermidor restore {service} --undo` brings it back."
-        );
-        let hint = format!(
-            "`--yes` does not ask. `thermidor restore {service} PATH` adds only missing files; with `--replace` it replaces \
-             only that path"
-        );
-        ensure_confirmed(&format!("Restore all of {service}?"), Some(&hint))?;
-    }
-    if args.keep && is_asked {
+    let must_confirm = !args.yes;
+    warn_of_replaced_data(&before, &service, &ask, must_confirm)?;
+    if args.keep && must_confirm {
         confirm_keep(&before, &service)?;
     }
     let waits = if args.cancel { waits_for_its_data(paths, &service)? } else { None };
     // Without any backup there is nothing to wait for, and so nothing to warn about.
     let starts_empty = waits.is_some_and(|line| !line.never_kept);
-    if starts_empty && is_asked {
-        eprintln!(
-            "{service} waits for its data. Without it, {service} starts EMPTY, and a later restore has to be combined \
-             with what arrives from now on. A friend who is offline may be back soon."
-        );
-        let hint = format!("`thermidor restore {service} --cancel --yes` starts it empty without asking");
-        ensure_confirmed(&format!("Start {service} empty?"), Some(&hint))?;
+    if starts_empty && must_confirm {
+        confirm_empty_start(&service)?;
     }
+
     client::ask(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
     if let Some(replaced) = replaced_text(&before, &service, &ask) {
         eprintln!("{replaced}");
@@ -190,15 +170,58 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
              was lost, and deletes nothing that arrived since without asking."
         );
     }
+
     if args.no_wait {
         eprintln!("The home carries this out; `thermidor status` shows the progress.");
         return Ok(());
     }
-    wait_until_heard(paths, &service, &ask, &before)?;
+    wait_until_visible(paths, &service, &ask, &before)?;
     follow(paths, &service, &ask, &before)
 }
 
-/// Says what a whole restore does with the files that the last one has set aside.
+/// Prints what a request will replace, and asks for confirmation if `must_confirm` is set.
+fn warn_of_replaced_data(
+    before: &State,
+    service: &ServiceName,
+    ask: &RestoreRequest,
+    must_confirm: bool,
+) -> Result<(), CommandError> {
+    if replaces_everything(before, service, ask) {
+        for folder in before.declared_service(service).into_iter().flat_map(|it| it.backed_up_folders()) {
+            eprintln!(
+                "{folder} stays as it is; `thermidor restore {service} {folder}` brings back its files."
+            );
+        }
+        mention_undecided(before, service);
+    }
+
+    if let Some(warning) = mail_devices::before_restore(before, service, ask) {
+        mail_devices::warn(&warning, must_confirm)?;
+    } else if must_confirm && replaces_everything(before, service, ask) {
+        eprintln!(
+            "This takes all data of {service} back to the backup, and restarts it. Everything newer is set aside, and \
+             `thermidor restore {service} --undo` brings it back."
+        );
+        let hint = format!(
+            "`--yes` does not ask. `thermidor restore {service} PATH` adds only missing files; with `--replace` it replaces \
+             only that path"
+        );
+        ensure_confirmed(&format!("Restore all of {service}?"), Some(&hint))?;
+    }
+    Ok(())
+}
+
+/// Asks before `--cancel` starts a service without the data that it waits for.
+fn confirm_empty_start(service: &ServiceName) -> Result<(), CommandError> {
+    eprintln!(
+        "{service} waits for its data. Without it, {service} starts EMPTY, and a later restore has to be combined \
+         with what arrives from now on. A friend who is offline may be back soon."
+    );
+    let hint = format!("`thermidor restore {service} --cancel --yes` starts it empty without asking");
+    ensure_confirmed(&format!("Start {service} empty?"), Some(&hint))
+}
+
+/// Prints what a whole restore does with the files that the last one has set aside.
 pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
     if let Some(undecided) = state.undecided_restore(service).filter(|it| it.wish.path.is_none()) {
         eprintln!(
@@ -212,7 +235,7 @@ pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
 /// Follows a restore of all files that the home has begun since `before`.
 pub(crate) fn follow_whole(paths: &Paths, service: &ServiceName, before: &State) -> Result<(), CommandError> {
     let ask = RestoreRequest::Begin { wish: RestoreOptions::default() };
-    wait_until_heard(paths, service, &ask, before)?;
+    wait_until_visible(paths, service, &ask, before)?;
     follow(paths, service, &ask, before)
 }
 
@@ -227,7 +250,7 @@ fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreReques
     may_begin && wish.path.is_none() && wish.deleted_since_s.is_none() && !merges_mailboxes
 }
 
-/// What to say once the home has accepted a request in place of a restore that was still waiting.
+/// Returns the message for a request that has taken the place of a restore that was still waiting.
 fn replaced_text(before: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
     let RestoreRequest::Begin { wish } = ask else { return None };
     let waiting = before.fetching_restore(service).filter(|waiting| waiting.wish != *wish)?;
@@ -246,33 +269,33 @@ fn confirm_keep(state: &State, service: &ServiceName) -> Result<(), CommandError
     ensure_confirmed(&format!("Delete for good {aside}?"), None)
 }
 
-/// The home has accepted the request, but this radiator may still show the restore as it was before.
-fn wait_until_heard(
+/// Waits until this radiator's state shows a request that the home has accepted.
+fn wait_until_visible(
     paths: &Paths,
     service: &ServiceName,
     ask: &RestoreRequest,
     before: &State,
 ) -> Result<(), CommandError> {
-    let asked = Instant::now();
-    while !is_heard(service, ask, before, &client::ask(paths, request::State)?) {
-        if asked.elapsed() > HEARD_WITHIN {
+    let began = Instant::now();
+    while !is_visible(service, ask, before, &client::ask(paths, request::State)?) {
+        if began.elapsed() > REPLICATION_TIMEOUT {
             return Err(CommandError::new(
                 "the home carries this out, but this radiator hears nothing of it",
             )
             .with_hint("`thermidor status` on another radiator shows the progress"));
         }
-        std::thread::sleep(LOOK_EVERY / 4);
+        std::thread::sleep(POLL_INTERVAL / 4);
     }
     Ok(())
 }
 
 /// Whether `now` has the effect of a request that was accepted after `before`.
-fn is_heard(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &State) -> bool {
+fn is_visible(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &State) -> bool {
     let swap = |state: &State| state.restores.get(service).map(|restore| (restore.number, restore.turn));
     let has_changed = swap(now) != swap(before);
     let stage = now.restores.get(service).map(|restore| restore.stage);
     match ask {
-        // It may have ended already. A higher number alone may be that of another service's restore.
+        // The restore may have ended already. A higher number alone may belong to another service's restore.
         RestoreRequest::Begin { .. } => {
             let has_ended = now.restore_since(before, service).is_none();
             now.restores_begun > before.restores_begun && (has_changed || has_ended)
@@ -292,7 +315,7 @@ fn swapped_text(state: &State, service: &ServiceName, restore: &Restore) -> Stri
         restore.wish.path.as_ref().map(|path| format!(" at {}", state.part_in_container(service, path)));
     let part = part.unwrap_or_default();
     let FileSets { used, aside } = restore.file_sets();
-    // It may not answer yet.
+    // The text does not claim that the service runs, because it may not answer yet.
     let choice =
         format!("{service} now has {used}{part}. Set aside are {aside}: {}", FileSets::hint(service));
     let excluded = state.excluded_set_aside(service).map(|fact| format!(". {}", Wording::of(fact)));
@@ -323,12 +346,16 @@ fn end_text(
                     format!("{end}. If you miss more, an earlier `--deleted-since` looks further back")
                 }
                 None if wish.merges() => {
-                    let kept = now.releasable_backups(service).last().filter(|_| wish.snapshot.is_none());
-                    let kept = kept.and_then(|kept| {
-                        let id = &kept.newest.as_ref()?.snapshot;
-                        Some(format!(", and `--snapshot {id}` in the last one from before {}", kept.reason))
-                    });
-                    let kept = kept.unwrap_or_default();
+                    let kept = match now.releasable_backups(service).last() {
+                        Some(kept)
+                            if wish.snapshot.is_none()
+                                && let Some(newest) = &kept.newest =>
+                        {
+                            let id = &newest.snapshot;
+                            format!(", and `--snapshot {id}` in the last one from before {}", kept.reason)
+                        }
+                        _ => String::new(),
+                    };
                     format!(
                         "{end}. If you miss more, `--deleted-since 7d` also looks in earlier backups{kept}"
                     )
@@ -359,8 +386,8 @@ fn end_text(
     })
 }
 
-/// Says which backup will be used, and returns whether that is known yet. Fails if it lacks what is wanted, before
-/// anything has begun.
+/// Prints which backup will be used, and returns whether that is known yet. Fails, before anything has begun, if
+/// the backup lacks what is wanted.
 fn announce(
     paths: &Paths,
     service: &ServiceName,
@@ -371,6 +398,7 @@ fn announce(
     let Some(FoundBackup { source, files, bytes, remark }) = client::wait_for(paths, request)? else {
         return Ok(false);
     };
+
     let what =
         part.or(wish.path.as_deref()).map_or(service.to_string(), |part| format!("{part} of {service}"));
     match wish.deleted_since_s {
@@ -392,8 +420,8 @@ fn waits_for_its_data(paths: &Paths, service: &ServiceName) -> Result<Option<Res
     Ok(restores.find(|line| line.service == service.as_str() && line.held && line.brings))
 }
 
-/// Why a restore does not progress, and what to do. `--cancel` is not suggested for a service that waits for its data,
-/// because it would start empty. Only if no backup exists does the trouble itself name that command.
+/// Returns why a restore does not progress, and what to do. `--cancel` is not suggested for a service that waits
+/// for its data, because it would start empty. Only if no backup exists does the reason itself name that command.
 fn with_hint(line: &RestoreLine) -> CommandError {
     let RestoreLine { trouble, service, .. } = line;
     let refused = CommandError::new(trouble);
@@ -417,32 +445,35 @@ fn follow(
     ask: &RestoreRequest,
     before: &State,
 ) -> Result<(), CommandError> {
-    let mut said = String::new();
-    let asked = Instant::now();
-    let mut meter = ProgressBar::new(std::io::stderr().is_terminal());
+    let mut last_stage = String::new();
+    let began = Instant::now();
+    let mut bar = ProgressBar::new(std::io::stderr().is_terminal());
+
     loop {
         let home = home(paths)?;
         let Some(line) = home.restores.iter().find(|r| r.service == service.as_str()) else {
-            write_progress(meter.clear());
+            write_progress(bar.clear());
             let now: State = client::ask(paths, request::State)?;
             eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
             return Ok(());
         };
-        let words = stage_text(line);
-        if words != said {
-            write_progress(&format!("{}{words}\n", meter.clear()));
-            said = words;
+
+        let stage = stage_text(line);
+        if stage != last_stage {
+            write_progress(&format!("{}{stage}\n", bar.clear()));
+            last_stage = stage;
         }
         let shown =
-            line.progress.and_then(|(done, total)| meter.update(asked.elapsed(), done, total, line.left_s));
+            line.progress.and_then(|(done, total)| bar.update(began.elapsed(), done, total, line.left_s));
         if let Some(shown) = shown {
             write_progress(&shown);
             // The line is drawn again in a second.
             let _ = std::io::stderr().flush();
         }
+
         if line.waits_for_a_person {
             let now: State = client::ask(paths, request::State)?;
-            // This one has ended before its swap, and the one before it is still undecided.
+            // This restore has ended before its swap, and the one before it is still undecided.
             if now.restore_since(before, service).is_none() {
                 eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
                 return Ok(());
@@ -462,11 +493,11 @@ fn follow(
         if !line.trouble.is_empty() {
             return Err(with_hint(line));
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn into_folder(
+fn restore_into_folder(
     paths: &Paths,
     service: ServiceName,
     wish: RestoreOptions,
@@ -490,7 +521,7 @@ pub fn moment_s(text: &str) -> Result<u64, CommandError> {
     parse_moment_s(text, jiff::civil::time(23, 59, 59, 0))
 }
 
-/// The same for the start of a period that lasts until now: a day means its beginning.
+/// Parses the start of a period that lasts until now, like [`moment_s`], except that a day means its beginning.
 fn past_start_s(text: &str) -> Result<u64, CommandError> {
     let start = parse_moment_s(text, jiff::civil::Time::midnight())?;
     if start > clock::unix_ms() / 1000 {
@@ -506,16 +537,19 @@ fn parse_moment_s(text: &str, time_of_day: jiff::civil::Time) -> Result<u64, Com
     if let Ok(seconds) = crate::arguments::duration_s(text) {
         return Ok(now.saturating_sub(seconds));
     }
+
     let day = match text {
         "today" => Some(thermidor_host::time_zone::now().date()),
         "yesterday" => thermidor_host::time_zone::now().date().yesterday().ok(),
         // A date with a time would be parsed as a date too.
-        _ => text.parse().ok().filter(|_| !text.contains(['T', 't', ' ', ':'])),
+        _ if text.contains(['T', 't', ' ', ':']) => None,
+        _ => text.parse().ok(),
     };
     let at = match day {
         Some(day) => crate::arguments::local_time(day.to_datetime(time_of_day)),
         None => crate::arguments::date_and_time(text),
     };
+
     match at {
         Ok(at) if at.as_second() >= 0 => Ok(at.as_second() as u64),
         _ => {
@@ -557,12 +591,12 @@ mod tests {
             (&RestoreRequest::Undo, &swapped, &state_with(1, RestoreStage::Swapped, 1)),
             (&RestoreRequest::Keep, &swapped, &state_with(1, RestoreStage::Cleaning, 0)),
         ] {
-            assert!(!is_heard(&mail(), ask, before, before), "{ask:?}");
-            assert!(is_heard(&mail(), ask, before, after), "{ask:?}");
+            assert!(!is_visible(&mail(), ask, before, before), "{ask:?}");
+            assert!(is_visible(&mail(), ask, before, after), "{ask:?}");
         }
         let mut of_another_service = filling.clone();
         of_another_service.restores_begun += 1;
-        assert!(!is_heard(&mail(), &begin, &filling, &of_another_service));
+        assert!(!is_visible(&mail(), &begin, &filling, &of_another_service));
     }
 
     #[test]
@@ -575,9 +609,9 @@ mod tests {
         };
         let restore =
             Restore { source: Some(source), ..Restore::new(1, RestoreOptions::default(), false, 0) };
-        let said = swapped_text(&State::default(), &mail(), &restore);
-        assert!(said.starts_with("mail now has the restored files"), "{said}");
-        assert!(said.contains("from alpes's backup 2db4be9b of 2026-06-15"), "{said}");
+        let text = swapped_text(&State::default(), &mail(), &restore);
+        assert!(text.starts_with("mail now has the restored files"), "{text}");
+        assert!(text.contains("from alpes's backup 2db4be9b of 2026-06-15"), "{text}");
     }
 
     #[test]
@@ -596,10 +630,10 @@ mod tests {
 
     #[test]
     fn keeping_and_cancelling_say_what_they_did() {
-        let said = |ask, stage, turn| {
+        let text = |ask, stage, turn| {
             end_text(&mail(), &ask, &state_with(1, stage, turn), &State::default()).unwrap()
         };
-        let kept = |turn| said(RestoreRequest::Keep, RestoreStage::Swapped, turn);
+        let kept = |turn| text(RestoreRequest::Keep, RestoreStage::Swapped, turn);
         assert!(
             kept(0).starts_with("mail keeps the restored files. The home has deleted the files from before")
         );
@@ -609,9 +643,9 @@ mod tests {
             )
         );
         assert_eq!(kept(2), kept(0));
-        assert!(said(RestoreRequest::Cancel, FILLING, 0).ends_with("cancelled; its data is unchanged"));
+        assert!(text(RestoreRequest::Cancel, FILLING, 0).ends_with("cancelled; its data is unchanged"));
         assert!(
-            said(RestoreRequest::Cancel, RestoreStage::Filling { held: true }, 0).ends_with("empty volumes")
+            text(RestoreRequest::Cancel, RestoreStage::Filling { held: true }, 0).ends_with("empty volumes")
         );
     }
 

@@ -5,20 +5,22 @@ use thermidor_api::recovery::progress_text;
 
 /// Clears the current line of a terminal.
 pub const CLEAR_LINE: &str = "\r\u{1b}[K";
+
 /// How often a copy draws its progress.
 pub const DRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// Without a terminal a line is printed for every ten percent, and at least this often.
-const SILENT_MAX: Duration = Duration::from_secs(60);
-/// Width of the bar, characters.
-const BAR: u64 = 20;
+const LINE_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The width of the bar in characters.
+const BAR_WIDTH: u64 = 20;
 
 pub struct ProgressBar {
     on_terminal: bool,
-    /// The last line printed without a terminal: time, and tenths done.
+    /// When the last line was printed without a terminal, and how many tenths were done then.
     last: Option<(Duration, u64)>,
     /// Whether a line is on the terminal that must be cleared.
     is_drawn: bool,
-    /// Stands before the figures.
+    /// The text that is printed before the figures.
     pub label: &'static str,
 }
 
@@ -34,12 +36,15 @@ impl ProgressBar {
             self.is_drawn = true;
             return Some(format!("{CLEAR_LINE}{} {text}", bar(done, total)));
         }
-        let tenths = part(done, total, 10);
-        let is_due = self.last.is_none_or(|(at, was)| tenths != was || now.saturating_sub(at) >= SILENT_MAX);
-        is_due.then(|| {
-            self.last = Some((now, tenths));
-            format!("{text}\n")
-        })
+
+        let tenths = parts_done(done, total, 10);
+        let is_due =
+            self.last.is_none_or(|(at, was)| tenths != was || now.saturating_sub(at) >= LINE_INTERVAL_MAX);
+        if !is_due {
+            return None;
+        }
+        self.last = Some((now, tenths));
+        Some(format!("{text}\n"))
     }
 
     /// The text to print before any other line: it clears the bar.
@@ -55,13 +60,13 @@ pub fn seconds_left(remaining: u64, transferred: u64, elapsed: Duration) -> Opti
 }
 
 /// How many of `of` equal parts are done.
-fn part(done: u64, total: u64, of: u64) -> u64 {
+fn parts_done(done: u64, total: u64, of: u64) -> u64 {
     (u128::from(done.min(total)) * u128::from(of) / u128::from(total.max(1))) as u64
 }
 
 fn bar(done: u64, total: u64) -> String {
-    let full = part(done, total, BAR);
-    (0..BAR).map(|sign| if sign < full { '█' } else { '░' }).collect()
+    let full = parts_done(done, total, BAR_WIDTH);
+    (0..BAR_WIDTH).map(|sign| if sign < full { '█' } else { '░' }).collect()
 }
 
 #[cfg(test)]
@@ -90,16 +95,19 @@ mod tests {
     #[test]
     fn elsewhere_a_line_comes_with_each_tenth_or_each_minute() {
         let mut meter = ProgressBar::new(false);
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         for second in 0..=300u64 {
             // A hundredth every five seconds, then nothing for two minutes.
             let done = second.min(180) / 5;
-            said.extend(meter.update(at(second), done, 100, Some(400)).map(|text| (second, text)));
+            printed.extend(meter.update(at(second), done, 100, Some(400)).map(|text| (second, text)));
         }
-        let times: Vec<u64> = said.iter().map(|(second, _)| *second).collect();
-        assert_eq!(times, [0, 50, 100, 150, 210, 270], "{said:?}");
-        assert_eq!(said[2].1, "20 %, 20 B of 100 B, about 7 min left\n");
+        let times: Vec<u64> = printed.iter().map(|(second, _)| *second).collect();
+        assert_eq!(times, [0, 50, 100, 150, 210, 270], "{printed:?}");
+        assert_eq!(printed[2].1, "20 %, 20 B of 100 B, about 7 min left\n");
         assert_eq!(meter.clear(), "");
-        assert_eq!((part(0, 0, 10), part(9, 3, 10), part(u64::MAX / 2, u64::MAX, 10)), (0, 10, 4));
+        assert_eq!(
+            (parts_done(0, 0, 10), parts_done(9, 3, 10), parts_done(u64::MAX / 2, u64::MAX, 10)),
+            (0, 10, 4)
+        );
     }
 }

@@ -47,7 +47,7 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let partner = args.backup.takes_turns_with.as_ref();
     let server_consent = if consent.yes { ServerConsent::Given } else { ServerConsent::NeedsYes };
 
-    let (name, mut entry) = match BackupTarget::asked(
+    let (name, mut entry) = match BackupTarget::ask_for(
         args.backup.to.as_deref(),
         args.app.name.as_deref(),
         partner,
@@ -79,22 +79,23 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         eprintln!("warning: {name} {KEEPS_VERSIONS}");
     }
 
-    let mut made = Ok(());
+    let mut backup_result = Ok(());
     if args.no_wait {
         eprintln!("`thermidor backup ls` shows the progress.");
     } else {
-        made = crate::backups::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
+        backup_result = crate::backups::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
         let is_disk =
             state.backup_place(&name).is_some_and(|it| matches!(it.address.kind(), PlaceKind::Folder(_)));
-        if made.is_err() && is_disk && state.has_backups_at(&name) {
+        if backup_result.is_err() && is_disk && state.has_backups_at(&name) {
             eprintln!(
                 "This address belongs to the place `{name}`. For a new disk there, add `--name` with a new name, and \
                  `--takes-turns-with {name}` if you swap them."
             );
         }
     }
+
     // A script's output may end up in a log.
-    if made.is_ok() && std::io::stdout().is_terminal() {
+    if backup_result.is_ok() && std::io::stdout().is_terminal() {
         eprintln!(
             "\nIf all radiators are lost, only this page opens the backups. Print it, or write its words down:\n"
         );
@@ -103,10 +104,10 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     eprintln!(
         "If all radiators are lost, only the recovery kit opens the backups: run `thermidor kit print`."
     );
-    made
+    backup_result
 }
 
-/// `None`: the pairing is not finished.
+/// Pairs with a new friend, and returns its name, or `None` if the pairing is not finished.
 fn new_friend(paths: &Paths, args: &AddArgs, state: &State) -> Result<Option<HomeName>, CommandError> {
     if !vault::has_vault(state) {
         let public = args.answers.gateway.public.as_deref();
@@ -116,6 +117,7 @@ fn new_friend(paths: &Paths, args: &AddArgs, state: &State) -> Result<Option<Hom
     if args.consent.dry_run {
         return Ok(None);
     }
+
     let name = args.app.name.as_deref().and_then(|name| HomeName::new(name).ok());
     // Agreeing to a change of home.yaml is not comparing the words.
     let friend = crate::backups::friends::invite(paths, "1h", name, args.no_wait, false)?;
@@ -127,7 +129,7 @@ fn new_friend(paths: &Paths, args: &AddArgs, state: &State) -> Result<Option<Hom
     Ok(friend)
 }
 
-/// `login` is what the entry of a place is to be.
+/// Adds the place or friend `name` to the backups in home.yaml, and applies that. `login` has a place's new entry.
 fn declare(
     paths: &Paths,
     args: &AddArgs,
@@ -136,11 +138,13 @@ fn declare(
 ) -> Result<(), CommandError> {
     let AddArgs { file, consent, .. } = args;
     let state: State = client::ask(paths, request::State)?;
-    if let Some((why, hint)) = state.why_no_backups(name).filter(|_| state.friends.contains_key(name)) {
-        return Err(
-            CommandError::new(why).with_hint(format!("{hint}, and then `thermidor add backup --to {name}`"))
-        );
+    if let Some((reason, hint)) = state.why_no_backups(name)
+        && state.friends.contains_key(name)
+    {
+        return Err(CommandError::new(reason)
+            .with_hint(format!("{hint}, and then `thermidor add backup --to {name}`")));
     }
+
     let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let secret = FirstLogin { user: name.to_string(), secret: format!("backup/{name}") };
     let (old, _) = apply::validate(file, &home_file.text)?;
@@ -150,7 +154,7 @@ fn declare(
         (None, _) => home_file.text.clone(),
     };
 
-    // Accepting a server's new key is no wish to send services there that were left out.
+    // Whoever accepts a server's new key does not mean to send services there that were left out.
     let entries = login.as_ref().map(|login| &login.place).zip(old.backup_places.get(name));
     let is_trusted_anew = entries
         .is_some_and(|(new, known)| new.host_keys != known.host_keys || new.certificate != known.certificate);
@@ -170,11 +174,12 @@ fn declare(
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
+
     let has_changes = !proposal.difference.is_empty();
     if has_changes {
         proposal.confirm(consent)?;
     }
-    prepare(paths, &state, &spec, name, password.as_ref().and_then(Password::text))?;
+    prepare_place(paths, &state, &spec, name, password.as_ref().and_then(Password::text))?;
     if has_changes {
         home_file.declare(paths, proposal, password.as_ref().map(|it| (&secret, it)).as_slice())?;
     }
@@ -184,9 +189,10 @@ fn declare(
 /// Backs one service up to a place or friend that the home has already.
 pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    if let Some((why, hint)) = state.why_no_backups(name) {
-        return Err(CommandError::new(why).with_hint(hint));
+    if let Some((reason, hint)) = state.why_no_backups(name) {
+        return Err(CommandError::new(reason).with_hint(hint));
     }
+
     // Services may share their `backup:` through an anchor.
     let is_refused = |change: &Change| {
         let steps = Vec::from_iter(change.what.split('.'));
@@ -194,6 +200,7 @@ pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Resul
         (takes_something_away(change) && change.kind != Kind::Added)
             || matches!(steps[..], [_, other, "backup", ..] if other != service.as_str())
     };
+
     change_for_page(paths, true, is_refused, |declared| {
         if is_backed_up(&declared.spec, service, name) {
             return Err(CommandError::new(format!("{service} is backed up to {name} already")));
@@ -203,7 +210,8 @@ pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Resul
             .ok_or_else(|| {
             elsewhere(&format!("the page can't add `backup:` to the entry of {service}"))
         })?;
-        prepare(paths, &state, &declared.spec, name, None).map(|()| text)
+        prepare_place(paths, &state, &declared.spec, name, None)?;
+        Ok(text)
     })
 }
 
@@ -213,14 +221,16 @@ fn is_backed_up(spec: &HomeSpec, service: &ServiceName, name: &HomeName) -> bool
 }
 
 /// Tests and claims a place, unless it has backups already: another disk must not become that place.
-fn prepare(
+fn prepare_place(
     paths: &Paths,
     state: &State,
     spec: &HomeSpec,
     name: &HomeName,
     password: Option<&str>,
 ) -> Result<(), CommandError> {
-    if let Some(place) = spec.backup_places.get(name).filter(|_| !state.has_backups_at(name)) {
+    if let Some(place) = spec.backup_places.get(name)
+        && !state.has_backups_at(name)
+    {
         let password = password.map(str::to_owned);
         let test = request::PreparePlace { name: name.clone(), place: Box::new(place.clone()), password };
         let tested = client::wait_for(paths, test)?;
@@ -234,14 +244,21 @@ fn prepare(
 
 fn tested_text(name: &HomeName, tested: &PreparedPlace) -> String {
     let mut text = format!("{name} can be written and read");
-    text.extend(tested.device.iter().map(|device| format!("; it is on {device}")));
-    text.extend(tested.free_bytes.map(|free| format!("; {} are free", format::bytes(free))));
-    text.extend(tested.is_append_only.then_some("; it is append-only, so no old backup is deleted there"));
+    if let Some(device) = &tested.device {
+        text += &format!("; it is on {device}");
+    }
+    if let Some(free) = tested.free_bytes {
+        text += &format!("; {} are free", format::bytes(free));
+    }
+    if tested.is_append_only {
+        text += "; it is append-only, so no old backup is deleted there";
+    }
     text
 }
 
-/// The text in which the home's `backup:` has `name`, and what it declares. Beside places of the home, a service's own
-/// `to:` is an exception, and stays. Without them it was the only way to have a backup, and gets the name too.
+/// Adds `name` to the home's `backup:`, and returns the new text and what it declares. If the home had places
+/// before, a service's own `to:` is an exception, and stays. Otherwise that `to:` was the only way to have a backup,
+/// and gets the name too.
 fn with_whole_home(
     file: &Path,
     mut text: String,

@@ -7,7 +7,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spec::BackupPlaceSpec;
 use thermidor_yaml::Entry;
 
-/// `secret` is the name for its password, if it needs one.
+/// Returns `text` with an entry for a new place. `secret` is the name of its password's secret, if it needs one.
 pub fn with_new_place(
     file: &Path,
     text: &str,
@@ -16,11 +16,19 @@ pub fn with_new_place(
     secret: &str,
 ) -> Result<String, CommandError> {
     let mut lines = vec![format!("{name}:"), format!("  address: {}", quoted(&place.address.to_string()))];
-    lines.extend(place.address.needs_password().then(|| format!("  password: secret:{secret}")));
-    lines.extend(place.host_keys.first().map(|_| "  host_keys:".to_owned()));
+    if place.address.needs_password() {
+        lines.push(format!("  password: secret:{secret}"));
+    }
+    if !place.host_keys.is_empty() {
+        lines.push("  host_keys:".to_owned());
+    }
     lines.extend(place.host_keys.iter().map(|key| format!("    - {}", quoted(key))));
-    lines.extend(place.certificate.map(|pin| format!("  certificate: {}", quoted(&pin.to_string()))));
-    lines.extend(place.takes_turns_with.iter().map(|other| format!("  takes_turns_with: {other}")));
+    if let Some(pin) = place.certificate {
+        lines.push(format!("  certificate: {}", quoted(&pin.to_string())));
+    }
+    if let Some(other) = &place.takes_turns_with {
+        lines.push(format!("  takes_turns_with: {other}"));
+    }
 
     let grown = thermidor_yaml::extended(text, &[Entry { section: "backup_places", lines }]);
     let hint = "put each entry of `backup_places:` on a line of its own, and run this again";

@@ -1,4 +1,4 @@
-//! Where `thermidor add backup` sends the backups: what `--to` says, or else a person.
+//! Where `thermidor add backup` sends the backups: to what `--to` names, or else to what a person answers.
 
 use crate::console::question::answer;
 use thermidor_api::CommandError;
@@ -26,8 +26,8 @@ pub enum BackupTarget {
 }
 
 impl BackupTarget {
-    /// `partner` is the disk with which it is to take turns.
-    pub fn asked(
+    /// Takes the target from `--to`, or asks for it. `partner` is the disk with which the target is to take turns.
+    pub fn ask_for(
         to: Option<&str>,
         name: Option<&str>,
         partner: Option<&HomeName>,
@@ -38,6 +38,7 @@ impl BackupTarget {
             .map(HomeName::new)
             .transpose()
             .map_err(|e| CommandError::new(format!("--name: {e}").replace("home name", "name")))?;
+
         let friends = state.friends.keys().filter(|friend| state.takes_backups(friend));
         let known = Vec::from_iter(spec.backup_places.keys().chain(friends).map(HomeName::as_str));
         if to.is_none() {
@@ -46,12 +47,19 @@ impl BackupTarget {
                 eprintln!("  what this home has          {}", known.join(", "));
             }
         }
-        let usual = known.first().filter(|_| to.is_none());
+
+        let usual = if to.is_none() { known.first() } else { None };
         let question = usual.map_or("Where".into(), |usual| format!("Where (Enter for {usual})"));
         answer("add", &question, "--to", to, |given| {
-            let given = usual.filter(|_| given.is_empty()).unwrap_or(&given);
+            let given = match usual {
+                Some(usual) if given.is_empty() => usual,
+                _ => given,
+            };
             let target = Self::of(given, name.as_ref(), partner, spec, state)?;
-            partner.map_or(Ok(()), |partner| target.ensure_takes_turns(partner, spec)).map(|()| target)
+            if let Some(partner) = partner {
+                target.ensure_takes_turns(partner, spec)?;
+            }
+            Ok::<_, String>(target)
         })
     }
 
@@ -81,21 +89,21 @@ impl BackupTarget {
                 || spec.backup_places.contains_key(name)
                 || state.friends_and_places().any(|it| it == name)
         };
-        if let Some(known) = HomeName::new(given)
-            .ok()
-            .filter(|it| spec.backup_places.contains_key(it) || state.friends.contains_key(it))
+        if let Ok(known) = HomeName::new(given)
+            && (spec.backup_places.contains_key(&known) || state.friends.contains_key(&known))
         {
             return Ok(Self::Known(known));
         }
+
         let address = match given.parse::<PlaceAddress>() {
             Err(_) if given == FRIEND => return Ok(Self::NewFriend),
             _ if ["/dev/", "//", "smb:", "nfs:"].iter().any(|start| given.starts_with(start)) => {
                 return Err("this is no folder: mount it, and give the path of its mount point".into());
             }
-            Err(why @ AddressError::Kind) => {
-                return Err(format!("no place or friend has that name, and {why}"));
+            Err(error @ AddressError::Kind) => {
+                return Err(format!("no place or friend has that name, and {error}"));
             }
-            parsed => parsed.map_err(|why| format!("this is no valid address: {why}"))?,
+            parsed => parsed.map_err(|error| format!("this is no valid address: {error}"))?,
         };
 
         // Of several disks at one mount point, the one with the latest backup is most likely there.
@@ -106,6 +114,7 @@ impl BackupTarget {
         if let Some(known) = meant.max_by_key(|known| state.last_backup_at(known)) {
             return Ok(Self::Known(known.clone()));
         }
+
         let usual = match address.kind() {
             PlaceKind::Folder(_) => "disk",
             PlaceKind::Sftp { .. } | PlaceKind::Rest { .. } => "server",

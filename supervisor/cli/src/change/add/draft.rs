@@ -21,7 +21,8 @@ impl Draft {
         let failed = |e: std::io::Error| {
             CommandError::new(format!("can't write {}: {e}; nothing was changed", file.display()))
         };
-        // A link stays one.
+
+        // The link's target is replaced, so that a link stays a link.
         let target = fs::canonicalize(file).unwrap_or_else(|_| file.to_path_buf());
         let folder =
             target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -31,7 +32,9 @@ impl Draft {
             .permissions(Permissions::from_mode(MODE))
             .tempfile_in(folder)
             .map_err(failed)?;
-        draft.write_all(text.as_ref()).and_then(|()| draft.as_file().sync_all()).map_err(failed)?;
+        draft.write_all(text.as_ref()).map_err(failed)?;
+        draft.as_file().sync_all().map_err(failed)?;
+
         if let Ok(old) = fs::metadata(&target) {
             chown(draft.path(), Some(old.uid()), Some(old.gid())).map_err(failed)?;
             draft.as_file().set_permissions(old.permissions()).map_err(failed)?;
@@ -65,9 +68,11 @@ mod tests {
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
         std::os::unix::fs::symlink("real.yaml", &link).unwrap();
+
         drop(Draft::of(&link, "new").unwrap());
         assert_eq!(fs::read_to_string(&file).unwrap(), "old");
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "nothing is left behind");
+
         Draft::of(&link, "new").unwrap().save().unwrap();
         assert_eq!(fs::read_to_string(&file).unwrap(), "new");
         assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o640);

@@ -17,7 +17,7 @@ use thermidor_yaml::NewKey;
 
 const FLAG: &str = "--floating-address";
 
-const WITHOUT: &str = "the home has no floating address, so clients lose a service while the radiator whose address they \
+const NO_ADDRESS_WARNING: &str = "the home has no floating address, so clients lose a service while the radiator whose address they \
                        use is off";
 
 #[derive(Debug, Args)]
@@ -40,15 +40,13 @@ fn choice_of(given: &str) -> Result<AddressChoice, CommandError> {
         "auto" => Ok(AddressChoice::Auto),
         "none" => Ok(AddressChoice::Without),
         // The network's length may follow, as in home.yaml. It is taken from the interface.
-        _ => given
-            .split_once('/')
-            .map_or(given, |(address, _)| address)
-            .parse()
-            .map(AddressChoice::This)
-            .map_err(|_| {
+        _ => {
+            let address = given.split_once('/').map_or(given, |(address, _)| address);
+            address.parse().map(AddressChoice::This).map_err(|_| {
                 let hint = "write it like 192.168.1.250, or `auto` or `none`";
                 CommandError::advised(format!("`{given}` is no IPv4 address"), ": ", hint)
-            }),
+            })
+        }
     }
 }
 
@@ -69,8 +67,8 @@ enum UnfitAddress {
 }
 
 impl AddressFlag {
-    /// The text of a home.yaml with `address:`, and that line if it is new. Without the flag only a person at a terminal
-    /// is asked; a script gets a warning.
+    /// Returns the text of a home.yaml with `address:`, and that line if it is new. Without the flag only a person at
+    /// a terminal is asked; a script gets a warning.
     pub fn add_to(
         &self,
         file: &Path,
@@ -85,21 +83,23 @@ impl AddressFlag {
             }
             return Ok((text, None));
         }
+
         // The router may forward to the address that an old copy of the file lacks.
         let has_several = home.radiators.len() > 1 || state.radiators().count() > 1;
         let is_needed = has_several && state.spec().is_none_or(|declared| declared.address.is_none());
         let chosen = match self.floating_address {
             Some(AddressChoice::Without) => None,
-            Some(choice) => Some(given(choice, state)?),
+            Some(choice) => Some(address_from_flag(choice, state)?),
             None if !is_needed => None,
-            None if consent.is_asked() => asked(state)?,
+            None if consent.is_asked() => ask_for_address(state)?,
             None => {
                 eprintln!(
-                    "warning: {WITHOUT}: add `address:` to home.yaml, or pass `{FLAG} auto` to the next `add` or `mail setup`"
+                    "warning: {NO_ADDRESS_WARNING}: add `address:` to home.yaml, or pass `{FLAG} auto` to the next `add` or `mail setup`"
                 );
                 None
             }
         };
+
         let Some(value) = chosen else { return Ok((text, None)) };
         let key = NewKey { key: "address".into(), value, comment: "fails over; the router forwards to it" };
         let line = key.line();
@@ -108,13 +108,13 @@ impl AddressFlag {
     }
 }
 
-fn given(choice: AddressChoice, state: &State) -> Result<String, CommandError> {
-    let found = RadiatorLan::of(state).and_then(|lan| match choice {
+fn address_from_flag(choice: AddressChoice, state: &State) -> Result<String, CommandError> {
+    let chosen = RadiatorLan::of(state).and_then(|lan| match choice {
         AddressChoice::This(address) => lan.checked(address),
         AddressChoice::Auto | AddressChoice::Without => lan.free(),
     });
-    let address = found.map_err(|why| {
-        CommandError::new(format!("{FLAG}: {why}; nothing was changed")).with_hint(
+    let address = chosen.map_err(|error| {
+        CommandError::new(format!("{FLAG}: {error}; nothing was changed")).with_hint(
             "give a free address of the radiators' network, or write `address:` in home.yaml yourself",
         )
     })?;
@@ -122,19 +122,20 @@ fn given(choice: AddressChoice, state: &State) -> Result<String, CommandError> {
     Ok(address)
 }
 
-fn asked(state: &State) -> Result<Option<String>, CommandError> {
+fn ask_for_address(state: &State) -> Result<Option<String>, CommandError> {
     eprintln!(
         "A service fails over only at an address that moves between the radiators. Looking for a free one."
     );
     let (lan, proposed) = match RadiatorLan::of(state).and_then(|lan| Ok((lan.free()?, lan))) {
         Ok((proposed, lan)) => (lan, proposed),
-        Err(why) => {
+        Err(error) => {
             eprintln!(
-                "warning: {WITHOUT}, and none can be proposed: {why}. Write `address:` in home.yaml yourself"
+                "warning: {NO_ADDRESS_WARNING}, and none can be proposed: {error}. Write `address:` in home.yaml yourself"
             );
             return Ok(None);
         }
     };
+
     eprintln!("No machine answers for {proposed} now. Choose another if that is in the router's DHCP range.");
     let question = format!("The home's floating address, or `none` (Enter for {proposed})");
     answer("add", &question, FLAG, None, |typed| {
@@ -142,7 +143,7 @@ fn asked(state: &State) -> Result<Option<String>, CommandError> {
             AddressChoice::Auto => Ok(Some(proposed.clone())),
             AddressChoice::Without => Ok(None),
             AddressChoice::This(address) => {
-                lan.checked(address).map(Some).map_err(|why| CommandError::new(why.to_string()))
+                lan.checked(address).map(Some).map_err(|error| CommandError::new(error.to_string()))
             }
         }
     })
@@ -163,6 +164,7 @@ impl RadiatorLan {
             runtime.block_on(async { Ok::<_, UnfitAddress>(Netlink::open()?.interfaces().await?) })?;
         let own =
             interfaces.iter().filter(|interface| interface.mac.is_some()).flat_map(|lan| &lan.addresses);
+
         let has_all = |network: &LanNetwork| {
             let mut radiators = state.members.values().filter(|member| member.role == Role::Radiator);
             radiators.all(|member| ipv4(member.address.ip()).is_some_and(|ip| network.has(ip)))
@@ -173,12 +175,12 @@ impl RadiatorLan {
         Ok(Self { network: network.ok_or(UnfitAddress::NoLan)?, members })
     }
 
-    /// An address that no machine has, as home.yaml takes it.
+    /// Returns an address that no machine has, in the form that home.yaml takes.
     fn free(&self) -> Result<String, UnfitAddress> {
         self.first_free(&self.network.candidates(&self.members))?.ok_or(UnfitAddress::AllTaken)
     }
 
-    /// The same for this one.
+    /// Returns `address` in the form that home.yaml takes. Fails if it is outside the network, or a machine has it.
     fn checked(&self, address: Ipv4Addr) -> Result<String, UnfitAddress> {
         if !self.network.has(address) {
             return Err(UnfitAddress::Outside(address, self.network));

@@ -15,7 +15,7 @@ use thermidor_services::recipe;
 use thermidor_transport::are_private;
 use thermidor_yaml::NewKey;
 
-/// Those of mail and of the web.
+/// The ports of mail and of the web.
 const USUAL_PORTS: [u16; 7] = [25, 80, 443, 465, 587, 993, 4190];
 
 /// The flags that answer what `add gateway` would ask.
@@ -36,9 +36,9 @@ pub struct GatewayAnswers {
 /// What home.yaml gets for one closed home.
 pub struct NewPassage {
     home: HomeName,
-    /// As YAML on one line.
+    /// The closed home's entry in `passes:`, as YAML on one line.
     terms: String,
-    /// `None`: the vault has `addresses:` already.
+    /// The vault's public address, or `None` if the vault has `addresses:` already.
     public: Option<String>,
 }
 
@@ -51,7 +51,7 @@ pub fn vault_in(spec: &HomeSpec) -> Option<(&ServiceName, &VaultSpec)> {
 }
 
 impl NewPassage {
-    pub fn asked(answers: &GatewayAnswers, spec: &HomeSpec, state: &State) -> Result<Self, CommandError> {
+    pub fn ask_for(answers: &GatewayAnswers, spec: &HomeSpec, state: &State) -> Result<Self, CommandError> {
         let vault = vault_in(spec).map(|(_, settings)| settings.clone()).unwrap_or_default();
         let home = answer("add", "Name of the closed home", "--for", answers.home.as_deref(), |given| {
             match HomeName::new(given)? {
@@ -67,6 +67,7 @@ impl NewPassage {
                 home => Ok(home),
             }
         })?;
+
         let public = match (&answers.public, vault.addresses.first()) {
             (None, Some(_)) => None,
             (Some(_), Some(known)) => {
@@ -77,6 +78,7 @@ impl NewPassage {
             }
             (given, None) => Some(public_address(given.as_deref(), spec, state)?),
         };
+
         let ports = ports(answers.ports.as_deref(), &home, spec)?;
         let list = format!("[{}]", Vec::from_iter(ports.iter().map(u16::to_string)).join(", "));
         let terms =
@@ -106,7 +108,7 @@ impl NewPassage {
         })
     }
 
-    /// The text of a home.yaml whose vault has the passage too, and the lines that it has got.
+    /// Adds the passage to the vault in a home.yaml. Returns the new text, and a description of the added lines.
     pub fn added_to(
         &self,
         file: &Path,
@@ -118,6 +120,7 @@ impl NewPassage {
         let own = NewKey { key: self.home.to_string().into(), value: self.terms.clone(), comment: "" };
         let first = NewKey { key: passes.into(), value: format!("{{ {} }}", own.line()), comment: "" };
         let lines = Vec::from_iter(self.addresses().iter().chain([&first]).map(NewKey::line)).join("\n");
+
         let grown = if thermidor_yaml::written_keys(text, &settings).contains(passes) {
             thermidor_yaml::with_keys(text, &[&settings[..], &[passes]].concat(), &[own])
         } else {
@@ -125,18 +128,17 @@ impl NewPassage {
         };
         let grown =
             grown.and_then(|text| thermidor_yaml::with_keys(&text, &settings, self.addresses().as_slice()));
+
         let name = file.display();
         let hint =
             format!("add this to the settings of {vault}, and run `thermidor apply {name}`:\n\n{lines}");
-        Ok((
-            grown.ok_or_else(|| super::home_file::unsafe_form(file, hint))?,
-            format!("The settings of {vault} in {name} would get:\n\n{lines}\n"),
-        ))
+        let grown = grown.ok_or_else(|| super::home_file::unsafe_form(file, hint))?;
+        Ok((grown, format!("The settings of {vault} in {name} would get:\n\n{lines}\n")))
     }
 
     pub fn next_steps(&self, state: &State) -> String {
-        let (home, here) =
-            (&self.home, state.name_at(&self.home).map(ToString::to_string).unwrap_or_default());
+        let home = &self.home;
+        let here = state.name_at(home).map(ToString::to_string).unwrap_or_default();
         let pairing = if state.friends.contains_key(home) {
             String::new()
         } else {
@@ -146,11 +148,12 @@ impl NewPassage {
     }
 }
 
-/// A machine that has a public address itself, as a rented one does, need not be asked.
+/// Asks for the gateway's public address, unless the home has one itself, as a rented machine does.
 fn public_address(given: Option<&str>, spec: &HomeSpec, state: &State) -> Result<String, CommandError> {
-    let only_member = state.members.values().next().filter(|_| state.members.len() == 1);
+    let only_member = if state.members.len() == 1 { state.members.values().next() } else { None };
     let own = spec.address.map(|it| it.ip).or(only_member.map(|member| member.address.ip()));
     let own = own.filter(|ip| is_public(*ip)).map(|ip| ip.to_string());
+
     answer("add", "Public name or address of this gateway", "--public", given.or(own.as_deref()), |given| {
         if are_private(&[host(given)?]) {
             Err(CommandError::advised(
@@ -164,13 +167,14 @@ fn public_address(given: Option<&str>, spec: &HomeSpec, state: &State) -> Result
     })
 }
 
-/// A script that gives no answer gets the usual ports, as far as they are free.
+/// Asks for the ports to pass on. A script that gives no answer gets the usual ports, as far as they are free.
 fn ports(given: Option<&str>, home: &HomeName, spec: &HomeSpec) -> Result<BTreeSet<u16>, CommandError> {
     let taken =
         BTreeSet::from_iter(spec.services.values().flat_map(recipe::ports).map(|port| port.published));
     let free = &BTreeSet::from(USUAL_PORTS) - &taken;
     let proposed = Vec::from_iter(free.iter().map(u16::to_string)).join(",");
     let proposed = if free.is_empty() { "none" } else { &proposed };
+
     let question = format!("Ports that lead to {home} besides the vault's, or `none` (Enter for {proposed})");
     answer_or_default("add", &question, "--ports", given, |given| match given {
         "" => Ok(free.clone()),

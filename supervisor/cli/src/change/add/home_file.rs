@@ -19,12 +19,12 @@ use thermidor_yaml::{Addition, Entry, NewKey};
 
 pub struct HomeFile<'a> {
     pub path: &'a Path,
-    /// If there is no file: what the home has declared, or only its name.
+    /// The file's text. Without a file it is what the home has declared, or a first text with only the home's name.
     pub text: String,
     pub is_new: bool,
     /// What the file had when it was read.
     saved: String,
-    /// That of the home's declaration at that time.
+    /// The revision of the home's declaration when the file was read.
     revision: u64,
     borrowed: BorrowedFiles,
 }
@@ -33,7 +33,7 @@ impl<'a> HomeFile<'a> {
     pub fn of(path: &'a Path, state: &State) -> Result<Self, CommandError> {
         let is_new = !path.try_exists().unwrap_or(true);
         let text = if is_new {
-            state.declared.as_ref().map_or_else(|| founded(state), |d| d.text.clone())
+            state.declared.as_ref().map_or_else(|| first_text(state), |d| d.text.clone())
         } else {
             apply::read(path)?
         };
@@ -47,7 +47,7 @@ impl<'a> HomeFile<'a> {
         })
     }
 
-    /// The same with all that the home has got from elsewhere, so that adding to it undoes nothing.
+    /// Reads the file, and merges in all that the home has got from elsewhere, so that adding to it undoes nothing.
     pub fn complete(
         paths: &Paths,
         path: &'a Path,
@@ -57,6 +57,7 @@ impl<'a> HomeFile<'a> {
         let copy = HomeCopy::of(paths, state)?;
         let file = Self::of(path, state)?;
         let files = LocalFiles::of(&copy, path)?;
+
         if !consent.dry_run {
             if files.clashes_with(&file.text) || !files.clashing().is_empty() {
                 files.update(consent.yes)?;
@@ -64,15 +65,16 @@ impl<'a> HomeFile<'a> {
             }
             files.catch_up()?;
         }
-        let text = match state.declared.as_ref().filter(|_| files.clashes_with(&file.text)) {
-            Some(declared) => {
+
+        let text = match &state.declared {
+            Some(declared) if files.clashes_with(&file.text) => {
                 eprintln!(
                     "{} can't be merged with the home's, so the plan begins with the home's.",
                     path.display()
                 );
                 declared.text.clone()
             }
-            None => files.merged(&file.text).unwrap_or(file.text),
+            _ => files.merged(&file.text).unwrap_or(file.text),
         };
         Ok(Self { text, borrowed: files.borrow(|_| true)?, ..file })
     }
@@ -117,6 +119,7 @@ impl<'a> HomeFile<'a> {
         let draft = self.draft(&proposal.text)?;
         let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
+
         let new =
             secrets.iter().filter_map(|(login, password)| Some((login.secret.as_str(), password.text()?)));
         let if_unknown = drawn(secrets).map(|(FirstLogin { user, .. }, drawn)| {
@@ -127,6 +130,7 @@ impl<'a> HomeFile<'a> {
             println!("{} has the password {password}", login.user);
             eprintln!("  It is shown only now. `thermidor secret set {}` changes it.", login.secret);
         }
+
         draft.save()?;
         print_step(&format!("declared, and written to {}", self.path.display()));
         updates.follow(paths, Default::default(), || copies.run(paths))?;
@@ -141,8 +145,9 @@ fn drawn<'s>(secrets: &[(&'s FirstLogin, &'s Password)]) -> Option<(&'s FirstLog
     })
 }
 
-/// Sets the secrets, then declares the service, which needs them to start. If the home refuses the declaration, nothing
-/// is left of either, unless another command has declared `app` meanwhile. `if_unknown` is the hint for a lost answer.
+/// Sets the secrets, then declares the service, which needs them to start. If the home refuses the declaration,
+/// nothing is left of either, unless another command has declared `app` meanwhile. `if_unknown` is the hint for a
+/// lost response.
 pub fn execute_with_secrets(
     paths: &Paths,
     proposal: Proposal,
@@ -154,10 +159,12 @@ pub fn execute_with_secrets(
         client::ask(paths, request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
             .map(drop)
     };
+
     let text = proposal.text.clone();
     let sealed = secrets.iter().try_for_each(|&(name, value)| set(name, Some(value)));
     let Err(refused) = sealed.and_then(|()| proposal.execute(paths)) else { return Ok(()) };
-    // An answer that came too late is no refusal.
+
+    // A response that came too late is no refusal, so the state shows whether the declaration was accepted.
     let state: State = client::ask(paths, request::State).map_err(|unknown| match if_unknown {
         Some(hint) => unknown.with_hint(hint),
         None => unknown,
@@ -173,7 +180,7 @@ pub fn execute_with_secrets(
 }
 
 /// The first home.yaml of a home. It lists no radiators, so that they can join and leave without an edit.
-fn founded(state: &State) -> String {
+fn first_text(state: &State) -> String {
     let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     format!(
         "# What this home runs. Change it with `thermidor edit`.\n\nhome: {home}\n\n\
@@ -181,7 +188,7 @@ fn founded(state: &State) -> String {
     )
 }
 
-/// The text with the service. Exactly that must come of it.
+/// Returns the text with the new service. Fails if the added lines would change anything else.
 pub fn extended(
     file: &Path,
     text: &str,
@@ -194,6 +201,7 @@ pub fn extended(
             return Ok((new, additions));
         }
     }
+
     let name = file.display();
     let secret =
         new_service.login.as_ref().map(|login| format!("run `thermidor secret set {}`, ", login.secret));
@@ -222,12 +230,12 @@ pub fn with_top_key(file: &Path, text: &str, key: NewKey) -> Result<String, Comm
     thermidor_yaml::with_keys(text, &[], &[key]).ok_or_else(|| unsafe_form(file, hint))
 }
 
-/// For a key that a flag speaks of, and that the file has already.
+/// Warns that a flag is ignored, because the file has its key already.
 pub fn warn_of_kept_key(file: &Path, key: &str) {
     eprintln!("warning: {} has `{key}:` already, and that stays as it is: change it there", file.display());
 }
 
-/// As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
+/// Quotes a value for home.yaml. As a JSON string it stays text in YAML, and `$$` is not replaced by a variable.
 pub fn quoted(value: &str) -> String {
     serde_json::Value::from(value.replace('$', "$$")).to_string()
 }

@@ -6,7 +6,7 @@ use thermidor_api::CommandError;
 use thermidor_app_store::{NewProject, secret_name};
 use thermidor_model::{ServiceName, State};
 
-/// Whether the volume of this name has data that is not that of an app.
+/// Whether the volume of this name belongs to another service, or has data that no app has written.
 pub fn has_volume_of_service(name: &ServiceName, state: &State) -> bool {
     let volume = state.volumes.get(name.as_str());
     volume.is_some_and(|volume| volume.service != *name || (volume.epoch > 0 && volume.settled.is_empty()))
@@ -18,7 +18,7 @@ pub struct KeptApp {
 }
 
 impl KeptApp {
-    /// `None` if the home has neither a volume nor secrets of an app with this name.
+    /// Returns `None` if the home has neither a volume nor secrets of an app with this name.
     pub fn of(name: &ServiceName, state: &State) -> Option<Self> {
         let prefix = secret_name(name, "");
         let secrets = BTreeSet::from_iter(state.secrets.keys().filter(|it| it.starts_with(&prefix)).cloned());
@@ -36,14 +36,14 @@ impl KeptApp {
             .with_hint("choose another name, with `--name`"));
         }
 
-        match project.made_up_secrets.first().filter(|_| self.has_data) {
-            None => Ok(()),
-            Some(secret) => Err(CommandError::new(format!(
+        match project.made_up_secrets.first() {
+Some(secret) if self.has_data => Err(CommandError::new(format!(
                 "this home still has the data of {name}, which would not open without the secret {secret}; nothing \
                  was changed"
-            ))
-            .with_hint(format!("run `thermidor secret set {secret}`, or choose another name with `--name`"))),
-        }
+))
+.with_hint(format!("run `thermidor secret set {secret}`, or choose another name with `--name`"))),
+_ => Ok(()),
+}
     }
 
     /// Fails if the app's former folder is needed and gone, or differs from what the store and the answers give now.

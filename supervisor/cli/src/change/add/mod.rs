@@ -34,7 +34,7 @@ use thermidor_api::ports::NeededPorts;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_model::spec::{ServiceSpec, nearest};
+use thermidor_model::spec::{HomeSpec, ServiceSpec, nearest};
 use thermidor_model::state::State;
 use thermidor_yaml::Addition;
 
@@ -124,9 +124,13 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     let home_file = HomeFile::complete(paths, file, &state, &args.consent)?;
     let text = &home_file.text;
     let (old, _) = apply::validate(file, text)?;
-    if let Some((vault, _)) = gateway::vault_in(&old).filter(|_| recipe == Recipe::Gateway) {
+
+    // A home that has a vault becomes a gateway by a change of that vault's settings.
+    if let Some((vault, _)) = gateway::vault_in(&old)
+        && recipe == Recipe::Gateway
+    {
         recipe.ensure_own_flags(&args.answers)?;
-        let passage = gateway::NewPassage::asked(&args.answers.gateway, &old, &state)?;
+        let passage = gateway::NewPassage::ask_for(&args.answers.gateway, &old, &state)?;
         let (text, lines) = passage.added_to(file, text, vault)?;
         let proposal = home_file.proposal(paths, &text, &args.consent)?;
         proposal.show(&[]);
@@ -140,30 +144,22 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
         println!("{}", passage.next_steps(&state));
         return Ok(());
     }
-    let there = [Some(&old), state.spec()].into_iter().flatten().find_map(|spec| recipe.find_in(spec));
-    if let Some(there) = there {
-        let what = recipe.name();
-        let text = format!("this home has {what} already: the service {there}; nothing was changed");
-        let account = args.answers.account.as_deref().unwrap_or("NAME");
-        return Err(CommandError::new(text).with_hint(match recipe {
-            Recipe::Mail => format!("`thermidor mail account add {account}` gives it another account"),
-            Recipe::Yacy | Recipe::Jobs | Recipe::Gateway => {
-                format!("`thermidor service show {there}` shows it, and home.yaml has its settings")
-            }
-        }));
-    }
+
+    ensure_absent(recipe, args, &old, &state)?;
     let new_service = recipe.new_service(recipe.name(), &args.answers, &old, &state, &home)?;
     let (text, additions) = extended(file, text, &old, &new_service)?;
     let (text, address) = args.floating.add_to(file, text, &state, &args.consent)?;
     let proposal = home_file.proposal(paths, &text, &args.consent)?;
     let login = new_service.login.as_ref();
     proposal.show(&Vec::from_iter(login.map(|login| login.secret.as_str())));
+
     if args.consent.dry_run {
         let address = address.map(|line| format!("\n{} would get at its end:\n\n{line}\n", file.display()));
-        let parts = parts(file, &additions) + &address.unwrap_or_default();
-        print!("{}", if home_file.is_new { whole(file, &text) } else { parts });
+        let added = additions_text(file, &additions) + &address.unwrap_or_default();
+        print!("{}", if home_file.is_new { new_file_text(file, &text) } else { added });
         return proposal.ensure_not_refused();
     }
+
     let (new, _) = apply::validate(file, &text)?;
     print_preflight(paths, &home, new.services.get(&new_service.service));
     let password = login.map(|login| Password::of(login, &state)).transpose()?;
@@ -174,6 +170,7 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
             "  `thermidor mail setup {domain}` adds DNS records, signatures, a certificate and the spam filter."
         );
     }
+
     if args.no_wait {
         eprintln!("`thermidor status` shows the progress.");
         return Ok(());
@@ -189,13 +186,29 @@ fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), Comma
     .wait()
 }
 
-/// A new file, as `--dry-run` shows it.
-fn whole(file: &Path, text: &str) -> String {
+/// Fails if the file or the home has a service of this recipe already.
+fn ensure_absent(recipe: Recipe, args: &AddArgs, old: &HomeSpec, state: &State) -> Result<(), CommandError> {
+    let existing = [Some(old), state.spec()].into_iter().flatten().find_map(|spec| recipe.find_in(spec));
+    let Some(there) = existing else { return Ok(()) };
+
+    let what = recipe.name();
+    let text = format!("this home has {what} already: the service {there}; nothing was changed");
+    let account = args.answers.account.as_deref().unwrap_or("NAME");
+    Err(CommandError::new(text).with_hint(match recipe {
+        Recipe::Mail => format!("`thermidor mail account add {account}` gives it another account"),
+        Recipe::Yacy | Recipe::Jobs | Recipe::Gateway => {
+            format!("`thermidor service show {there}` shows it, and home.yaml has its settings")
+        }
+    }))
+}
+
+/// Describes a new file, as `--dry-run` shows it.
+fn new_file_text(file: &Path, text: &str) -> String {
     format!("{} would be created:\n\n{}\n", file.display(), text.trim_end())
 }
 
 /// The lines that a file would get, as `--dry-run` shows them.
-fn parts(file: &Path, additions: &[Addition]) -> String {
+fn additions_text(file: &Path, additions: &[Addition]) -> String {
     let part = |a: &Addition| {
         format!(
             "{} would get after line {}:\n\n{}\n",
@@ -207,16 +220,17 @@ fn parts(file: &Path, additions: &[Addition]) -> String {
     additions.iter().map(part).collect::<Vec<_>>().join("\n")
 }
 
-/// What would be in a new service's way, shown before it is declared. The radiators' daemons look at engines and disks,
-/// because the service may run on any of them.
+/// Prints what would be in a new service's way, before it is declared. The radiators' daemons check the engines
+/// and disks, because the service may run on any of them.
 pub fn print_preflight(paths: &Paths, home: &HomeStatus, service: Option<&ServiceSpec>) {
     let troubles =
-        home.radiators.iter().flat_map(|r| r.troubles.iter().map(|words| format!("{}: {words}", r.name)));
+        home.radiators.iter().flat_map(|r| r.troubles.iter().map(|problem| format!("{}: {problem}", r.name)));
     let troubles: Vec<String> = troubles.collect();
-    troubles.iter().for_each(|words| print_obstacle(words));
+    troubles.iter().for_each(|problem| print_obstacle(problem));
     if troubles.is_empty() {
         print_step("no radiator reports a problem with its container engine or its disk");
     }
+
     let needed = NeededPorts::of_services(service);
     if let Some((report, own)) = checks::ask_peers(paths, &needed.to_try()).zip(firewall::own_address(paths))
     {

@@ -82,7 +82,7 @@ pub enum Endpoint {
     Page { port: u16 },
     /// The greeting of the server of jobs.
     Jobs,
-    /// A vault listens only once the home has a friend. These are the steps that follow.
+    /// No probe, because a vault listens only once the home has a friend. The text has the steps that follow.
     AfterPairing(String),
 }
 
@@ -97,9 +97,9 @@ impl Recipe {
         }
     }
 
-    /// The service of a home that has this name or does the same.
+    /// Returns the home's service that has this recipe's name, or uses this recipe.
     pub fn find_in(self, spec: &HomeSpec) -> Option<ServiceName> {
-        let is_it = |recipe: &RecipeSpec| {
+        let is_same_recipe = |recipe: &RecipeSpec| {
             matches!(
                 (self, recipe),
                 (Self::Mail, RecipeSpec::Mail(_))
@@ -108,7 +108,7 @@ impl Recipe {
             )
         };
         let mut all = spec.services.iter();
-        all.find(|(name, s)| name.as_str() == self.name() || s.recipe.as_ref().is_some_and(is_it))
+        all.find(|(name, s)| name.as_str() == self.name() || s.recipe.as_ref().is_some_and(is_same_recipe))
             .map(|(name, _)| name.clone())
     }
 
@@ -136,6 +136,7 @@ impl Recipe {
         let domain = answers.domain.as_deref();
         let account = answers.account.as_deref();
         self.ensure_own_flags(answers)?;
+
         let (lines, login, endpoint, wanted_gib) = match self {
             Self::Mail => {
                 let domain = answer("add", "Domain of the mail addresses", "--domain", domain, domain_of)?;
@@ -159,10 +160,11 @@ impl Recipe {
                 (vec![format!("{name}:"), recipe, volumes], None, Endpoint::Jobs, 50)
             }
             Self::Gateway => {
-                let passage = NewPassage::asked(&answers.gateway, old, state)?;
+                let passage = NewPassage::ask_for(&answers.gateway, old, state)?;
                 (passage.vault_lines(name), None, Endpoint::AfterPairing(passage.next_steps(state)), 10)
             }
         };
+
         let mut entries = vec![Entry { section: "services", lines }];
         if !old.volumes.contains_key(name) {
             let size = size(name, state, home, wanted_gib);
@@ -174,7 +176,8 @@ impl Recipe {
     }
 }
 
-/// A line with a comment, aligned with those of other lines.
+/// Appends a comment to a line, aligned with the comments of other lines.
+#[deprecated = "remarked=>with_comment"]
 pub(super) fn remarked(line: &str, comment: &str) -> String {
     format!("{line:<width$}# {comment}", width = COMMENTS_AT.max(line.chars().count() + 1))
 }
@@ -192,12 +195,12 @@ fn mail_lines(name: &str, domain: &str, account: &str) -> Vec<String> {
     ]
 }
 
-/// `more`: further keys, each after a comma.
+/// Returns an account's line in home.yaml. `more` has further keys, each after a comma.
 pub fn account_line(account: &str, more: &str) -> String {
     format!("      {account}: {{ password: secret:mail/{account}{more} }}")
 }
 
-/// Without an answer it joins no network, in which peers would learn what people search for.
+/// Returns YaCy's entry. By default it joins no network, because peers would learn what people search for.
 fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
     let modes = "Mode: webportal (only sites that you name), intranet (your LAN) or freeworld (the public network, whose \
                  peers learn your searches) [webportal]";
@@ -216,17 +219,20 @@ fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
                 .ok_or(format!("`{given}` is not the address of a web site"))
         },
     )?;
+
     let mut lines =
         vec!["yacy:".into(), remarked("  recipe: yacy", "a web page on port 8090"), "  settings:".into()];
     lines.push(remarked("    password: secret:yacy", "of the login admin"));
     lines.push(format!("    network: {network}"));
-    lines.extend(site.map(|url| format!("    sites: [ {} ]", quoted(&url))));
+    if let Some(url) = site {
+        lines.push(format!("    sites: [ {} ]", quoted(&url)));
+    }
     lines.push(remarked("  heat: elastic", "it crawls while heat is wanted"));
     lines.push("  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into());
     Ok(lines)
 }
 
-/// The size of a volume. One that the home kept has its own; a new one leaves half of the smallest disk free.
+/// Returns a volume's size. A volume that the home kept has its own; a new one leaves half of the smallest disk free.
 pub(super) fn size(volume: &str, state: &State, home: &HomeStatus, wanted_gib: u64) -> String {
     if let Some(kept) = state.volumes.get(volume) {
         return spec::exact_size_text(kept.size_bytes);

@@ -78,8 +78,12 @@ pub fn add(paths: &Paths, given: &Path, args: &AddArgs) -> Result<(), CommandErr
             "it can grow, but not shrink",
         );
         let is_sized = ["size", "replication", "driver"].iter().any(|key| has_key(&keys, key));
-        let all = keys.iter().chain((!is_sized).then_some(&size));
-        Vec::from_iter([format!("{name}:")].into_iter().chain(all.map(|line| format!("  {line}"))))
+        let mut lines = vec![format!("{name}:")];
+        lines.extend(keys.iter().map(|line| format!("  {line}")));
+        if !is_sized {
+            lines.push(format!("  {size}"));
+        }
+        lines
     };
     let trial = with_app(file, &text, entry_for(SIZE_GIB))?;
     let (spec, _) = apply::validate(file, &trial)
@@ -128,21 +132,22 @@ struct Project {
 
 impl Project {
     fn at(path: &Path) -> Result<Self, CommandError> {
-        let failed = |why: String| {
-            CommandError::new(format!("can't add {}: {why}; nothing was changed", path.display()))
+        let failed = |reason: String| {
+            CommandError::new(format!("can't add {}: {reason}; nothing was changed", path.display()))
                 .with_hint("give the folder of a Compose project, or its Compose file")
         };
-        let whole = path.canonicalize().map_err(|e| failed(e.to_string()))?;
-        if !whole.is_dir() {
+        let canonical = path.canonicalize().map_err(|e| failed(e.to_string()))?;
+        if !canonical.is_dir() {
             // Paths in a Compose file that is a link begin where the link is.
             let folder = folder_of(path)?;
             let given = folder.join(path.file_name().unwrap_or_default());
             return Ok(Self { folder, compose_file: given.clone(), given });
         }
 
-        let compose_file = COMPOSE_FILE_NAMES.iter().map(|name| whole.join(name)).find(|file| file.exists());
+        let compose_file =
+            COMPOSE_FILE_NAMES.iter().map(|name| canonical.join(name)).find(|file| file.exists());
         let compose_file = compose_file.ok_or_else(|| failed("it has no compose.yaml".into()))?;
-        Ok(Self { folder: whole.clone(), given: whole, compose_file })
+        Ok(Self { folder: canonical.clone(), given: canonical, compose_file })
     }
 
     fn path_from(&self, home_folder: &Path) -> String {
@@ -173,7 +178,7 @@ fn with_app(file: &Path, text: &str, lines: Vec<String>) -> Result<String, Comma
     extended.map(|(text, _)| text).ok_or_else(|| unsafe_form(file, hint.into()))
 }
 
-/// The `environment:` that gives a removed app's variables the secrets which the home has kept for them.
+/// Returns the `environment:` that gives a removed app's variables the secrets which the home has kept for them.
 fn kept_environment(app: &ServiceName, compose: &str, state: &State) -> Vec<String> {
     let variables = compose.split('$').skip(1).filter_map(|rest| {
         rest.trim_start_matches('{').split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next()

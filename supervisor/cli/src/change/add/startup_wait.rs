@@ -17,22 +17,22 @@ use thermidor_services::probe::{ProbeError, greet, greet_imap, page};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long the service may wait for the same thing until that is shown.
-const QUIET: Duration = Duration::from_secs(5);
+const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(5);
 
-/// How long something may be wrong that does not pass by itself: the home tries again every ten seconds.
-const WRONG_MAX: Duration = Duration::from_secs(120);
+/// How long an obstacle may last that does not pass by itself. The home tries again every ten seconds.
+const LASTING_OBSTACLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long a service that was started may take to answer: a search engine on a small machine needs minutes.
-const SILENT_MAX: Duration = Duration::from_secs(600);
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How long the other replicas of the volume may follow after the service was started.
-const FOLLOW_MAX: Duration = Duration::from_secs(30);
+const REPLICA_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time limit of one attempt to be greeted.
-const GREETING_MAX: Duration = Duration::from_secs(10);
+/// How long one attempt to get the service's greeting may take.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The wait for a service that was declared.
 pub struct StartupWait<'a> {
@@ -53,71 +53,82 @@ impl StartupWait<'_> {
         eprintln!(
             "  Ctrl-C ends only the wait: the home continues, and `thermidor status` shows how far it is."
         );
+
         let runtime = runtime()?;
         let began = Instant::now();
         let mut shown = 0;
         let mut started = None;
-        let mut wrong = None;
+        let mut lasting_since = None;
         let mut waits_for = String::new();
         let mut since = began;
-        let mut told = false;
+        let mut is_printed = false;
+
         loop {
             let home: Result<HomeStatus, CommandError> = client::ask(self.paths, request::Status);
             let obstacle = match &home {
-                Err(refused) => Obstacle::passing(&refused.text, refused.hint.clone()),
+                Err(refused) => Obstacle::transient(&refused.text, refused.hint.clone()),
                 Ok(home) => {
-                    let patient = started.is_none_or(|at: Instant| at.elapsed() < FOLLOW_MAX);
-                    let steps = steps(home, service, patient);
+                    let awaits_all_replicas =
+                        started.is_none_or(|at: Instant| at.elapsed() < REPLICA_SYNC_TIMEOUT);
+                    let steps = steps(home, service, awaits_all_replicas);
                     steps.iter().skip(shown).for_each(|step| print_step(step));
                     shown = shown.max(steps.len());
                     if is_started(home, service) {
                         started.get_or_insert_with(Instant::now);
                     }
                     match steps.len() {
-                        3 => match runtime.block_on(self.greeted(home)) {
+                        3 => match runtime.block_on(self.probe(home)) {
                             Ok(address) => {
                                 if !matches!(self.endpoint, Endpoint::AfterPairing(_)) {
                                     print_step("answers");
                                 }
-                                troubles(home, service).iter().for_each(|(_, words)| print_obstacle(words));
+                                service_problems(home, service)
+                                    .iter()
+                                    .for_each(|(_, text)| print_obstacle(text));
                                 print_line(&address);
                                 return Ok(());
                             }
-                            Err(why) => Obstacle::silent(home, service, &why),
+                            Err(reason) => Obstacle::silent(home, service, &reason),
                         },
                         _ => obstacle(home, service),
                     }
                 }
             };
-            if obstacle.words != waits_for {
-                (waits_for, since, told) = (obstacle.words.clone(), Instant::now(), false);
+
+            if obstacle.text != waits_for {
+                waits_for = obstacle.text.clone();
+                since = Instant::now();
+                is_printed = false;
             }
-            if !told && since.elapsed() > QUIET {
+            if !is_printed && since.elapsed() > WAIT_NOTICE_DELAY {
                 eprintln!("  {waits_for}");
-                told = true;
+                is_printed = true;
             }
-            if !obstacle.passes {
-                wrong.get_or_insert_with(Instant::now);
+
+            if !obstacle.is_transient {
+                lasting_since.get_or_insert_with(Instant::now);
             }
-            let is_wrong = !obstacle.passes && wrong.is_some_and(|at| at.elapsed() > WRONG_MAX);
-            let is_silent = shown == 3 && started.is_some_and(|at| at.elapsed() > SILENT_MAX);
-            if is_wrong || is_silent || began.elapsed() > self.limit {
-                return Err(CommandError::new(format!("{service} does not answer yet: {}", obstacle.words))
+            let has_lasted = !obstacle.is_transient
+                && lasting_since.is_some_and(|at| at.elapsed() > LASTING_OBSTACLE_TIMEOUT);
+            let is_silent = shown == 3 && started.is_some_and(|at| at.elapsed() > FIRST_RESPONSE_TIMEOUT);
+            if has_lasted || is_silent || began.elapsed() > self.limit {
+                return Err(CommandError::new(format!("{service} does not answer yet: {}", obstacle.text))
                     .with_hint(format!("{}; the home keeps trying", obstacle.next)));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Connects to the service as its users do. Returns the address that answered, with what a program needs to know.
-    async fn greeted(&self, home: &HomeStatus) -> Result<String, String> {
-        if let Some(why) = home.address.as_ref().and_then(|floating| floating.trouble.as_ref()) {
+    async fn probe(&self, home: &HomeStatus) -> Result<String, String> {
+        if let Some(reason) = home.address.as_ref().and_then(|floating| floating.trouble.as_ref()) {
             return Err(format!(
-                "the home's address is not there: {why}. `thermidor status` shows what to do"
+                "the home's address is not there: {reason}. `thermidor status` shows what to do"
             ));
         }
         let ip = address(home, self.service).ok_or("its address is not known yet")?;
-        let asked = async {
+
+        let attempt = async {
             match self.endpoint {
                 Endpoint::Page { port } => {
                     let at = SocketAddr::new(ip, *port);
@@ -141,15 +152,16 @@ impl StartupWait<'_> {
                 Endpoint::Submission => self.submission(ip).await.map_err(|e| e.to_string()),
             }
         };
-        let limit = GREETING_MAX.as_secs();
-        tokio::time::timeout(GREETING_MAX, asked)
+
+        let limit = GREETING_TIMEOUT.as_secs();
+        tokio::time::timeout(GREETING_TIMEOUT, attempt)
             .await
             .unwrap_or_else(|_| Err(format!("{ip} does not answer within {limit} s")))
     }
 
     async fn mail(&self, ip: IpAddr, hostname: &str, signers_pem: &str) -> Result<String, ProbeError> {
         let mut session = greet_imap(SocketAddr::new(ip, 993), hostname, signers_pem).await?;
-        // IMAP has no agreed form for others in a login; mail programs know what to do.
+        // IMAP has no agreed form for other characters than ASCII in a login; mail programs know what to do.
         if let Some(password) = self.password.filter(|password| password.is_ascii()) {
             session.log_in(self.user, password).await?;
         }
@@ -173,7 +185,7 @@ pub fn address(home: &HomeStatus, service: &ServiceName) -> Option<IpAddr> {
 }
 
 /// What is wrong with the service on any radiator although it answers, such as a port that another program has.
-fn troubles(home: &HomeStatus, service: &ServiceName) -> Vec<(ProblemCode, String)> {
+fn service_problems(home: &HomeStatus, service: &ServiceName) -> Vec<(ProblemCode, String)> {
     let all = home.radiators.iter().flat_map(|r| r.problems.iter().map(move |it| (&r.name, it)));
     all.filter(|(_, problem)| problem.service() == Some(service.as_str()))
         .map(|(radiator, problem)| (problem.code.clone(), format!("{radiator}: {problem}")))
@@ -185,14 +197,17 @@ fn is_started(home: &HomeStatus, service: &ServiceName) -> bool {
         .is_some_and(|line| matches!(line.state, ServiceState::Runs | ServiceState::Sick))
 }
 
-/// The steps that are done, in their order: image, volume, start. With patience all replicas of the volume count.
-fn steps(home: &HomeStatus, service: &ServiceName, patient: bool) -> Vec<String> {
-    let Some(found) = line(home, service.as_str()) else { return vec![] };
-    let image = (!found.ready.is_empty()).then(|| format!("image ready on {}", found.ready.join(", ")));
-    let volumes: Vec<&VolumeLine> = home.volumes.iter().filter(|v| v.service == found.name).collect();
+/// Returns the steps that are done, in their order: image, volume, start. With `awaits_all_replicas` the volume is
+/// done only once all its replicas are.
+fn steps(home: &HomeStatus, service: &ServiceName, awaits_all_replicas: bool) -> Vec<String> {
+    let Some(service_line) = line(home, service.as_str()) else { return vec![] };
+    let image =
+        (!service_line.ready.is_empty()).then(|| format!("image ready on {}", service_line.ready.join(", ")));
+    let volumes: Vec<&VolumeLine> = home.volumes.iter().filter(|v| v.service == service_line.name).collect();
     let follows =
         |v: &&VolumeLine| matches!(v.state, VolumeState::New | VolumeState::Behind | VolumeState::Degraded);
-    let in_sync = !volumes.is_empty() && (!patient || !volumes.iter().any(follows));
+    let in_sync = !volumes.is_empty() && (!awaits_all_replicas || !volumes.iter().any(follows));
+
     let volume = in_sync.then(|| {
         let replicas = || volumes.iter().flat_map(|v| &v.replicas);
         let named = |in_sync: bool| {
@@ -204,59 +219,64 @@ fn steps(home: &HomeStatus, service: &ServiceName, patient: bool) -> Vec<String>
             late => format!("volume in sync on {}, not yet on {late}", named(true)),
         }
     });
+
     let start = is_started(home, service)
-        .then(|| format!("started on {}", found.active.as_deref().unwrap_or("a radiator")));
+        .then(|| format!("started on {}", service_line.active.as_deref().unwrap_or("a radiator")));
     [image, volume, start].into_iter().map_while(|step| step).collect()
 }
 
 /// What a service waits for.
 #[derive(Debug, PartialEq, Eq)]
 struct Obstacle {
-    words: String,
+    text: String,
     /// Whether it may pass without a person.
-    passes: bool,
-    /// What shows more of it, or fixes it.
+    is_transient: bool,
+    /// The hint that says how to learn more about the obstacle, or how to remove it.
     next: String,
 }
 
 impl Obstacle {
-    fn passing(words: &str, next: Option<String>) -> Self {
+    fn transient(text: &str, next: Option<String>) -> Self {
         let next = next.unwrap_or_else(|| "`thermidor status` shows how far it is".into());
-        Self { words: words.into(), passes: true, next }
+        Self { text: text.into(), is_transient: true, next }
     }
 
     /// The service runs, but does not answer. A radiator may know why, as with a port that another program has.
-    fn silent(home: &HomeStatus, service: &ServiceName, why: &str) -> Self {
-        match troubles(home, service).into_iter().find(|(code, _)| *code == ProblemCode::PortBlocked) {
-            Some((_, words)) => Self { passes: false, ..Self::passing(&words, None) },
-            None => Self::passing(why, Some(format!("`thermidor logs {service}` may show why"))),
+    fn silent(home: &HomeStatus, service: &ServiceName, reason: &str) -> Self {
+        match service_problems(home, service).into_iter().find(|(code, _)| *code == ProblemCode::PortBlocked)
+        {
+            Some((_, text)) => Self { is_transient: false, ..Self::transient(&text, None) },
+            None => Self::transient(reason, Some(format!("`thermidor logs {service}` may show why"))),
         }
     }
 }
 
 fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
-    let Some(found) = line(home, service.as_str()) else {
-        return Obstacle::passing("the home has not planned it yet", None);
+    let Some(service_line) = line(home, service.as_str()) else {
+        return Obstacle::transient("the home has not planned it yet", None);
     };
-    // These have the planner's sentence, and what a person can do.
+    // Problems with these codes have the planner's sentence, and what a person can do.
     let explaining = [ProblemCode::ServiceDown, ProblemCode::ServiceWaiting, ProblemCode::DataAwaited];
     let problem = home.problems.iter().find(|problem| {
         problem.service() == Some(service.as_str())
-            && (found.reason.is_empty() || explaining.contains(&problem.code))
+            && (service_line.reason.is_empty() || explaining.contains(&problem.code))
     });
-    match (&found.state, problem.cloned()) {
+
+    match (&service_line.state, problem.cloned()) {
         (ServiceState::Down, Some(problem)) if problem.code != ProblemCode::ServiceWaiting => {
-            let words = format!("{}{}", problem.text, problem.output_suffix());
+            let text = format!("{}{}", problem.text, problem.output_suffix());
             let next = problem.hint.unwrap_or_else(|| "`thermidor status` shows more".into());
-            Obstacle { words, passes: false, next }
+            Obstacle { text, is_transient: false, next }
         }
-        (ServiceState::Down, _) if !found.reason.is_empty() => Obstacle::passing(&found.reason, None),
-        (_, Some(problem)) => Obstacle::passing(&problem.to_string(), None),
-        (_, None) if is_started(home, service) => Obstacle::passing(
+        (ServiceState::Down, _) if !service_line.reason.is_empty() => {
+            Obstacle::transient(&service_line.reason, None)
+        }
+        (_, Some(problem)) => Obstacle::transient(&problem.to_string(), None),
+        (_, None) if is_started(home, service) => Obstacle::transient(
             "it runs, and the other replicas of its volume follow",
             Some(format!("`thermidor volume show {service}` shows how far they are")),
         ),
-        (state, None) => Obstacle::passing(&format!("it {state}"), None),
+        (state, None) => Obstacle::transient(&format!("it {state}"), None),
     }
 }
 
@@ -269,7 +289,8 @@ mod tests {
     /// A home of three that runs mail on salon.
     fn home() -> HomeStatus {
         let mut home = HomeStatus::of(&serving_home(3, 1), None);
-        (home.warnings, home.problems) = Default::default();
+        home.warnings = Default::default();
+        home.problems = Default::default();
         home.services[0].ready = vec!["salon".into()];
         home.services[0].state = ServiceState::Runs;
         home
@@ -297,12 +318,12 @@ mod tests {
         home.services[0].reason = "mail is down: salon: image is being built".into();
         let down = |code, home: &HomeStatus| Problem::new(code, &home.services[0].reason).about(&mail());
         home.problems = vec![down(ProblemCode::ServiceWaiting, &home)];
-        assert!(obstacle(&home, &mail()).passes);
+        assert!(obstacle(&home, &mail()).is_transient);
         home.services[0].reason = "mail is down: salon: it is being powered off".into();
         home.problems = vec![down(ProblemCode::ServiceDown, &home).advise(". ", "Run `thermidor on salon`")];
         let found = obstacle(&home, &mail());
-        assert_eq!((found.passes, found.next.as_str()), (false, "run `thermidor on salon`"));
-        assert_eq!(found.words, home.services[0].reason);
+        assert_eq!((found.is_transient, found.next.as_str()), (false, "run `thermidor on salon`"));
+        assert_eq!(found.text, home.services[0].reason);
     }
 
     #[test]
@@ -324,10 +345,10 @@ mod tests {
     #[test]
     fn a_service_that_does_not_answer_is_shown_with_the_program_that_has_its_port() {
         let mut home = home();
-        assert!(Obstacle::silent(&home, &mail(), "no greeting").passes);
+        assert!(Obstacle::silent(&home, &mail(), "no greeting").is_transient);
         let text = "port 993 of mail is not open: dovecot (process 7) uses it";
         home.radiators[0].problems = vec![Problem::new(ProblemCode::PortBlocked, text).about(&mail())];
         let found = Obstacle::silent(&home, &mail(), "no greeting");
-        assert!(!found.passes && found.words.starts_with("salon: port 993 of mail"), "{found:?}");
+        assert!(!found.is_transient && found.text.starts_with("salon: port 993 of mail"), "{found:?}");
     }
 }

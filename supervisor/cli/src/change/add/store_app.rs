@@ -19,7 +19,8 @@ use thermidor_yaml::Entry;
 
 pub(super) const SIZE_GIB: u64 = 25;
 
-/// The app's name: `given`, or else the entry's id. Only a removed app may have had it, in the home or beside `file`.
+/// Returns the app's name: `given`, or else the entry's id. Fails if the home or the folder beside `file` has that
+/// name, except as a leftover of a removed app.
 pub fn free_name(
     given: &str,
     id: &str,
@@ -32,8 +33,9 @@ pub fn free_name(
             .or_else(|_| ServiceName::new(format!("app-{}", id.replace(['_', '.'], "-").to_lowercase()))),
         _ => ServiceName::new(given),
     };
-    let other = "choose another name, with `--name`";
-    let name = name.map_err(|e| refused(e).with_hint(other))?;
+    let rename_hint = "choose another name, with `--name`";
+    let name = name.map_err(|e| refused(e).with_hint(rename_hint))?;
+
     let folder = file.with_file_name(name.as_str());
     let obstacle =
         if [Some(old), state.spec()].into_iter().flatten().any(|spec| spec.services.contains_key(&name)) {
@@ -45,7 +47,7 @@ pub fn free_name(
         } else {
             return Ok(name);
         };
-    Err(CommandError::new(format!("{obstacle}; nothing was changed")).with_hint(other))
+    Err(CommandError::new(format!("{obstacle}; nothing was changed")).with_hint(rename_hint))
 }
 
 /// The host name that a person is offered. It needs no entry in the router's DNS, and is never one of the page's.
@@ -81,6 +83,7 @@ pub fn choices(
     if server.is_none() && site.is_some() {
         taken_ports.extend([WEB_HTTP, WEB_HTTPS]);
     }
+
     let https = server.and_then(|server| server.ports.iter().find(|port| port.target == WEB_HTTPS));
     let radiator = state.radiators().map(|(_, member)| member).next();
     let home_address = old.address.map(|address| address.ip).or(radiator.map(|member| member.address.ip()));
@@ -103,22 +106,22 @@ pub fn choices(
 pub fn print_origin(entry: &StoreEntry) {
     let offer = &entry.offer;
     eprintln!("{}, from the store {}. Thermidor has not tested it.", offer.title_and_version(), offer.store);
-    entry.warnings().iter().for_each(|words| eprintln!("warning: {words}"));
+    entry.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
 }
 
 pub struct NewApp {
     pub name: ServiceName,
     pub project: NewProject,
-    /// Its entry in `apps:`.
+    /// The app's entry in `apps:`.
     lines: Vec<String>,
-    /// home.yaml with it.
+    /// The text of home.yaml with the app.
     pub text: String,
     /// Whether the home has kept its data or secrets since it was removed.
     is_kept: bool,
 }
 
 impl NewApp {
-    /// `old` is what `text` declares.
+    /// Prepares an app for the home.yaml `text`, which declares `old`.
     pub fn of(
         paths: &Paths,
         entry: &StoreEntry,
@@ -128,7 +131,9 @@ impl NewApp {
     ) -> Result<Self, CommandError> {
         let mut project = NewProject::of(entry, &choices)?;
         let kept = KeptApp::of(&choices.name, state);
-        kept.iter().try_for_each(|kept| kept.ensure_fits(&project, &choices.name))?;
+        if let Some(kept) = &kept {
+            kept.ensure_fits(&project, &choices.name)?;
+        }
         if !project.kept_secrets.is_empty() {
             project.notes.push("It gets the passwords that it had when it was removed.".into());
         }
@@ -140,6 +145,7 @@ impl NewApp {
                 .notes
                 .push("It gets no backup yet: `thermidor add backup` backs up the whole home.".into());
         }
+
         let own = [remarked(&format!("size: {size}"), "it can grow, but not shrink")];
         let mut lines = vec![format!("{name}:")];
         lines.extend(project.lines.iter().chain(&own).map(|line| format!("  {line}")));
@@ -157,7 +163,7 @@ impl NewApp {
         KeptApp::ensure_folder_fits(&self.project, &file.with_file_name(self.name.as_str()))
     }
 
-    /// Writes its folder beside a home.yaml, unless it has left one there.
+    /// Writes the app's folder beside a home.yaml, unless a removed app has left its folder there.
     pub fn folder_beside(&self, file: &Path) -> Result<NewFolder, CommandError> {
         self.ensure_folder_fits(file)?;
         let folder = file.with_file_name(self.name.as_str());
@@ -167,7 +173,7 @@ impl NewApp {
         Ok(NewFolder::create(&folder, &self.project)?)
     }
 
-    /// What it needs consent for in the home of `file`, if anything. Its folder is there for a moment.
+    /// Describes the access for which the app needs consent, if any. The app's folder is beside `file` for a moment.
     pub fn demands(&mut self, file: &Path) -> Result<Option<String>, CommandError> {
         let _folder = self.folder_beside(file)?;
         apply::without_excerpts(file, &self.text)?;
@@ -200,6 +206,7 @@ impl NewApp {
         let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
         self.seal_and_apply(paths, proposal)?;
+
         if let Some(((file, folder), draft)) = own.zip(draft) {
             folder.keep();
             draft.save()?;
@@ -222,6 +229,7 @@ impl NewApp {
                 self.name
             )));
         }
+
         let secrets = Vec::from_iter(secrets.iter().map(|(name, value)| (name.as_str(), value.as_str())));
         let hint =
             "if `thermidor status` shows the app, `thermidor home-yaml --to FOLDER` writes out its files";

@@ -69,7 +69,8 @@ fn media_folder(given: &str) -> Result<String, &'static str> {
     whole.to_str().filter(|whole| !whole.contains(':')).map(clean).ok_or("write a path without a colon")
 }
 
-/// Under `host:` a path in a shared folder would lead to its original on one machine, not to its volume.
+/// Recognises a path in a shared folder. Under `host:` it would lead to the original on one machine, and not to the
+/// folder's volume.
 fn media_choice(path: &str, file: &Path, home: &HomeSpec) -> Result<MediaChoice, CommandError> {
     let base = std::path::absolute(file).map_err(refused)?.join("..");
     let apps = home.services.values().filter_map(|service| service.app.as_deref());
@@ -85,6 +86,7 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
     if !flags.with.is_empty() {
         return Err(usage_error(format!("`--with` is for a Compose project, as in `thermidor add ./{id}`")));
     }
+
     let state: State = client::ask(paths, request::State)?;
     let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
@@ -97,17 +99,20 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
     })?;
     let name = free_name(flags.name.as_deref().unwrap_or_default(), id, file, &old, &state)?;
     print_origin(&entry);
+
     let may_ask = can_ask() && !consent.yes;
     // Scripts rely on the name that they have always got.
     let default = if may_ask { local_site(&name, &state) } else { format!("{name}.lan") };
     let keeps_port = !may_ask && flags.web.is_none() && entry.has_site_and_port_in_scripts();
     let unasked = if keeps_port { default.as_str() } else { "" };
-    let given = flags.web.as_deref().or((!may_ask || !entry.offer.has_site).then_some(unasked));
+    let asks_for_site = may_ask && entry.offer.has_site;
+    let given = if asks_for_site { flags.web.as_deref() } else { flags.web.as_deref().or(Some(unasked)) };
     let site = answer("add", &format!("Host name, or `none` [{default}]"), "--web", given, |given| {
         site_of(given, &default, &entry)
     })?;
     let kept = choices(name.clone(), site.clone(), BTreeMap::new(), &old, &state)?.kept_variables(&entry)?;
     let answers = flags.answers(&entry, may_ask, &kept)?;
+
     let (text, _) = floating.add_to(file, home_file.text.clone(), &state, consent)?;
     let (old, _) = apply::validate(file, &text)?;
     let media = flags.media.as_deref().map(|path| media_choice(path, file, &old)).transpose()?;
@@ -125,12 +130,14 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
         return shown.ensure_not_refused();
     }
     shown.confirm(consent)?;
+
     let (folder, proposal) = quietly(propose)?;
     if proposal.difference.to_string() != shown.difference.to_string() {
         return Err(CommandError::new("the plan has changed meanwhile; nothing was changed")
             .with_hint("run this again"));
     }
     app.declare(paths, proposal, Some((&home_file, folder)))?;
+
     if let Some(site) = site {
         eprintln!("`thermidor web` shows what your devices need to open {site}.");
     }
@@ -163,11 +170,11 @@ impl StoreFlags {
         }
     }
 
-    pub fn print_list(&self, paths: &Paths, file: &Path, words: &str) -> Result<(), CommandError> {
+    pub fn print_list(&self, paths: &Paths, file: &Path, query: &str) -> Result<(), CommandError> {
         let home_file = HomeFile::of(file, &client::ask(paths, request::State)?)?;
-        let apps = self.stores(paths, &home_file)?.search(words)?;
+        let apps = self.stores(paths, &home_file)?.search(query)?;
         if apps.is_empty() {
-            eprintln!("No app matches `{words}`.")
+            eprintln!("No app matches `{query}`.")
         } else {
             print_line(&table(["APP", "DESCRIPTION"], apps.into_iter().map(|app| [app.id, app.summary])))
         }
@@ -184,7 +191,8 @@ impl StoreFlags {
             .with_hint("if you trust the store and the app's images, add `--allow-root`"))
     }
 
-    /// Without `asks_all`, only the questions that have no default are asked. Those whose answers are `kept` never are.
+    /// Collects the answers to the app's questions. Without `asks_all`, only the required questions are asked. The
+    /// variables in `kept` are never asked for.
     fn answers(
         &self,
         entry: &StoreEntry,
@@ -193,6 +201,7 @@ impl StoreFlags {
     ) -> Result<BTreeMap<String, String>, CommandError> {
         let mut answers = self.answers_file.as_deref().map(read_answers).transpose()?.unwrap_or_default();
         answers.extend(self.set.iter().cloned());
+
         let mut missing = Vec::new();
         for (field, question) in entry.fields().iter().filter_map(|field| Some((field, field.question()?))) {
             let is_known = answers.contains_key(&question.variable) || kept.contains(&question.variable);
@@ -200,11 +209,12 @@ impl StoreFlags {
                 continue;
             }
             if can_ask() {
-                drop(answers.insert(question.variable.clone(), ask(field, &question)?))
+                answers.insert(question.variable.clone(), ask(field, &question)?);
             } else {
-                missing.push(format!("{} ({})", question.variable, question.label))
+                missing.push(format!("{} ({})", question.variable, question.label));
             }
         }
+
         if missing.is_empty() {
             return Ok(answers);
         }
@@ -214,19 +224,20 @@ impl StoreFlags {
 }
 
 fn read_answers(path: &Path) -> Result<BTreeMap<String, String>, CommandError> {
-    let failed = |why: String| CommandError::new(format!("can't read {}: {why}", path.display()));
+    let failed = |reason: String| CommandError::new(format!("can't read {}: {reason}", path.display()));
     let text = text_file::read(path).map_err(|e| failed(e.to_string()))?;
     let answers = thermidor_yaml::parse_answers_file(&text).map_err(|e| failed(e.to_string()))?;
+
     let unresolved = unresolved_answers(&text, &answers);
     if !unresolved.is_empty() {
         let file = path.display();
         let names = unresolved.join(", ");
-        let why = format!("in {file}, the value of {names} names a variable that this file does not set");
-        return Err(CommandError::new(format!("{why}; nothing was changed")).with_hint(
+        let reason = format!("in {file}, the value of {names} names a variable that this file does not set");
+        return Err(CommandError::new(format!("{reason}; nothing was changed")).with_hint(
             "the shell's variables don't count there: write the value itself, between single quotes",
         ));
     }
-    answer_warnings(&text, &answers).iter().for_each(|words| eprintln!("warning: {words}"));
+    answer_warnings(&text, &answers).iter().for_each(|warning| eprintln!("warning: {warning}"));
     Ok(answers.values)
 }
 
@@ -259,6 +270,7 @@ fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandErr
     if !question.hint.is_empty() {
         eprintln!("\n{}", question.hint);
     }
+
     let labels = Vec::from_iter(question.choices.iter().map(|(_, label)| label.as_str())).join(", ");
     let mut prompt =
         if labels.is_empty() { question.label.clone() } else { format!("{} ({labels})", question.label) };
@@ -268,6 +280,7 @@ fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandErr
         "" => prompt.push_str(" (optional)"),
         default => prompt.extend([" [", default, "]"]),
     }
+
     if !question.is_secret {
         return answer("add", &prompt, "--set", None, |typed| {
             field.value(typed).map(|_| typed.to_owned()).map_err(|e| e.to_string())
@@ -278,8 +291,11 @@ fn ask(field: &FormField, question: &StoreQuestion) -> Result<String, CommandErr
         match field.value(&typed) {
             // The end of the input is an empty answer too.
             checked if typed.is_empty() => return Ok(checked.map(|_| typed)?),
-            Ok(_) => return ensure_typed_again(&typed).map(|()| typed),
-            Err(why) => eprintln!("{why}"),
+            Ok(_) => {
+                ensure_typed_again(&typed)?;
+                return Ok(typed);
+            }
+            Err(reason) => eprintln!("{reason}"),
         }
     }
 }

@@ -29,8 +29,8 @@ fn print_compact(value: &impl serde::Serialize) -> Result<(), CommandError> {
     serde_json::to_string(value).map(|json| print_line(&json)).map_err(refused)
 }
 
-pub fn search(paths: &Paths, words: &str) -> Result<(), CommandError> {
-    let apps = stores(paths, &client::ask(paths, request::State)?)?.search(words)?;
+pub fn search(paths: &Paths, query: &str) -> Result<(), CommandError> {
+    let apps = stores(paths, &client::ask(paths, request::State)?)?.search(query)?;
     let mut size = 0;
     let fits = |app: &StoreApp| {
         size += serde_json::json!(app).to_string().len() + 1;
@@ -59,7 +59,8 @@ pub fn offer(paths: &Paths, id: &str) -> Result<(), CommandError> {
     print_compact(&offer)
 }
 
-/// Takes no path of the radiators, which could make the app root there.
+/// Returns the shared folder `name` as an app's media. A path of the radiators is not accepted, because it could
+/// make the app root there.
 fn shared_media(name: &str, home: &HomeSpec) -> Result<Option<MediaChoice>, CommandError> {
     match home.services.get(name).and_then(|service| service.app.as_deref()) {
         Some(app) if app.is_folder => Ok(Some(MediaChoice { path: app.folder.clone(), is_shared: true })),
@@ -72,9 +73,10 @@ fn shared_media(name: &str, home: &HomeSpec) -> Result<Option<MediaChoice>, Comm
 /// Shows the plan, and with `is_final` applies it. Like an edit, it starts from the files that the home keeps.
 pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), CommandError> {
     // A second press of the button must not replace the secrets of the first.
-    let turn = std::fs::File::create(paths.run.join("add.lock")).map_err(refused)?;
-    turn.try_lock()
+    let lock = std::fs::File::create(paths.run.join("add.lock")).map_err(refused)?;
+    lock.try_lock()
         .map_err(|_| CommandError::new("another app is being added").with_hint("try again when it runs"))?;
+
     let state: State = client::ask(paths, request::State)?;
     let entry = stores(paths, &state)?.entry(&order.id)?;
     let changed = |what: &str| {
@@ -84,6 +86,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     if entry.offer.fingerprint != order.fingerprint {
         return Err(changed("the store's entry"));
     }
+
     let elsewhere = format!("run `thermidor add {}` on a radiator", order.id);
     let copy = HomeCopy::of(paths, &state)?;
     let (_scratch, file) = copy.enter(&elsewhere)?;
@@ -91,22 +94,28 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     let own = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
     let home_file = HomeFile::of(&file, &state)?;
     let (old, _) = apply::validate(&file, &home_file.text)?;
+
     let name = free_name(&order.name, &order.id, own.as_ref().map_or(&file, |own| own.path), &old, &state)
-        .map_err(|why| in_field("name", why.with_hint("choose another name")))?;
-    let site = site_of(&order.web, &local_site(&name, &state), &entry).map_err(|why| in_field("web", why))?;
+        .map_err(|error| in_field("name", error.with_hint("choose another name")))?;
+    let site =
+        site_of(&order.web, &local_site(&name, &state), &entry).map_err(|error| in_field("web", error))?;
     if let Some(host) = site.as_ref().filter(|host| state.is_page_host(host)) {
         let taken = CommandError::new(format!("{host} is a name of this page or of a radiator"));
         return Err(in_field("web", taken.with_hint("choose another host name")));
     }
-    let media = shared_media(&order.media, &old).map_err(|why| in_field("media", why))?;
+    let media = shared_media(&order.media, &old).map_err(|error| in_field("media", error))?;
+
     let choices = AppChoices { media, ..choices(name, site, order.answers, &old, &state)? };
     let mut app = NewApp::of(paths, &entry, choices, (&home_file.text, &old), &state)?;
-    own.iter().try_for_each(|own| app.ensure_folder_fits(own.path))?;
+    if let Some(own) = &own {
+        app.ensure_folder_fits(own.path)?;
+    }
     if let Some(demands) = app.demands(&file)? {
         return Err(
             CommandError::new(format!("the page may not add this app. {demands}")).with_hint(elsewhere)
         );
     }
+
     let _folder = app.folder_beside(&file)?;
     print_origin(&entry);
     let mut proposal = Proposal::of(paths, &file, app.text.clone(), true)?;
@@ -117,8 +126,11 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     if !is_final {
         return proposal.ensure_not_refused();
     }
+
     proposal.keep_folder();
-    own.iter().try_for_each(|own| LocalFiles::of(&copy, own.path)?.catch_up())?;
+    if let Some(own) = &own {
+        LocalFiles::of(&copy, own.path)?.catch_up()?;
+    }
     let folder = own.as_ref().map(|own| app.folder_beside(own.path)).transpose()?;
     app.declare(paths, proposal, own.as_ref().zip(folder))
 }

@@ -10,7 +10,7 @@ use thermidor_app_store::{DEFAULT_STORE, Store, StoreEntry, StoreError};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::nearest;
 
-/// Of two entries with one id, that of the earlier store counts.
+/// A list of app stores. Of two entries with one id, the entry of the earlier store counts.
 pub struct Stores {
     addresses: Vec<String>,
     /// Where relative paths begin.
@@ -23,7 +23,7 @@ impl Stores {
         Self { addresses, base: base.to_owned(), cache: paths.data.join("stores") }
     }
 
-    /// Those that the text of a home.yaml in the folder `base` names.
+    /// Returns the stores that the text of a home.yaml names. `base` is the folder of that file.
     pub fn of_home(paths: &Paths, text: &str, base: &Path) -> Result<Self, CommandError> {
         let addresses = thermidor_yaml::stores_in(text).unwrap_or_else(|| vec![DEFAULT_STORE.to_owned()]);
         if addresses.is_empty() {
@@ -33,18 +33,19 @@ impl Stores {
         Ok(Self::new(paths, addresses, base))
     }
 
-    fn opened(&self) -> impl Iterator<Item = Result<Store, StoreError>> {
+    fn open_all(&self) -> impl Iterator<Item = Result<Store, StoreError>> {
         self.addresses.iter().map(|address| Store::open(address, &self.base, &self.cache))
     }
 
     /// The apps that have all these words in their names or summaries.
     pub fn search(&self, words: &str) -> Result<Vec<StoreApp>, CommandError> {
         let mut all = BTreeMap::new();
-        for store in self.opened() {
+        for store in self.open_all() {
             for app in store?.apps()? {
                 all.entry(app.id.clone()).or_insert(app);
             }
         }
+
         let words = words.to_lowercase();
         let fits = |app: &StoreApp| {
             let text = format!("{} {} {}", app.id, app.title, app.summary).to_lowercase();
@@ -64,7 +65,8 @@ impl Stores {
                 .map(|near| format!("did you mean `{near}`?"))
         };
         let mistyped = |error: CommandError, hint: String| CommandError { exit: 2, ..error.with_hint(hint) };
-        for store in self.opened() {
+
+        for store in self.open_all() {
             let store = store.map_err(|error| match guess(&known) {
                 Some(hint) => mistyped(error.into(), hint),
                 None => error.into(),
@@ -73,6 +75,7 @@ impl Stores {
                 return Ok(entry);
             }
         }
+
         known.extend(self.search("")?.into_iter().map(|app| app.id));
         let hint = guess(&known).unwrap_or_else(|| "`thermidor add --list` shows the apps".to_owned());
         Err(mistyped(CommandError::new(format!("no store has an app `{id}`; nothing was changed")), hint))

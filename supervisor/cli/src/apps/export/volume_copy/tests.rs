@@ -12,22 +12,22 @@ const RUNNING: SourceState = SourceState { idle_epoch: None, time_s: i64::MAX };
 const STOPPED: SourceState = SourceState { idle_epoch: Some(7), ..RUNNING };
 
 /// A folder with `volume`, `copy` and the journal.
-struct CopyScene(TempDir);
+struct CopyFixture(TempDir);
 
 struct CopyCounts {
     compared: u64,
     copied: u64,
     done: u64,
     warnings: Vec<String>,
-    /// `None` if it was interrupted.
+    /// `None` if the copy was interrupted.
     result: Option<anyhow::Result<Vec<Unreadable>>>,
 }
 
-impl CopyScene {
+impl CopyFixture {
     fn new(script: &str) -> Self {
-        let scene = Self(tempfile::tempdir().unwrap());
-        scene.shell(&format!("mkdir volume; {script}"));
-        scene
+        let fixture = Self(tempfile::tempdir().unwrap());
+        fixture.shell(&format!("mkdir volume; {script}"));
+        fixture
     }
 
     fn shell(&self, script: &str) -> String {
@@ -36,16 +36,19 @@ impl CopyScene {
         String::from_utf8_lossy(&ran.stdout).into_owned()
     }
 
-    /// Copies until the end, or is interrupted after so many chunks and files.
+    /// Copies until the end, or is interrupted after `steps` chunks and files.
     fn run(
         &self,
         state: SourceState,
         steps: usize,
         ensure_source: impl Fn() -> anyhow::Result<()>,
     ) -> CopyCounts {
-        let [source, target, rescued, journal] =
-            ["volume", "copy", "rescued", "journal"].map(|name| self.0.path().join(name));
+        let source = self.0.path().join("volume");
+        let target = self.0.path().join("copy");
+        let rescued = self.0.path().join("rescued");
+        let journal = self.0.path().join("journal");
         self.shell("[ ! -e rescued ] || mv rescued $(mktemp -d rescued-XXXXXX)");
+
         let mut rejected = RejectedAttributes::default();
         let mut journal = CopyJournal::open(&journal).unwrap();
         let mut progress = ExportProgress::new(0);
@@ -101,32 +104,32 @@ fn files(count: u64, extension: &str) -> String {
 #[test]
 fn a_resumed_copy_neither_reads_nor_writes_what_it_has() {
     for (count, state, extension) in [(10, STOPPED, "db"), (100, STOPPED, "db"), (100, RUNNING, "JPG")] {
-        let scene = CopyScene::new(&files(count, extension));
+        let fixture = CopyFixture::new(&files(count, extension));
         // The root takes one step, and each file two.
-        let first = scene.interrupt(state, 1 + 2 * (count as usize - 3));
+        let first = fixture.interrupt(state, 1 + 2 * (count as usize - 3));
         assert!(first.result.is_none());
-        scene.shell(&format!("echo edited >volume/1.{extension}; printf torn >>journal"));
+        fixture.shell(&format!("echo edited >volume/1.{extension}; printf torn >>journal"));
 
-        let second = scene.finish(state);
+        let second = fixture.finish(state);
         assert_eq!((second.compared, second.copied), (0, 3 * 65536 + 7), "{count} {extension}");
-        assert_eq!(second.done.to_string(), scene.shell("du -s -B1 volume | cut -f1").trim());
-        let third = scene.finish(state);
+        assert_eq!(second.done.to_string(), fixture.shell("du -s -B1 volume | cut -f1").trim());
+        let third = fixture.finish(state);
         assert_eq!((third.compared, third.copied), (0, 0));
     }
 }
 
 #[test]
 fn a_large_file_goes_on_where_it_was_interrupted_and_keeps_its_holes() {
-    let scene = CopyScene::new(
+    let fixture = CopyFixture::new(
         "truncate -s 20m volume/disk; yes | head -c 8m >>volume/disk; truncate -s 40m volume/disk",
     );
-    assert_eq!(scene.interrupt(RUNNING, 1 + 5).copied, 5 * MIB);
-    let resumed = scene.finish(RUNNING);
+    assert_eq!(fixture.interrupt(RUNNING, 1 + 5).copied, 5 * MIB);
+    let resumed = fixture.finish(RUNNING);
     assert_eq!((resumed.compared, resumed.copied), (5 * MIB, 3 * MIB));
-    assert!(scene.0.path().join("copy/disk").metadata().unwrap().blocks() * BLOCK_BYTES < 9 * MIB);
+    assert!(fixture.0.path().join("copy/disk").metadata().unwrap().blocks() * BLOCK_BYTES < 9 * MIB);
 
-    scene.shell("fallocate --punch-hole --offset 21m --length 1m volume/disk");
-    scene.finish(RUNNING);
+    fixture.shell("fallocate --punch-hole --offset 21m --length 1m volume/disk");
+    fixture.finish(RUNNING);
 }
 
 #[test]
@@ -140,19 +143,19 @@ fn times_prove_nothing_of_a_file_that_may_be_written() {
         ("db", STOPPED, restarted),
         ("jpg", just_written, RUNNING),
     ] {
-        let scene = CopyScene::new(&files(2, extension));
-        scene.finish(before);
-        let resumed = scene.finish(after);
+        let fixture = CopyFixture::new(&files(2, extension));
+        fixture.finish(before);
+        let resumed = fixture.finish(after);
         assert_eq!((resumed.compared, resumed.copied), (2 * 65536, 0));
     }
 }
 
 #[test]
 fn a_copy_that_has_changed_or_lost_its_bytes_is_written_again() {
-    let scene = CopyScene::new(&files(2, "jpg"));
-    scene.finish(STOPPED);
-    scene.shell("truncate -s 0 copy/1.jpg; truncate -s 65536 copy/1.jpg; touch -r volume/1.jpg copy/1.jpg");
-    assert_eq!(scene.finish(STOPPED).copied, 65536);
+    let fixture = CopyFixture::new(&files(2, "jpg"));
+    fixture.finish(STOPPED);
+    fixture.shell("truncate -s 0 copy/1.jpg; truncate -s 65536 copy/1.jpg; touch -r volume/1.jpg copy/1.jpg");
+    assert_eq!(fixture.finish(STOPPED).copied, 65536);
 }
 
 const BEFORE: &str = "mkdir outside; cd volume; mkdir -p becomes-file/inner gone/inner swapped-a swapped-b
@@ -170,12 +173,12 @@ const CHANGES: &str = "cd volume; rm -r db-wal gone becomes-* was-* joined-b spl
 #[test]
 fn wherever_it_is_interrupted_the_copy_ends_as_the_later_volume() {
     for steps in 1.. {
-        let scene = CopyScene::new(BEFORE);
-        let first = scene.interrupt(RUNNING, steps);
-        scene.shell(CHANGES);
-        scene.interrupt(RUNNING, steps / 2);
-        scene.finish(RUNNING);
-        assert_eq!(scene.shell("ls outside"), "");
+        let fixture = CopyFixture::new(BEFORE);
+        let first = fixture.interrupt(RUNNING, steps);
+        fixture.shell(CHANGES);
+        fixture.interrupt(RUNNING, steps / 2);
+        fixture.finish(RUNNING);
+        assert_eq!(fixture.shell("ls outside"), "");
         if first.result.is_some() {
             break;
         }
@@ -184,32 +187,32 @@ fn wherever_it_is_interrupted_the_copy_ends_as_the_later_volume() {
 
 #[test]
 fn a_resumed_copy_destroys_nothing_that_it_had() {
-    let contents = |scene: &CopyScene, folders: &str| {
+    let contents = |fixture: &CopyFixture, folders: &str| {
         let listed =
-            scene.shell(&format!("find {folders} -type f -exec cat {{}} + -o -type l -printf 'to %l\\n'"));
+            fixture.shell(&format!("find {folders} -type f -exec cat {{}} + -o -type l -printf 'to %l\\n'"));
         BTreeSet::from_iter(listed.lines().map(String::from))
     };
     for changes in [CHANGES, "rm -r volume/*; touch volume/db; ln -s elsewhere volume/was-link"] {
-        let scene = CopyScene::new(BEFORE);
-        scene.finish(RUNNING);
-        scene.finish(RUNNING);
-        assert!(!scene.0.path().join("rescued").exists());
+        let fixture = CopyFixture::new(BEFORE);
+        fixture.finish(RUNNING);
+        fixture.finish(RUNNING);
+        assert!(!fixture.0.path().join("rescued").exists());
 
-        let before = contents(&scene, "copy");
-        scene.shell(changes);
-        scene.finish(RUNNING);
-        assert_eq!(&before - &contents(&scene, "copy rescued"), BTreeSet::new());
+        let before = contents(&fixture, "copy");
+        fixture.shell(changes);
+        fixture.finish(RUNNING);
+        assert_eq!(&before - &contents(&fixture, "copy rescued"), BTreeSet::new());
     }
 }
 
 #[test]
 fn zeros_that_are_not_reported_as_a_hole_take_no_room() {
-    let scene = CopyScene::new(
+    let fixture = CopyFixture::new(
         "mount -t tmpfs none volume; (head -c 2m /dev/zero; echo data; head -c 2m /dev/zero) >volume/disk",
     );
-    scene.interrupt(RUNNING, usize::MAX);
-    assert_eq!(scene.shell("cmp volume/disk copy/disk 2>&1 || true; umount volume"), "");
-    assert!(scene.0.path().join("copy/disk").metadata().unwrap().blocks() * BLOCK_BYTES < 2 * MIB);
+    fixture.interrupt(RUNNING, usize::MAX);
+    assert_eq!(fixture.shell("cmp volume/disk copy/disk 2>&1 || true; umount volume"), "");
+    assert!(fixture.0.path().join("copy/disk").metadata().unwrap().blocks() * BLOCK_BYTES < 2 * MIB);
 }
 
 #[test]
@@ -219,6 +222,7 @@ fn each_run_reports_the_attributes_that_are_rejected_and_goes_on() {
         [(1_u8, 6_u8), (2, 6), (4, 0), (16, 6), (32, 0)].map(|(tag, bits)| [tag, 0, bits, 0, 7, 0, 0, 0]);
     let acl = [&[2, 0, 0, 0], entries.as_flattened()].concat();
     let large = vec![1; 8000];
+
     for (mount, name, value) in [
         ("mount -t ramfs none copy", "system.posix_acl_access", acl),
         (
@@ -227,12 +231,12 @@ fn each_run_reports_the_attributes_that_are_rejected_and_goes_on() {
             large,
         ),
     ] {
-        let scene = CopyScene::new(&format!(
+        let fixture = CopyFixture::new(&format!(
             "mkdir copy; {mount}; mount -t tmpfs none volume; echo a >volume/a; ln volume/a volume/b"
         ));
-        rustix::fs::setxattr(scene.0.path().join("volume/a"), name, &value, XattrFlags::empty()).unwrap();
-        let runs = [(); 2].map(|()| scene.interrupt(STOPPED, usize::MAX));
-        assert_eq!(scene.shell("stat -c %h copy/b || true; umount copy volume"), "2\n");
+        rustix::fs::setxattr(fixture.0.path().join("volume/a"), name, &value, XattrFlags::empty()).unwrap();
+        let runs = [(); 2].map(|()| fixture.interrupt(STOPPED, usize::MAX));
+        assert_eq!(fixture.shell("stat -c %h copy/b || true; umount copy volume"), "2\n");
 
         for CopyCounts { warnings, result, .. } in runs {
             assert!(result.unwrap().unwrap().is_empty());
@@ -244,34 +248,35 @@ fn each_run_reports_the_attributes_that_are_rejected_and_goes_on() {
 
 #[test]
 fn extended_attributes_follow_the_volume() {
-    let scene = CopyScene::new("touch volume/1.jpg");
-    let [original, copy] = ["volume/1.jpg", "copy/1.jpg"].map(|name| scene.0.path().join(name));
+    let fixture = CopyFixture::new("touch volume/1.jpg");
+    let original = fixture.0.path().join("volume/1.jpg");
+    let copy = fixture.0.path().join("copy/1.jpg");
     rustix::fs::setxattr(&original, "user.tag", b"summer", rustix::fs::XattrFlags::empty()).unwrap();
-    scene.finish(RUNNING);
+    fixture.finish(RUNNING);
     assert_eq!(rustix::fs::getxattr(&copy, "user.tag", &mut [0_u8; 16]), Ok(6));
 
     rustix::fs::removexattr(&original, "user.tag").unwrap();
-    scene.finish(RUNNING);
+    fixture.finish(RUNNING);
     assert_eq!(rustix::fs::getxattr(&copy, "user.tag", &mut [0_u8; 16]), Err(Errno::NODATA));
 }
 
 #[test]
 fn a_snapshot_that_was_given_up_does_not_empty_the_copy() {
-    let scene = CopyScene::new(&files(2, "db"));
-    scene.finish(RUNNING);
-    scene.shell("rm volume/*");
-    assert!(scene.run(RUNNING, usize::MAX, || anyhow::bail!("it is gone")).result.unwrap().is_err());
-    assert_eq!(scene.shell("ls copy"), "1.db\n2.db\n");
+    let fixture = CopyFixture::new(&files(2, "db"));
+    fixture.finish(RUNNING);
+    fixture.shell("rm volume/*");
+    assert!(fixture.run(RUNNING, usize::MAX, || anyhow::bail!("it is gone")).result.unwrap().is_err());
+    assert_eq!(fixture.shell("ls copy"), "1.db\n2.db\n");
 }
 
 #[test]
 fn a_full_disk_is_an_error_and_no_damage() {
-    let scene =
-        CopyScene::new(&format!("{}; mkdir copy; mount -t tmpfs -o size=100k none copy", files(2, "db")));
-    let full = scene.interrupt(STOPPED, usize::MAX);
-    scene.shell("mount -o remount,size=1m copy");
-    let resumed = scene.interrupt(STOPPED, usize::MAX);
-    let difference = scene.shell("diff -r volume copy || true; umount copy");
+    let fixture =
+        CopyFixture::new(&format!("{}; mkdir copy; mount -t tmpfs -o size=100k none copy", files(2, "db")));
+    let full = fixture.interrupt(STOPPED, usize::MAX);
+    fixture.shell("mount -o remount,size=1m copy");
+    let resumed = fixture.interrupt(STOPPED, usize::MAX);
+    let difference = fixture.shell("diff -r volume copy || true; umount copy");
 
     assert_eq!(full.result.unwrap().unwrap_err().to_string(), "can't copy 2.db");
     assert!(resumed.result.unwrap().unwrap().is_empty());
@@ -300,41 +305,43 @@ const DAMAGED_EXT4: &str = r#"
 #[test]
 fn everything_readable_of_a_damaged_file_system_is_saved_and_the_rest_is_named() {
     for is_resumed in [false, true] {
-        let scene = CopyScene::new(DAMAGED_EXT4);
+        let fixture = CopyFixture::new(DAMAGED_EXT4);
         if is_resumed {
-            scene.shell("cp -a files copy");
+            fixture.shell("cp -a files copy");
         }
-        let result = scene.interrupt(RUNNING, usize::MAX).result;
-        scene.shell("umount volume");
+        let result = fixture.interrupt(RUNNING, usize::MAX).result;
+        fixture.shell("umount volume");
 
         let unreadable = result.unwrap().unwrap();
         let named = Vec::from_iter(unreadable.iter().map(|it| it.path.to_str().unwrap()));
         assert_eq!(named, ["cur", "film", "note"]);
-        assert_eq!(scene.shell("ls copy"), "cur\nfilm.damaged\nlost+found\n");
-        let number = |script: &str| scene.shell(script).trim().parse::<usize>().unwrap();
+        assert_eq!(fixture.shell("ls copy"), "cur\nfilm.damaged\nlost+found\n");
+        let number = |script: &str| fixture.shell(script).trim().parse::<usize>().unwrap();
         let lost = number("cat in-block");
         assert_eq!(number("cat copy/cur/* | sort -u | grep -c '^letter [0-9]*$'"), 600 - lost);
 
         if is_resumed {
-            scene.shell("cmp rescued/film files/film; cmp rescued/note files/note");
+            fixture.shell("cmp rescued/film files/film; cmp rescued/note files/note");
             assert_eq!(number("ls rescued/cur | wc -l"), lost);
         } else {
-            assert!(!scene.0.path().join("rescued").exists());
+            assert!(!fixture.0.path().join("rescued").exists());
         }
     }
 }
 
-/// On a disk that ignores case, `photos` exists as soon as `Photos` does, without being listed. Here it appears after the listing.
+/// On a disk that ignores case, `photos` exists as soon as `Photos` does, without being listed. Here it appears
+/// after the listing.
 #[test]
 fn a_name_that_the_target_takes_for_another_ends_the_copy_and_moves_nothing_aside() {
-    let scene = CopyScene::new("mkdir volume/Photos volume/photos copy; touch volume/Photos/1 copy/surplus");
+    let fixture =
+        CopyFixture::new("mkdir volume/Photos volume/photos copy; touch volume/Photos/1 copy/surplus");
     let add_alias = || {
-        scene.shell("mkdir copy/photos; touch copy/photos/1");
+        fixture.shell("mkdir copy/photos; touch copy/photos/1");
         Ok(())
     };
 
-    let error = scene.run(STOPPED, usize::MAX, add_alias).result.unwrap().err().unwrap();
+    let error = fixture.run(STOPPED, usize::MAX, add_alias).result.unwrap().err().unwrap();
 
     assert!(error.to_string().starts_with("can't copy photos: the target folder takes it for"), "{error:#}");
-    assert_eq!(scene.shell("ls rescued"), "surplus\n");
+    assert_eq!(fixture.shell("ls rescued"), "surplus\n");
 }
