@@ -23,7 +23,7 @@ use thermidor_friends::friends::vault_connection::{connect_to_vault, connect_wit
 use thermidor_friends::recovery_kit::{kit, previous_kit};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::within;
 use thermidor_model::backup::{BackupFailure, Subject};
 use thermidor_model::friends::{Friend, PublicKey};
 use thermidor_model::name::HomeName;
@@ -31,6 +31,7 @@ use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome};
 use thermidor_raft::Node;
 use thermidor_transport::{VaultStream, dial_vault};
+use thermidor_worker::Worker;
 use tracing::{debug, info, warn};
 
 /// Interval between two checks for a new kit, and between two checks whether a friend has confirmed it; the latter
@@ -59,26 +60,49 @@ struct Change<'a> {
     key: PublicKey,
 }
 
-/// Runs as long as the daemon.
-pub async fn run(node: Node, paths: Paths, queue: BackupQueue) {
-    let mut admitted = Admitted::new();
-    let mut wait = BACKOFF.first;
-    loop {
-        tick(wait).await;
-        let state = node.state().borrow();
+/// Brings a new recovery kit to each friend and place that does not have it yet.
+pub struct KitRotator {
+    node: Node,
+    paths: Paths,
+    queue: BackupQueue,
+    admitted: Admitted,
+    interval: Duration,
+}
+
+impl KitRotator {
+    pub fn new(node: Node, paths: Paths, queue: BackupQueue) -> Self {
+        Self { node, paths, queue, admitted: Admitted::new(), interval: BACKOFF.first }
+    }
+}
+
+impl Worker for KitRotator {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "kit-rotation"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(self.interval)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
         if state.kit_change.is_none() || state.superseded_by().is_some() {
-            admitted.clear();
-            wait = BACKOFF.first;
-            continue;
+            self.admitted.clear();
+            self.interval = BACKOFF.first;
+            return Ok(());
         }
-        wait = BACKOFF.after(wait);
-        let leader = node.leadership().borrow().leader;
+        self.interval = BACKOFF.after(self.interval);
+
         // One radiator speaks for the home: the one that backs it up.
-        if home_backup_radiator(&state, leader) == Some(node.id())
-            && let Err(e) = bring_kit_to_friends(&node, &paths, &queue, &state, &mut admitted).await
-        {
-            warn!("can't bring the new recovery kit to any friend: {e:#}");
+        let leader = self.node.leadership().borrow().leader;
+        if home_backup_radiator(&state, leader) != Some(self.node.id()) {
+            return Ok(());
         }
+        bring_kit_to_friends(&self.node, &self.paths, &self.queue, &state, &mut self.admitted)
+            .await
+            .context("can't bring the new recovery kit to any friend")
     }
 }
 

@@ -15,6 +15,7 @@ use thermidor_model::State;
 use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::place_fault::PlaceFault;
+use thermidor_worker::{Stopped, Worker};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// Free space that grows by less than this many bytes is noise.
@@ -74,51 +75,88 @@ impl Probed {
     }
 }
 
-/// Probes for as long as the daemon lives.
-pub(super) async fn probe(backups: &Backups) {
-    let mut places = BTreeMap::<HomeName, Probed>::new();
-    let mut own_disk = Probed::default();
-    loop {
-        tokio::time::sleep(PROBE_INTERVAL).await;
-        let state = backups.node.state().borrow();
-        let busy = BTreeSet::from_iter(backups.queue.lock().running.keys().map(|(_, place)| place.clone()));
+/// Probes this radiator's disk and the places at which backups fail, and records each improvement in the queue.
+pub(super) struct EarlyRetryProber {
+    backups: Backups,
+    places: BTreeMap<HomeName, Probed>,
+    own_disk: Probed,
+}
+
+impl EarlyRetryProber {
+    pub fn new(backups: Backups) -> Self {
+        Self { backups, places: BTreeMap::new(), own_disk: Probed::default() }
+    }
+
+    fn probe_own_disk(&mut self) {
+        match DiskSpace::of(&self.backups.paths.data) {
+            Ok(space) => {
+                let is_known = self.own_disk.room.is_some();
+                if self.own_disk.has_improved(Some(space.free), OWN_ROOM_STEP) && is_known {
+                    self.backups.queue.lock().ended_causes.here = Some(unix_ms());
+                }
+            }
+            Err(e) => tracing::debug!("can't read the free space for backups: {e}"),
+        }
+    }
+
+    async fn probe_place(&mut self, place: &HomeName) {
+        let probed = self.places.entry(place.clone()).or_default();
+        if probed.has_other_fault {
+            return;
+        }
+
+        let room = room_at(&self.backups, place).await.unwrap_or_else(|e| {
+            tracing::debug!(%place, "it still can't be used: {e:#}");
+            let fault = e.chain().find_map(|cause| cause.downcast_ref::<PlaceError>()?.fault());
+            probed.has_other_fault = fault.is_some_and(|fault| !is_harmless_to_repeat(fault));
+            None
+        });
+
+        // A real attempt records that other fault, so that `status` names it.
+        if probed.has_improved(room, ROOM_STEP) || probed.has_other_fault {
+            self.backups.queue.lock().ended_causes.at_places.insert(place.clone(), unix_ms());
+        }
+    }
+}
+
+impl Worker for EarlyRetryProber {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "backup-early-retry"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let node = self.backups.node.clone();
+        let state = node.state().borrow();
+        let busy: BTreeSet<_> =
+            self.backups.queue.lock().running.keys().map(|(_, place)| place.clone()).collect();
 
         // A task frees what it has used when it ends, which is no news.
         if busy.is_empty() {
-            match DiskSpace::of(&backups.paths.data) {
-                Ok(space) => {
-                    let is_known = own_disk.room.is_some();
-                    if own_disk.has_improved(Some(space.free), OWN_ROOM_STEP) && is_known {
-                        backups.queue.lock().ended_causes.here = Some(unix_ms());
-                    }
-                }
-                Err(e) => tracing::debug!("can't read the free space for backups: {e}"),
-            }
+            self.probe_own_disk();
         }
 
-        let leader = backups.node.leadership().borrow().leader;
+        let leader = node.leadership().borrow().leader;
         let is_mine = |subject: &Subject| {
-            backup_candidates(&state, subject, leader, &BTreeSet::new()).contains(&backups.node.id())
+            backup_candidates(&state, subject, leader, &BTreeSet::new()).contains(&node.id())
         };
         let failing = worth_probing(&state, is_mine);
-        places.retain(|place, _| failing.contains(place));
+        self.places.retain(|place, _| failing.contains(place));
         for place in failing.difference(&busy) {
-            let probed = places.entry(place.clone()).or_default();
-            if probed.has_other_fault {
-                continue;
-            }
-
-            let room = room_at(backups, place).await.unwrap_or_else(|e| {
-                tracing::debug!(%place, "it still can't be used: {e:#}");
-                let fault = e.chain().find_map(|cause| cause.downcast_ref::<PlaceError>()?.fault());
-                probed.has_other_fault = fault.is_some_and(|fault| !is_harmless_to_repeat(fault));
-                None
-            });
-            // A real attempt records that other fault, so that `status` names it.
-            if probed.has_improved(room, ROOM_STEP) || probed.has_other_fault {
-                backups.queue.lock().ended_causes.at_places.insert(place.clone(), unix_ms());
-            }
+            self.probe_place(place).await;
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        // A shared tick could come early, and probes connect to other people's servers.
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        Ok(())
     }
 }
 

@@ -13,14 +13,36 @@ use thermidor_model::backup::Subject;
 use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
+use thermidor_worker::Worker;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Runs for as long as the daemon lives. Every radiator counts, so that a new leader does not begin anew.
-pub(super) async fn watch(node: &Node, shared: &SharedObserved) {
-    let mut idle = IdleSince::default();
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+/// Reports first backups that are overdue. Every radiator counts the time, so that a new leader does not begin anew.
+pub(super) struct FirstBackupMonitor {
+    node: Node,
+    shared: SharedObserved,
+    idle: IdleSince,
+}
+
+impl FirstBackupMonitor {
+    pub fn new(node: Node, shared: SharedObserved) -> Self {
+        Self { node, shared, idle: IdleSince::default() }
+    }
+}
+
+impl Worker for FirstBackupMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "first-backups"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(CHECK_INTERVAL)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Self { node, shared, idle } = self;
         let state = node.state().borrow();
         let busy = if awaited(&state).is_empty() {
             BTreeSet::new()
@@ -34,6 +56,7 @@ pub(super) async fn watch(node: &Node, shared: &SharedObserved) {
             problems.clear();
         }
         shared.lock().set_problems(ProblemCode::BackupAtRisk, problems);
+        Ok(())
     }
 }
 

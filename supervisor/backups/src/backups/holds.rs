@@ -136,7 +136,7 @@ impl Holds {
             held.insert(service.clone(), Held { claim, ending: Some(ending) });
         }
         // A task of its own, which cleans up whatever becomes of this request.
-        tokio::spawn(self.clone().keep(service, mode, limit, tell, end));
+        thermidor_worker::spawn(self.clone().keep(service, mode, limit, tell, end));
         begun.await?
     }
 

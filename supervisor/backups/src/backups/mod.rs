@@ -12,6 +12,7 @@ mod first_backups;
 mod folder_copy;
 mod holds;
 mod host_folders;
+mod job;
 mod kept;
 mod metered;
 #[cfg(test)]
@@ -24,7 +25,6 @@ mod stage;
 mod test_restore;
 mod turns;
 mod wanted;
-mod worker;
 
 pub use before_update::back_up_before_update;
 pub use changes::start_change;
@@ -45,7 +45,6 @@ use thermidor_backup::schedule::JobKey;
 use thermidor_friends::friends::spread_connection::challenge_file;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::tick;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
@@ -57,8 +56,10 @@ use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 use thermidor_services::recipe::mail::MailConfig;
+use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
+use tracing::Instrument as _;
 use wanted::{declared, service_backers};
 
 /// How often due backups are looked for.
@@ -66,33 +67,60 @@ const EVERY: Duration = Duration::from_secs(5);
 /// A radiator that has been silent for longer, ms, backs nothing up. One whose daemon restarts is silent for a moment.
 const GONE_MS: u64 = 10_000;
 
-/// Runs backups for as long as the daemon lives.
-pub async fn run(backups: Backups, shared: SharedObserved) {
-    tokio::join!(
-        run_due_tasks(backups.clone()),
-        early_retry::probe(&backups),
-        first_backups::watch(&backups.node, &shared)
-    );
+/// Starts the workers that make and watch backups.
+pub fn spawn_workers(workers: &Workers, backups: Backups, shared: SharedObserved) {
+    workers.spawn(BackupScheduler::new(backups.clone()));
+    workers.spawn(early_retry::EarlyRetryProber::new(backups.clone()));
+    workers.spawn(first_backups::FirstBackupMonitor::new(backups.node, shared));
 }
 
-async fn run_due_tasks(backups: Backups) {
-    if let Err(e) = stage::remove_leftovers(&backups.paths.data) {
-        tracing::warn!("can't unmount what an earlier backup has left: {e:#}");
+/// Starts the backup tasks that are due on this radiator.
+struct BackupScheduler {
+    backups: Backups,
+    /// When the scheduler started.
+    awake: u64,
+    jobs: JoinSet<()>,
+    /// The friends at the time of the last cleanup. `None` if a job has ended since.
+    tidied: Option<BTreeSet<HomeName>>,
+}
+
+impl BackupScheduler {
+    pub fn new(backups: Backups) -> Self {
+        Self { backups, awake: unix_ms(), jobs: JoinSet::new(), tidied: None }
     }
-    folder_copy::remove_leftovers(&backups.paths.data).await;
-    let awake = unix_ms();
-    let mut jobs = JoinSet::new();
-    let mut tidied = None;
-    loop {
-        test_restore::remove_leftovers(&backups).await;
-        while jobs.try_join_next().is_some() {
-            tidied = None;
+}
+
+impl Worker for BackupScheduler {
+    fn name(&self) -> &'static str {
+        "backup-schedule"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(EVERY)
+    }
+
+    async fn start(&mut self) {
+        let data = &self.backups.paths.data;
+        if let Err(e) = stage::remove_leftovers(data) {
+            tracing::warn!("can't unmount what an earlier backup has left: {e:#}");
+        }
+        folder_copy::remove_leftovers(data).await;
+        self.awake = unix_ms();
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let backups = &self.backups;
+        test_restore::remove_leftovers(backups).await;
+        while self.jobs.try_join_next().is_some() {
+            self.tidied = None;
         }
         let state = backups.node.state().borrow();
-        cleanup::delete_orphans(&backups.queue, &backups.paths, &state, &mut tidied);
+        cleanup::delete_orphans(&backups.queue, &backups.paths, &state, &mut self.tidied);
+
+        // The other radiators are asked what they are running only if a scheduled task is due.
         let gone = backups.gone(&state).await;
         let mut left_out = BTreeSet::new();
-        if backups.look(&gone, &left_out, awake).1.iter().any(|run| !run.is_requested()) {
+        if backups.look(&gone, &left_out, self.awake).1.iter().any(|run| !run.is_requested()) {
             let unasked = gone.iter().copied().chain([backups.node.id()]).collect::<BTreeSet<_>>();
             left_out = running(&backups.node, &state, &unasked).await;
             for subject in wanted::not_yet_run(&state, &backups.leader, false).await {
@@ -100,18 +128,23 @@ async fn run_due_tasks(backups: Backups) {
                 left_out.extend(targets.map(|at| (subject.clone(), at)));
             }
         }
-        let (state, runs) = backups.look(&gone, &left_out, awake);
+
+        let (state, runs) = backups.look(&gone, &left_out, self.awake);
         for run in runs {
             let backups = backups.clone();
             let state = state.clone();
-            let work = worker::BackupJob::begin(&backups.queue, &state, run);
-            jobs.spawn(async move { work.run(&backups, &state).await });
+            let job = job::BackupJob::begin(&backups.queue, &state, run);
+            self.jobs.spawn(async move { job.run(&backups, &state).await }.in_current_span());
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            _ = tick(EVERY) => {}
-            _ = backups.queue.wake.notified() => {}
-            Some(_) = jobs.join_next() => tidied = None,
+        () = self.backups.queue.wake.notified() => {}
+        Some(_) = self.jobs.join_next() => self.tidied = None,
         }
+        Ok(())
     }
 }
 

@@ -1,7 +1,7 @@
 //! What a task does besides when its backup is spread over friends.
 
 use super::challenge_file;
-use super::worker::JobContext;
+use super::job::JobContext;
 use futures::future::join_all;
 use std::time::Duration;
 use thermidor_backup::job::{Forget, VaultJob, is_unfinished};

@@ -5,6 +5,7 @@ use super::find_snapshot::source_of;
 use super::friend_backups::{BackupPlace, ReadPurpose};
 use super::{AGAIN, AGAIN_UNSAID, Restores};
 use crate::backups::retry_ms;
+use anyhow::Context as _;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -18,11 +19,13 @@ use thermidor_model::backup_check::{BackupCheck, BackupVerdict, PlaceAnswer, Que
 use thermidor_model::name::HomeName;
 use thermidor_model::replica::Position;
 use thermidor_model::restore::{RestoreOrder, RestoreStage};
-use thermidor_model::{NodeId, ServiceName, State, VolumeName};
+use thermidor_model::{Backoff, NodeId, ServiceName, State, VolumeName};
 use thermidor_radiator::member_call::{MemberCall, call};
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
 use thermidor_volume::image::position::read_position;
+use thermidor_worker::{Stopped, Worker};
 use tokio::task::JoinSet;
+use tracing::Instrument as _;
 
 /// How long a place may take to answer if nothing suggests that it has a newer backup.
 const UNSUSPECTED_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,18 +33,43 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const LEADER_CONTACT_INTERVAL: Duration = Duration::from_secs(60);
 const LEADER_CONTACT_RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Carries out the checks of the services that are active here, for as long as the daemon lives.
-pub(super) async fn run(restores: Restores) {
-    let mut states = restores.node.state();
-    loop {
-        let due = due_checks(&states.borrow(), restores.node.id());
-        let mut tasks = JoinSet::new();
-        for (service, ..) in &due {
-            tasks.spawn(restores.clone().check_until_decided(service.clone()));
+/// Carries out the checks of the services that are active here, and restarts them whenever the due checks change.
+pub(super) struct BackupChecker {
+    restores: Restores,
+    states: StateWatch,
+    due: Vec<(ServiceName, u64, bool)>,
+    tasks: JoinSet<()>,
+}
+
+impl BackupChecker {
+    pub fn new(restores: Restores) -> Self {
+        Self { states: restores.node.state(), restores, due: Vec::new(), tasks: JoinSet::new() }
+    }
+}
+
+impl Worker for BackupChecker {
+    fn name(&self) -> &'static str {
+        "backup-check"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        // Dropping the previous set aborts its checks.
+        self.tasks = JoinSet::new();
+        self.due = due_checks(&self.states.borrow(), self.restores.node.id());
+        for (service, ..) in &self.due {
+            self.tasks.spawn(self.restores.clone().check_until_decided(service.clone()).in_current_span());
         }
-        if states.wait_for(|state| due_checks(state, restores.node.id()) != due).await.is_err() {
-            return;
-        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let me = self.restores.node.id();
+        self.states.wait_for(|state| due_checks(state, me) != self.due).await?;
+        Ok(())
     }
 }
 
@@ -122,17 +150,41 @@ impl Restores {
     }
 }
 
-/// Keeps [`leader_contact`] up to date, for as long as the daemon lives.
-pub(super) async fn record_leader_contacts(restores: Restores) {
-    loop {
-        if restores.node.current_state(within(CALL_TIMEOUT)).await.is_err() {
-            tokio::time::sleep(LEADER_CONTACT_RETRY_DELAY).await;
-            continue;
-        }
-        if let Err(error) = leader_contact::record(&restores.paths) {
+/// Keeps [`leader_contact`] up to date.
+pub(super) struct LeaderContactRecorder {
+    node: Node,
+    paths: Paths,
+}
+
+impl LeaderContactRecorder {
+    pub fn new(node: Node, paths: Paths) -> Self {
+        Self { node, paths }
+    }
+}
+
+impl Worker for LeaderContactRecorder {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "leader-contact"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(LEADER_CONTACT_INTERVAL)
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff { first: LEADER_CONTACT_RETRY_DELAY, max: LEADER_CONTACT_RETRY_DELAY })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.node.current_state(within(CALL_TIMEOUT)).await.context("can't reach the leader")?;
+
+        // This error is not returned, because a quick retry would not mend a failed write.
+        if let Err(error) = leader_contact::record(&self.paths) {
             tracing::warn!(%error, "can't record the contact with the leader");
         }
-        tokio::time::sleep(LEADER_CONTACT_INTERVAL).await;
+        Ok(())
     }
 }
 

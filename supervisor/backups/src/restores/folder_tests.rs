@@ -30,7 +30,7 @@ async fn declare_backups(home: &MailHome, friend: &Friend, backup: BackupSpec) {
 /// test does the stages itself.
 async fn lost_with_folder(folder: &Path) -> (MailHome, State, String, Friend) {
     let home = MailHome::new().await;
-    home.task.abort();
+    home.workers.shutdown().await;
     let alice = home.add_friend("alice").await;
     let folder = folder.display().to_string();
     declare_backups(&home, &alice, BackupSpec { folders: [folder.clone()].into(), ..Default::default() })

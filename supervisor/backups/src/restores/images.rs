@@ -12,6 +12,8 @@ use thermidor_model::restore_result::Remark;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::images::image_versions::{fetch_other_image, newer_version};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 
 /// How long a recovered service may be without a radiator before its registry is asked, and asked again.
 const LOST_IMAGES_INTERVAL: Duration = Duration::from_secs(30);
@@ -71,29 +73,54 @@ impl Restores {
     }
 }
 
-/// Lets a recovered service get a radiator although its pinned images are gone. Its restore then tries those of its backup,
-/// and says which it has taken. Runs for as long as the daemon lives.
-pub(super) async fn replace_lost_images(restores: Restores) {
-    let Some(containers) = &restores.containers else { return std::future::pending().await };
-    let mut states = restores.node.state();
-    while states.wait_for(|state| state.unplaced_recoveries().next().is_some()).await.is_ok() {
-        tokio::time::sleep(LOST_IMAGES_INTERVAL).await;
-        let state = states.borrow();
-        if state.radiators().all(|(id, _)| *id != restores.node.id()) {
-            continue;
+/// Lets a recovered service get a radiator although its pinned images are gone. Its restore then tries the images of
+/// its backup, and reports which ones it has taken.
+pub(super) struct LostImageReplacer {
+    restores: Restores,
+    containers: Containers,
+    states: StateWatch,
+}
+
+impl LostImageReplacer {
+    pub fn new(restores: Restores, containers: Containers) -> Self {
+        Self { states: restores.node.state(), restores, containers }
+    }
+}
+
+impl Worker for LostImageReplacer {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "restore-lost-images"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow();
+        if state.radiators().all(|(id, _)| *id != self.restores.node.id()) {
+            return Ok(());
         }
 
         for (service, restore) in state.unplaced_recoveries() {
             let mut images = Vec::new();
-            for remark in replace_missing(containers, &state, service, &mut images).await {
+            for remark in replace_missing(&self.containers, &state, service, &mut images).await {
                 tracing::warn!(%service, ?remark, "it gets the newest version of an image that is gone");
             }
             if !images.is_empty() {
-                restores
-                    .tell_restore(service, RestoreOrder::ReplaceImages { number: restore.number, images })
-                    .await;
+                let order = RestoreOrder::ReplaceImages { number: restore.number, images };
+                self.restores.tell_restore(service, order).await;
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.states.wait_for(|state| state.unplaced_recoveries().next().is_some()).await?;
+        tokio::time::sleep(LOST_IMAGES_INTERVAL).await;
+        Ok(())
     }
 }
 

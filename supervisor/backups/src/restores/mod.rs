@@ -32,6 +32,7 @@ use counters::RestoreProgress;
 use find_snapshot::ChoiceNeeded;
 use obstacles::{NothingMissing, obstacle_of};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_backup::restore;
 use thermidor_host::paths::Paths;
@@ -39,12 +40,13 @@ use thermidor_host::ticks::within;
 use thermidor_model::event::RestoreEvent;
 use thermidor_model::restore::{Obstacle, Restore, RestoreOrder, RestoreStage};
 use thermidor_model::state::Phase;
-use thermidor_model::{Command, Outcome, ServiceName, State};
+use thermidor_model::{Command, NodeId, Outcome, ServiceName, State};
 use thermidor_radiator::command_support::record_event;
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -66,77 +68,118 @@ struct Task {
     handle: JoinHandle<()>,
 }
 
-/// Restores for as long as the daemon lives.
-pub async fn run(restores: Restores) {
-    tokio::select! {
-        () = backup_check::run(restores.clone()) => {}
-        () = backup_check::record_leader_contacts(restores.clone()) => {}
-        () = images::replace_lost_images(restores.clone()) => {}
-        () = work_on_stages(restores) => {}
+/// Starts the workers that check backups and carry out restores.
+pub fn spawn_workers(workers: &Workers, restores: Restores) {
+    workers.spawn(backup_check::BackupChecker::new(restores.clone()));
+    workers.spawn(backup_check::LeaderContactRecorder::new(restores.node.clone(), restores.paths.clone()));
+    if let Some(containers) = &restores.containers {
+        workers.spawn(images::LostImageReplacer::new(restores.clone(), containers.clone()));
     }
+    workers.spawn(RestoreRunner::new(restores));
 }
 
-async fn work_on_stages(restores: Restores) {
-    let mut state = restores.node.state();
-    let mut earlier = state.borrow();
-    let mut tasks: BTreeMap<ServiceName, Task> = BTreeMap::new();
-    loop {
-        let home = state.borrow_and_update();
-        restores.record_dropped(&earlier, &home).await;
-        earlier = home.clone();
-        let me = restores.node.id();
-        let mine = |service: &ServiceName| home.is_active_on(service, me);
-        // Fetching keeps files open, and a service that leaves must be able to detach its volumes.
-        let leaves =
-            |service: &ServiceName| home.services.get(service).is_some_and(|s| s.phase != Phase::Run);
-        let wanted = |service: &ServiceName| {
-            let restore = home.restores.get(service).filter(|_| mine(service));
-            restore.filter(|restore| !(restore.stage.is_before_the_swap() && leaves(service)))
-        };
-        let addresses: Vec<_> =
-            home.friends.values().map(|friend| friend.identity.addresses.clone()).collect();
-        let mut given_up = Vec::new();
-        tasks.retain(|service, task| {
-            let same = wanted(service).is_some_and(|r| r.number == task.number && r.stage == task.stage);
+/// Runs a task for the current stage of each restore that this radiator has to carry out.
+struct RestoreRunner {
+    restores: Restores,
+    states: StateWatch,
+    /// The state that the last round saw.
+    last_state: Arc<State>,
+    tasks: BTreeMap<ServiceName, Task>,
+}
+
+impl RestoreRunner {
+    pub fn new(restores: Restores) -> Self {
+        let states = restores.node.state();
+        Self { restores, last_state: states.borrow(), states, tasks: BTreeMap::new() }
+    }
+
+    /// Aborts outdated tasks and forgets finished ones. Returns the services whose cancelled restores have left files.
+    fn prune_tasks(&mut self, home: &State, addresses: &[Vec<String>]) -> Vec<ServiceName> {
+        let me = self.restores.node.id();
+        let mut cancelled = Vec::new();
+        self.tasks.retain(|service, task| {
+            let is_same_stage = restore_to_run(home, service, me)
+                .is_some_and(|it| it.number == task.number && it.stage == task.stage);
             // A friend's new address is used at once.
-            let same = same && (task.addresses == addresses || !task.stage.is_before_the_swap());
-            if !same {
-                // The next attempt goes on from what this one has written, unless the code below deletes that.
+            let is_current =
+                is_same_stage && (task.addresses == addresses || !task.stage.is_before_the_swap());
+            if !is_current {
+                // The next attempt continues from what this one has written, unless the restore was cancelled.
                 task.handle.abort();
                 if home.restores.get(service).is_none_or(|it| it.number < task.number)
                     && matches!(task.stage, RestoreStage::Filling { .. } | RestoreStage::Merging)
                 {
-                    given_up.push(service.clone());
+                    cancelled.push(service.clone());
                 }
             }
-            same && !task.handle.is_finished()
+            is_current && !task.handle.is_finished()
         });
-        for service in given_up {
-            if let Err(e) = restores.clean_volumes(&home, &service, restore::discard_restored).await {
-                warn!(%service, "can't delete the files of a cancelled restore: {e:#}");
-            }
-        }
+        cancelled
+    }
+
+    fn start_due_tasks(&mut self, home: &Arc<State>, addresses: &[Vec<String>]) {
         for (service, restore) in &home.restores {
-            let is_due = wanted(service).is_some()
+            let is_due = restore_to_run(home, service, self.restores.node.id()).is_some()
                 && restore.stage != RestoreStage::Swapped
-                && !tasks.contains_key(service);
-            if !is_due || !restores.is_ready(&home, service, restore.stage) {
+                && !self.tasks.contains_key(service);
+            if !is_due || !self.restores.is_ready(home, service, restore.stage) {
                 continue;
             }
+
             let number = restore.number;
             let stage = restore.stage;
-            let restores = restores.clone();
+            let restores = self.restores.clone();
             let home = home.clone();
             let name = service.clone();
             let restore = restore.clone();
-            let handle = tokio::spawn(async move { restores.work_on(&home, &name, &restore).await });
-            tasks.insert(service.clone(), Task { number, stage, addresses: addresses.clone(), handle });
-        }
-        tokio::select! {
-            changed = state.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(LOOK_EVERY), if !home.restores.is_empty() => {}
+            let handle =
+                thermidor_worker::spawn(async move { restores.work_on(&home, &name, &restore).await });
+            self.tasks.insert(service.clone(), Task { number, stage, addresses: addresses.to_vec(), handle });
         }
     }
+}
+
+impl Worker for RestoreRunner {
+    fn name(&self) -> &'static str {
+        "restore-stages"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        if self.last_state.restores.is_empty() { None } else { Some(LOOK_EVERY) }
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let home = self.states.borrow_and_update();
+        self.restores.record_dropped(&self.last_state, &home).await;
+        self.last_state = home.clone();
+
+        let addresses: Vec<_> =
+            home.friends.values().map(|friend| friend.identity.addresses.clone()).collect();
+        for service in self.prune_tasks(&home, &addresses) {
+            if let Err(e) = self.restores.clean_volumes(&home, &service, restore::discard_restored).await {
+                warn!(%service, "can't delete the files of a cancelled restore: {e:#}");
+            }
+        }
+
+        self.start_due_tasks(&home, &addresses);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.states.changed().await?)
+    }
+}
+
+/// Returns the service's restore if the radiator `me` has to work on it now.
+fn restore_to_run<'a>(home: &'a State, service: &ServiceName, me: NodeId) -> Option<&'a Restore> {
+    let restore = home.restores.get(service)?;
+    if !home.is_active_on(service, me) {
+        return None;
+    }
+
+    // Fetching keeps files open, and a service that leaves must be able to detach its volumes.
+    let is_leaving = home.services.get(service).is_some_and(|it| it.phase != Phase::Run);
+    if restore.stage.is_before_the_swap() && is_leaving { None } else { Some(restore) }
 }
 
 impl Restores {

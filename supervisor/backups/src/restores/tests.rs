@@ -25,11 +25,12 @@ use thermidor_testing::small_home::SmallHome;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A home with one radiator that runs mail, and the task that does its restores.
+/// A home with one radiator that runs mail, and the workers that do its restores.
 pub(super) struct MailHome {
+    /// Dropping the workers aborts them, which must happen before the home is dropped.
+    pub workers: Workers,
     home: SmallHome,
     pub restores: Restores,
-    pub task: JoinHandle<()>,
 }
 
 impl Deref for MailHome {
@@ -37,12 +38,6 @@ impl Deref for MailHome {
 
     fn deref(&self) -> &SmallHome {
         &self.home
-    }
-}
-
-impl Drop for MailHome {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 
@@ -63,8 +58,9 @@ impl MailHome {
             progress: Default::default(),
             containers: None,
         };
-        let task = tokio::spawn(run(restores.clone()));
-        let home = Self { home, restores, task };
+        let workers = Workers::default();
+        spawn_workers(&workers, restores.clone());
+        let home = Self { workers, home, restores };
         let state = home.state();
         home.apply(declare(&state, home_spec(1))).await;
         let set_was = home.state().volumes[&box_volume()].set_version;

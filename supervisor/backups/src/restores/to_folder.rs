@@ -44,7 +44,7 @@ pub async fn to_folder(
 ) -> anyhow::Result<()> {
     let (telling, mut told) = watch::channel(String::new());
     let restores = restores.clone();
-    let mut done = tokio::spawn(async move {
+    let mut done = thermidor_worker::spawn(async move {
         let done = restores.restore_into(&service, &wish, &dir, &telling).await;
         match &done {
             Ok(text) => tracing::info!("{text}"),
