@@ -38,17 +38,17 @@ use tracing::{debug, info, warn};
 /// doubles. A friend's vault forgets an announcement when it restarts, so each visit repeats it.
 const BACKOFF: Backoff = Backoff::from_secs(5, 60);
 /// Time limit for each address of a friend.
-const DIAL_MAX: Duration = Duration::from_secs(15);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the vault may take to answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const VAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for a command to the home.
-const PROPOSE_MAX: Duration = Duration::from_secs(10);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Repositories that a new kit is known to open, by its key.
 type Admitted = BTreeSet<(HomeName, Subject, PublicKey)>;
 
 /// A new kit on its way to a friend.
-struct Change<'a> {
+struct KitHandover<'a> {
     node: &'a Node,
     paths: &'a Paths,
     restic: &'a Restic,
@@ -119,23 +119,25 @@ async fn bring_kit_to_friends(
     if state.kit.as_ref().map(|kit| kit.key) != Some(key) {
         return Ok(());
     }
+
     let restic = queue.restic(paths).await?;
-    // Whoever answers: the last friend that the change waits for may be removed instead of confirming it.
+    // This does not wait for any friend: the last one that the change waits for may be removed instead of confirming.
     for subject in state.closed_to_new_kit() {
         let home = state.home.clone().context("this home is not created yet")?;
-        let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
+        let change = KitHandover { node, paths, restic, state, home, before: &before, new: &new, key };
         if let Err(e) = change.admit_to_spread(subject).await {
             warn!(%subject, "the new recovery kit can't open the spread backup yet: {e:#}");
         }
     }
+
     let waiting = state.kit_change.iter().flat_map(|change| change.waiting.keys());
     for friend in waiting {
         let home = state.name_at(friend).cloned().context("this home is not created yet")?;
-        let change = Change { node, paths, restic, state, home, before: &before, new: &new, key };
+        let change = KitHandover { node, paths, restic, state, home, before: &before, new: &new, key };
         let visited = match state.friends.get(friend) {
-            Some(known) if known.lends() => change.come_to(friend, known, admitted).await,
+            Some(known) if known.lends() => change.visit_friend(friend, known, admitted).await,
             Some(_) => continue,
-            None => change.come_to_place(friend, queue).await,
+            None => change.visit_place(friend, queue).await,
         };
         if let Err(e) = visited {
             info!(%friend, "it does not have the new recovery kit yet: {e:#}");
@@ -144,42 +146,51 @@ async fn bring_kit_to_friends(
     Ok(())
 }
 
-impl Change<'_> {
+impl KitHandover<'_> {
     /// Finishes the change if the friend has confirmed the new kit; otherwise prepares and announces it.
-    async fn come_to(
+    async fn visit_friend(
         &self,
         friend: &HomeName,
         known: &Friend,
         admitted: &mut Admitted,
     ) -> anyhow::Result<()> {
         match self.dial(known, self.new).await {
-            Ok(to) => {
-                anyhow::ensure!(!to.welcome.read_only, "it has not confirmed the recovery of this home yet");
+            Ok(vault_stream) => {
+                anyhow::ensure!(
+                    !vault_stream.welcome.read_only,
+                    "it has not confirmed the recovery of this home yet"
+                );
                 return self.hand_over(connect_with_kit(self.state, friend, self.new).await?).await;
             }
             Err(e) => debug!(%friend, "it has not confirmed the new recovery kit yet: {e:#}"),
         }
-        let to = self.dial(known, self.before).await?;
-        anyhow::ensure!(!to.welcome.read_only, "it has not confirmed the recovery of this home yet");
+
+        let vault_stream = self.dial(known, self.before).await?;
+        anyhow::ensure!(
+            !vault_stream.welcome.read_only,
+            "it has not confirmed the recovery of this home yet"
+        );
         // Once the new kit is confirmed, somebody who has only the new paper must be able to read there. A failure, of
         // a full vault for example, must not delay the news that a paper was stolen.
         if let Err(e) = self.admit_all(friend, self.before, admitted).await {
             warn!(%friend, "the new recovery kit can't open the backups there yet: {e:#}");
         }
-        self.announce(friend, to).await
+        self.announce(friend, vault_stream).await
     }
 
-    /// A place needs nobody's confirmation: its new claim takes the place of that.
-    async fn come_to_place(&self, name: &HomeName, queue: &BackupQueue) -> anyhow::Result<()> {
+    /// Finishes the change at a place, where the new claim replaces a person's confirmation.
+    async fn visit_place(&self, name: &HomeName, queue: &BackupQueue) -> anyhow::Result<()> {
         let busy = running(self.node, self.state, &BTreeSet::new()).await;
         anyhow::ensure!(busy.iter().all(|(_, at)| at != name), "a backup is using it");
+
         let connection = connect_to_vault(self.node, name).await?;
         if let Some(place) = connection.place().filter(|place| place.kit != *self.new) {
             for subject in subjects_at(self.state, name) {
-                self.round(&connection, name, &subject).add_password(self.before).await?;
+                self.vault_job(&connection, name, &subject).add_password(self.before).await?;
             }
             place.hand_over_to(self.new, thermidor_friends::places::writer(self.state)).await?;
         }
+
         self.hand_over(connect_to_vault(self.node, name).await?).await?;
         // The backoff from the time when its disk was away must not delay the export that the new kit opens.
         queue.lock().request((Subject::HomeItself, name.clone()), Task::Backup);
@@ -188,18 +199,20 @@ impl Change<'_> {
 
     async fn dial(&self, known: &Friend, kit: &Kit) -> anyhow::Result<VaultStream> {
         let own = transport_identity(kit, self.state)?;
-        Ok(dial_vault(&known.identity.addresses, &own, pinned_key(known), DIAL_MAX).await?)
+        Ok(dial_vault(&known.identity.addresses, &own, pinned_key(known), DIAL_TIMEOUT).await?)
     }
 
-    async fn announce(&self, friend: &HomeName, to: VaultStream) -> anyhow::Result<()> {
+    async fn announce(&self, friend: &HomeName, vault_stream: VaultStream) -> anyhow::Result<()> {
         let between = HomeAndVault { home: self.home.clone(), vault: friend.clone() };
-        let said = Announcement::sign(self.before, self.new, &between, self.state.generation)?;
+        let announcement = Announcement::sign(self.before, self.new, &between, self.state.generation)?;
         let mut client =
-            VaultClient::handshake(to.stream, self.home.clone(), friend.clone(), PATIENCE).await?;
-        client.announce_kit(&said).await?;
+            VaultClient::handshake(vault_stream.stream, self.home.clone(), friend.clone(), VAULT_TIMEOUT)
+                .await?;
+        client.announce_kit(&announcement).await?;
+
         let waits = self.state.kit_change.as_ref().and_then(|change| change.waiting.get(friend));
         if waits.is_some_and(|waits| waits.announced_ms.is_none()) {
-            self.note(Command::AnnouncedKit { friend: friend.clone(), key: self.key }).await?;
+            self.record(Command::AnnouncedKit { friend: friend.clone(), key: self.key }).await?;
             info!(%friend, "the new recovery kit was announced there");
         }
         Ok(())
@@ -214,9 +227,10 @@ impl Change<'_> {
         if subjects.is_empty() {
             return Ok(());
         }
+
         let connection = connect_with_kit(self.state, friend, shown).await?;
         for subject in subjects {
-            if self.round(&connection, friend, &subject).add_password(self.before).await? {
+            if self.vault_job(&connection, friend, &subject).add_password(self.before).await? {
                 info!(%friend, %subject, "the new recovery kit opens the backups there");
                 admitted.insert((friend.clone(), subject, self.key));
             }
@@ -230,16 +244,19 @@ impl Change<'_> {
             connect_to_spread(self.node, &self.paths.data, self.state, subject, Some(self.new)).await?;
         let server = connection.spread().context("this is no spread backup")?;
         server.prepare_adding_key().await?;
-        let exists = self.round(&connection, &connection.vault, subject).add_password(self.before).await?;
+        let exists =
+            self.vault_job(&connection, &connection.vault, subject).add_password(self.before).await?;
+
         // No head names the new key yet, so it bears as many losses as the packs only once each friend has it.
         server.prepare_adding_key().await?;
         let is_everywhere = exists && server.ensure_all_answer().is_ok();
+
         // While some friend waits, a repository may still be created with the old kit.
         let is_unused = self.state.recorded_spread(subject).is_some_and(|spread| spread.head.is_none());
         let nobody_waits = self.state.kit_change.as_ref().is_some_and(|change| change.waiting.is_empty());
         if is_everywhere || nobody_waits && (exists || is_unused) {
             let folder = self.state.backup_folder(subject).to_owned();
-            self.note(Command::KitOpensSpread { folder, key: self.key }).await?;
+            self.record(Command::KitOpensSpread { folder, key: self.key }).await?;
         }
         Ok(())
     }
@@ -265,42 +282,48 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Finishes the change at a friend that has confirmed the new kit. If this is interrupted, all of it is done again.
+    /// Finishes the change at a friend that has confirmed the new kit. If this is interrupted, all of it is done
+    /// again.
     async fn hand_over(&self, connection: VaultConnection) -> anyhow::Result<()> {
         let friend = &connection.vault;
         let mut failures = Vec::new();
         for subject in subjects_at(self.state, friend) {
-            let round = self.round(&connection, friend, &subject);
-            if !round.add_password_despite_locks(self.before).await? {
+            let vault_job = self.vault_job(&connection, friend, &subject);
+            if !vault_job.add_password_despite_locks(self.before).await? {
                 continue;
             }
+
             let now = self.node.state().borrow();
             anyhow::ensure!(
                 now.backup_folder(&subject) == self.state.backup_folder(&subject),
                 "{subject} was renamed meanwhile"
             );
+
             let was = now.backups.get(&subject).and_then(|records| records.get(friend)).cloned();
             let was = was.unwrap_or_default();
-            let record = round.replace_kit(self.before, &was, unix_ms).await;
-            let failure = record.failure.clone().filter(|_| record.failure != was.failure);
-            let why = |failure: &Option<BackupFailure>| failure.as_ref().map(|failure| failure.why.clone());
+            let record = vault_job.replace_kit(self.before, &was, unix_ms).await;
+
+            let failure = if record.failure == was.failure { None } else { record.failure.clone() };
+            let reason_of =
+                |failure: &Option<BackupFailure>| failure.as_ref().map(|failure| failure.why.clone());
             // A failure with the same reason as before is recorded already.
-            if record != was && (failure.is_none() || why(&record.failure) != why(&was.failure)) {
+            if record != was && (failure.is_none() || reason_of(&record.failure) != reason_of(&was.failure)) {
                 let was = Box::new(was);
                 let record = Box::new(record);
                 let subject = subject.clone();
-                self.note(Command::NoteBackup { subject, friend: friend.clone(), was, record }).await?;
+                self.record(Command::NoteBackup { subject, friend: friend.clone(), was, record }).await?;
             }
             failures.extend(failure.map(|failure| format!("{subject}: {}", failure.why)));
         }
+
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("; "));
         self.hand_shares_over(&connection).await?;
-        self.note(Command::TookKit { friend: friend.clone(), key: self.key }).await?;
+        self.record(Command::TookKit { friend: friend.clone(), key: self.key }).await?;
         info!(%friend, "it has confirmed the new recovery kit");
         Ok(())
     }
 
-    fn round<'a>(
+    fn vault_job<'a>(
         &'a self,
         connection: &VaultConnection,
         friend: &HomeName,
@@ -321,9 +344,9 @@ impl Change<'_> {
         }
     }
 
-    async fn note(&self, command: Command) -> anyhow::Result<()> {
-        match self.node.propose(command, within(PROPOSE_MAX)).await? {
-            Outcome::Refused(why) => anyhow::bail!("the home refused to record it: {why}"),
+    async fn record(&self, command: Command) -> anyhow::Result<()> {
+        match self.node.propose(command, within(PROPOSE_TIMEOUT)).await? {
+            Outcome::Refused(reason) => anyhow::bail!("the home refused to record it: {reason}"),
             _ => Ok(()),
         }
     }

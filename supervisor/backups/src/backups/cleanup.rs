@@ -1,5 +1,4 @@
-//! Deletes what only this radiator stores about removed friends: challenges that were not asked yet, and notes about
-//! backups.
+//! Deletes what only this radiator stores about removed friends: unused challenges, and the queue's entries.
 
 use super::queue::BackupQueue;
 use std::collections::BTreeSet;
@@ -22,19 +21,22 @@ pub(super) fn delete_orphans(
     if state.home.is_none() {
         return;
     }
+
     let friends: BTreeSet<HomeName> = state.friends_and_places().cloned().collect();
     if tidied.as_ref() == Some(&friends) {
         return;
     }
+
     {
         let mut inner = queue.lock();
         let exists = |place: &HomeName| friends.contains(place) || state.is_spread(place);
-        inner.ordered.retain(|((_, place), _)| exists(place));
+        inner.requests.retain(|((_, place), _)| exists(place));
         inner.ended_requests.retain(|((_, place), _), _| exists(place));
         inner.ended.retain(|(_, place), _| exists(place));
         inner.deletions.retain(|(_, place), _| exists(place));
-        inner.left.retain(|(_, place), _| exists(place));
+        inner.last_stopped.retain(|(_, place), _| exists(place));
     }
+
     let folder = paths.data.join(thermidor_host::paths::BACKUP_FOLDER).join("challenges");
     match forget_all_but(&folder, &friends) {
         Ok(()) => *tidied = Some(friends),
@@ -69,13 +71,16 @@ mod tests {
         let home = |name: &str| HomeName::new(name).unwrap();
         let folder = dir.path().join("backup/challenges");
         forget_all_but(&folder, &BTreeSet::new()).unwrap();
+
         let files = ["alice", "bob"].map(|name| challenge_file(dir.path(), HOME_ITSELF, &home(name)));
         for file in &files {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
             std::fs::write(file, "{}").unwrap();
         }
+
         forget_all_but(&folder, &[home("alice"), home("carol")].into()).unwrap();
         assert!(files[0].exists() && !files[1].parent().unwrap().exists());
+
         forget_all_but(&folder, &BTreeSet::new()).unwrap();
         assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
     }

@@ -1,5 +1,5 @@
-//! A folder that is read in place has no snapshot, so a database in it would be read while it changes. The folders with
-//! databases are therefore copied while the service is held, and the stage shows the copies in their places.
+//! A folder that is read in place has no snapshot, so a database in it would be read while it changes. The folders
+//! with databases are therefore copied while the service is held, and the stage shows the copies in their places.
 
 use super::folder_copy;
 use anyhow::Context as _;
@@ -13,7 +13,7 @@ const COPIES_MAX_BYTES: u64 = 1 << 30;
 
 /// A volume or a `host:` folder that is read in place.
 pub(super) struct LiveFolder {
-    /// Its name in the backup.
+    /// The folder's name in the backup.
     pub name: String,
     pub path: PathBuf,
 }
@@ -28,13 +28,13 @@ struct DatabaseCopy {
 
 #[derive(Default)]
 pub(super) struct DatabaseCopies {
-    /// Each copy is a folder in it, with its index as its name.
+    /// The folder of the copies. Each is a subfolder that is named after its index.
     dir: PathBuf,
     copies: Vec<DatabaseCopy>,
 }
 
 impl DatabaseCopies {
-    /// Finds what has to be copied into `dir`. Blocks.
+    /// Finds what has to be copied into `dir`. This blocks on the disk.
     pub fn plan(folders: &[LiveFolder], exclude: &[String], dir: PathBuf) -> Self {
         let mut copies = Vec::new();
         let mut room_bytes = COPIES_MAX_BYTES;
@@ -53,6 +53,7 @@ impl DatabaseCopies {
                     folder.display()
                 );
             }
+
             let copy = |folder| DatabaseCopy { volume: name.clone(), root: path.clone(), folder };
             copies.extend(found.small.into_iter().map(copy));
         }
@@ -72,6 +73,7 @@ impl DatabaseCopies {
             let opened = OpenFolder::open(&copy.root).and_then(|root| root.existing_folder(&copy.folder));
             let opened = opened.with_context(|| format!("opening {shown}"))?;
             let from = format!("/proc/{}/fd/{}", std::process::id(), opened.as_file().as_raw_fd());
+
             folder_copy::copy_one(&shown, from.as_ref(), &self.dir, &index.to_string(), deadline).await?;
         }
         Ok(())
@@ -81,7 +83,7 @@ impl DatabaseCopies {
     pub fn mount_in(&self, volumes: &Path) -> anyhow::Result<()> {
         for (index, copy) in self.copies.iter().enumerate() {
             let root = OpenFolder::open(&volumes.join(&copy.volume))?;
-            // The service may have removed it since.
+            // The service may have removed the original since it was copied.
             let Some(original) = root.folder(&copy.folder)? else { continue };
             mount_bind(self.dir.join(index.to_string()), original.entry(".")).with_context(|| {
                 format!("mounting the copy of {}", copy.root.join(&copy.folder).display())

@@ -1,4 +1,4 @@
-//! Decides what this radiator begins now: of what is due or requested, the tasks that are its own and have a place.
+//! Decides which of the due and requested tasks this radiator begins now.
 
 use super::queue::QueueState;
 use super::wanted::{backup_candidates, complete_records, home_backup_radiator, retry_ms, wanted_backups};
@@ -14,14 +14,14 @@ use thermidor_model::state::State;
 use thermidor_volume::snapshot::SNAPSHOTS_MAX;
 
 /// How often a vault is asked whether it accepts the rest of a deletion.
-const REST_EVERY: Duration = Duration::from_secs(6 * 3600);
+const DELETION_RETRY_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 /// One task for one subject, at friends that share its snapshots.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Run {
     pub subject: Subject,
     pub task: Task,
-    /// With whether a person has requested it.
+    /// Each friend, and whether a person has requested the task there.
     pub friends: Vec<(Admitted, bool)>,
 }
 
@@ -31,7 +31,7 @@ impl Run {
     }
 }
 
-/// What the decision is made from.
+/// Everything from which the scheduler decides what to begin.
 pub(super) struct ScheduleInputs<'a> {
     pub state: &'a State,
     pub queue: &'a QueueState,
@@ -39,11 +39,12 @@ pub(super) struct ScheduleInputs<'a> {
     pub leader: Option<NodeId>,
     /// Radiators that have been silent for long.
     pub gone: &'a BTreeSet<NodeId>,
-    /// What is not begun unless a person asks: the backups of services that have never run, and what other radiators work
-    /// on. One that began a long upload finishes it although the service has moved.
+    /// The pairs that are not begun unless a person asks: those of services that have never run, and those that other
+    /// radiators work on. A radiator finishes a long upload even if the service has moved.
     pub left_out: &'a BTreeSet<JobKey>,
-    /// When this daemon started, and the present, in Unix ms.
+    /// When this daemon started, in Unix milliseconds.
     pub awake: u64,
+    /// The current time, in Unix milliseconds.
     pub now: u64,
     pub instant: Instant,
 }
@@ -58,10 +59,12 @@ impl ScheduleInputs<'_> {
         if self.state.superseded_by().is_some() {
             return Vec::new();
         }
+
         let mut runs: Vec<Run> = Vec::new();
         for admitted in admit(self.waiting(), self.running()) {
             let Decision { subject, task, .. } = admitted.decision.clone();
             let is_requested = self.queue.next_request(&pair_of(&admitted.decision)) == Some(task);
+
             // A backup and a repair that begin together take a snapshot each.
             let taken = runs.iter().filter(|run| run.subject == subject && run.task.needs_source()).count();
             match runs.iter_mut().find(|run| run.subject == subject && run.task == task) {
@@ -84,28 +87,38 @@ impl ScheduleInputs<'_> {
         placed.collect()
     }
 
-    /// Requested tasks first.
+    /// Returns the tasks that may begin, the requested ones first.
     fn waiting(&self) -> Vec<Waiting> {
-        let wishes = wanted_backups(self.state);
+        let schedules = wanted_backups(self.state);
         let mut records = complete_records(self.state);
-        self.queue.ended_causes.end_pauses(self.state, &mut records, self.now);
+        self.queue.ended_causes.end_retry_delays(self.state, &mut records, self.now);
 
         let is_first =
             |decision: &Decision| records.get(&pair_of(decision)).is_none_or(|record| record.made.is_none());
-        let mut due = self.scheduled(&wishes, &records);
+        let mut due = self.scheduled(&schedules, &records);
         // First uploads take turns: each leaves its place when its snapshot is given up.
-        due.sort_by_key(|decision| self.queue.left.get(&pair_of(decision)).filter(|_| is_first(decision)));
-        due.extend(self.unfinished_deletions(&wishes, &records));
+        due.sort_by_key(|decision| {
+            self.queue.last_stopped.get(&pair_of(decision)).filter(|_| is_first(decision))
+        });
+        due.extend(self.unfinished_deletions(&schedules, &records));
         due.retain(|decision| !self.left_out.contains(&pair_of(decision)));
+
         let next =
-            self.queue.ordered.iter().filter(|(pair, task)| self.queue.next_request(pair) == Some(*task));
+            self.queue.requests.iter().filter(|(pair, task)| self.queue.next_request(pair) == Some(*task));
         let requested = next.map(|((subject, friend), task)| {
-            let why = "requested on the command line".into();
+            let reason = "requested on the command line".into();
             (
-                Decision { subject: subject.clone(), friend: friend.clone(), task: *task, at: self.now, why },
+                Decision {
+                    subject: subject.clone(),
+                    friend: friend.clone(),
+                    task: *task,
+                    at: self.now,
+                    why: reason,
+                },
                 true,
             )
         });
+
         let all = requested.chain(due.into_iter().map(|decision| (decision, false)));
         let waiting =
             |(decision, is_requested)| Waiting { is_first: is_first(&decision), decision, is_requested };
@@ -119,16 +132,15 @@ impl ScheduleInputs<'_> {
         {
             return false;
         }
+
         if decision.task.needs_source() && self.free_snapshots(&decision.subject) == 0 {
             return false;
         }
+
         // A task that began before its service got another name still uses the folder.
         let folder = self.state.backup_folder(&decision.subject);
-        !self
-            .queue
-            .running
-            .iter()
-            .any(|((_, friend), running)| *friend == decision.friend && running.folder == folder)
+        let mut running = self.queue.running.iter();
+        !running.any(|((_, friend), task)| *friend == decision.friend && task.folder == folder)
     }
 
     /// How many more runs can take a snapshot of a subject now. The others wait, and then share one.
@@ -143,22 +155,23 @@ impl ScheduleInputs<'_> {
 
     fn scheduled(
         &self,
-        wishes: &[BackupSchedule],
+        schedules: &[BackupSchedule],
         records: &BTreeMap<JobKey, BackupRecord>,
     ) -> Vec<Decision> {
-        let is_mine = |wish: &&BackupSchedule| {
-            backup_candidates(self.state, &wish.subject, self.leader, self.gone).first() == Some(&self.me)
+        let is_mine = |schedule: &&BackupSchedule| {
+            backup_candidates(self.state, &schedule.subject, self.leader, self.gone).first() == Some(&self.me)
         };
-        let mine: Vec<_> = wishes.iter().filter(is_mine).cloned().collect();
+        let mine: Vec<_> = schedules.iter().filter(is_mine).cloned().collect();
         let busy = self.queue.running.keys().chain(self.left_out).cloned().collect();
         let next = decide(&mine, records, &busy, self.awake, self.now, &thermidor_host::time_zone::get());
         let (mut due, later): (Vec<_>, Vec<_>) =
             next.into_iter().partition(|decision| decision.at <= self.now);
+
         // A service is paused or stopped once for all friends whose turn is near.
         let joins = |other: &Decision| {
             let is_backup = |one: &Decision| one.task == Task::Backup && one.subject == other.subject;
-            let is_near = |wish: &BackupSchedule| {
-                wish.subject == other.subject && other.at <= self.now + jitter_max(wish)
+            let is_near = |schedule: &BackupSchedule| {
+                schedule.subject == other.subject && other.at <= self.now + jitter_max(schedule)
             };
             is_backup(other)
                 && self.is_interrupted(&other.subject)
@@ -175,25 +188,25 @@ impl ScheduleInputs<'_> {
         spec.backup_mode(service) != BackupMode::Running
     }
 
-    /// Deletions that no backup will continue, since there are no more backups to that friend.
+    /// Returns the deletions that no backup will continue, since there are no more backups to that friend.
     fn unfinished_deletions(
         &self,
-        wishes: &[BackupSchedule],
+        schedules: &[BackupSchedule],
         records: &BTreeMap<JobKey, BackupRecord>,
     ) -> Vec<Decision> {
         let is_ready = self.now.abs_diff(self.awake) >= retry_ms(self.state);
         if !is_ready || home_backup_radiator(self.state, self.leader) != Some(self.me) {
             return Vec::new();
         }
+
         let is_due = |pair: &JobKey| {
-            !is_wanted(wishes, pair)
-                && (self.state.takes_backups(&pair.1) || self.state.is_spread(&pair.1))
-                && self
-                    .queue
-                    .left
-                    .get(pair)
-                    .is_none_or(|left| self.instant.duration_since(*left) >= REST_EVERY)
+            let (_, friend) = pair;
+            let has_waited = |ended: &Instant| self.instant.duration_since(*ended) >= DELETION_RETRY_INTERVAL;
+            !is_wanted(schedules, pair)
+                && (self.state.takes_backups(friend) || self.state.is_spread(friend))
+                && self.queue.last_stopped.get(pair).is_none_or(has_waited)
         };
+
         let due = records.iter().filter(|(pair, record)| is_unfinished(record) && is_due(pair));
         let decision = |((subject, friend), _): (&JobKey, _)| Decision {
             subject: subject.clone(),
@@ -207,8 +220,8 @@ impl ScheduleInputs<'_> {
 }
 
 /// Whether home.yaml asks for backups of that subject to that friend.
-pub(super) fn is_wanted(wishes: &[BackupSchedule], (subject, friend): &JobKey) -> bool {
-    wishes.iter().any(|wish| wish.subject == *subject && wish.friends.contains(friend))
+pub(super) fn is_wanted(schedules: &[BackupSchedule], (subject, friend): &JobKey) -> bool {
+    schedules.iter().any(|schedule| schedule.subject == *subject && schedule.friends.contains(friend))
 }
 
 #[cfg(test)]
@@ -236,13 +249,14 @@ mod tests {
         state
     }
 
-    fn begun(state: &State, queue: &QueueState, leader: NodeId, left_out: &[JobKey]) -> Vec<String> {
+    fn started_tasks(state: &State, queue: &QueueState, leader: NodeId, left_out: &[JobKey]) -> Vec<String> {
         let gone = &BTreeSet::new();
         let left_out = &left_out.iter().cloned().collect();
         let leader = Some(leader);
         let instant = Instant::now();
         let inputs =
             ScheduleInputs { state, queue, me: ME, leader, gone, left_out, awake: 0, now: NOW, instant };
+
         let text = |run: &Run| {
             let friends: Vec<_> = run.friends.iter().map(|(one, _)| one.decision.friend.as_str()).collect();
             format!("{:?} {} {}", run.task, run.subject, friends.join(" "))
@@ -259,9 +273,10 @@ mod tests {
         let state = two_friends([2 * HOUR, 2 * HOUR]);
         let mut queue = QueueState::default();
         assert!(
-            matches!(&begun(&state, &queue, 1, &[])[..], [one] if one.contains("alice") && one.contains("carol"))
+            matches!(&started_tasks(&state, &queue, 1, &[])[..], [one] if one.contains("alice") && one.contains("carol"))
         );
-        assert_eq!(begun(&state, &queue, 1, &[mail_at("carol")]), ["Backup mail alice"]);
+        assert_eq!(started_tasks(&state, &queue, 1, &[mail_at("carol")]), ["Backup mail alice"]);
+
         let progress = tokio::sync::watch::Sender::default().subscribe();
         let task = Task::Backup;
         let place = Place::FirstUpload;
@@ -269,10 +284,11 @@ mod tests {
         queue
             .running
             .insert(mail_at("carol"), RunningTask { task, place, begun: Instant::now(), folder, progress });
-        assert_eq!(begun(&state, &queue, 1, &[]), ["Backup mail alice"]);
+        assert_eq!(started_tasks(&state, &queue, 1, &[]), ["Backup mail alice"]);
+
         queue.request(mail_at("alice"), Task::Prove);
         queue.request(mail_at("alice"), Task::TestRestore);
-        assert_eq!(begun(&state, &queue, 1, &[]), ["Prove mail alice"]);
+        assert_eq!(started_tasks(&state, &queue, 1, &[]), ["Prove mail alice"]);
     }
 
     #[test]
@@ -280,12 +296,13 @@ mod tests {
         let state = two_friends([2 * HOUR, 0]);
         let queue = super::super::BackupQueue::default();
         queue.lock().request(mail_at("carol"), Task::Repair);
+
         let mut slots = Vec::from_iter((0..SNAPSHOTS_MAX).map(|_| queue.take_snapshot_slot("mail")));
-        assert_eq!(begun(&state, &queue.lock(), 1, &[]), [""; 0]);
+        assert_eq!(started_tasks(&state, &queue.lock(), 1, &[]), [""; 0]);
         slots.pop();
-        assert_eq!(begun(&state, &queue.lock(), 1, &[]), ["Repair mail carol"]);
+        assert_eq!(started_tasks(&state, &queue.lock(), 1, &[]), ["Repair mail carol"]);
         slots.pop();
-        assert_eq!(begun(&state, &queue.lock(), 1, &[]), ["Repair mail carol", "Backup mail alice"]);
+        assert_eq!(started_tasks(&state, &queue.lock(), 1, &[]), ["Repair mail carol", "Backup mail alice"]);
     }
 
     #[test]
@@ -294,7 +311,7 @@ mod tests {
             let mut state = two_friends(ages);
             let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
             service.backup.as_mut().unwrap().mode = mode;
-            begun(&state, &QueueState::default(), 1, &[])
+            started_tasks(&state, &QueueState::default(), 1, &[])
         };
         let near = [HOUR, HOUR - HOUR / 10 - 1];
         assert_eq!(with(None, near), ["Backup mail alice"]);
@@ -310,10 +327,12 @@ mod tests {
         let unfinished = BackupRecord { tidied: Some(0), ..BackupRecord::default() };
         state.backups.insert(films.clone(), [(home("alice"), unfinished)].into());
         let rest = "Forget(Rest) films alice".to_owned();
-        assert!(begun(&state, &queue, ME, &[]).contains(&rest));
-        assert_eq!(begun(&state, &queue, 1, &[]), [""; 0]);
-        queue.left.insert((films, home("alice")), Instant::now());
-        assert!(!begun(&state, &queue, ME, &[]).contains(&rest));
+
+        assert!(started_tasks(&state, &queue, ME, &[]).contains(&rest));
+        assert_eq!(started_tasks(&state, &queue, 1, &[]), [""; 0]);
+
+        queue.last_stopped.insert((films, home("alice")), Instant::now());
+        assert!(!started_tasks(&state, &queue, ME, &[]).contains(&rest));
     }
 
     #[test]
@@ -322,13 +341,16 @@ mod tests {
         let mut state = two_friends([2 * HOUR, 0]);
         let mut queue = QueueState::default();
         queue.request(mail_at("carol"), Task::Backup);
+
         let restore = Restore::new(1, Default::default(), true, NOW);
         state.restores.insert(mail(), restore.clone());
-        assert_eq!(begun(&state, &queue, 1, &[]), [""; 0]);
+        assert_eq!(started_tasks(&state, &queue, 1, &[]), [""; 0]);
+
         state.restores.insert(mail(), Restore { stage: RestoreStage::Swapped, ..restore });
-        assert_ne!(begun(&state, &queue, 1, &[]), [""; 0]);
+        assert_ne!(started_tasks(&state, &queue, 1, &[]), [""; 0]);
+
         state.restores.insert(mail(), Restore::new(1, Default::default(), false, NOW));
-        queue.ordered = vec![(mail_at("carol"), Task::Repair)];
-        assert_eq!(begun(&state, &queue, 1, &[]), ["Backup mail alice"]);
+        queue.requests = vec![(mail_at("carol"), Task::Repair)];
+        assert_eq!(started_tasks(&state, &queue, 1, &[]), ["Backup mail alice"]);
     }
 }

@@ -20,20 +20,20 @@ use thermidor_worker::{Stopped, Worker};
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// Free space that grows by less than this many bytes is noise.
 const ROOM_STEP: u64 = 64 << 20;
-/// The same for this radiator's disk, which many programs write to.
+/// The same threshold for this radiator's disk, which many programs write to.
 const OWN_ROOM_STEP: u64 = 1 << 30;
 
 /// When causes of failures were last seen to end.
 #[derive(Debug, Default)]
 pub struct EndedCauses {
     at_places: BTreeMap<HomeName, UnixMs>,
-    /// This radiator's disk has got room.
+    /// When this radiator's disk last gained room.
     here: Option<UnixMs>,
 }
 
 impl EndedCauses {
-    /// Ends the pauses after the failures that are older than a change which may have helped.
-    pub(super) fn end_pauses(
+    /// Ends the retry delays of the failures that are older than a change which may have helped.
+    pub(super) fn end_retry_delays(
         &self,
         state: &State,
         records: &mut BTreeMap<JobKey, BackupRecord>,
@@ -41,14 +41,14 @@ impl EndedCauses {
     ) {
         for ((_, place), record) in records {
             let changes = [state.applied_ms, self.here, self.at_places.get(place).copied()];
-            // A change that a wrong clock has dated in the future would end every pause until then.
+            // A change that a wrong clock has dated in the future would end every delay until then.
             let Some(changed) = changes.into_iter().flatten().filter(|at| *at <= now).max() else { continue };
 
             // A test that has found the backup bad would fetch everything again for the same result.
             let test = record.drill.as_mut().and_then(|test| test.failure.as_mut());
             let test = test.filter(|failure| failure.passes == FailureEnds::ByItself);
             for failure in record.failure.iter_mut().chain(test).filter(|failure| failure.at < changed) {
-                // The pause counts from this time.
+                // The retry delay counts from this time.
                 failure.at = 0;
             }
         }
@@ -57,16 +57,16 @@ impl EndedCauses {
 
 /// What earlier probes of a place or a disk have found.
 #[derive(Debug, Default)]
-struct Probed {
-    /// The least free space since the last improvement; `None`: it could not be used.
+struct ProbeHistory {
+    /// The least free space since the last improvement. `None` if the place could not be used.
     room: Option<u64>,
-    /// It has failed in a way that must not be repeated, as by refusing the login.
+    /// Whether the place has failed in a way that must not be repeated, as by refusing the login.
     has_other_fault: bool,
 }
 
-impl Probed {
-    /// Takes the free space, or `None` if it can't be used. Returns whether that is a reason to try again. Only a change
-    /// is, so a place that answers and still fails is not tried all the time.
+impl ProbeHistory {
+    /// Records the free space, which is `None` if the place can't be used. Returns whether that is a reason to try
+    /// again. Only a change is, so that a place which responds and still fails is not tried all the time.
     fn has_improved(&mut self, room: Option<u64>, step: u64) -> bool {
         let has_improved =
             room.is_some_and(|now| self.room.is_none_or(|least| now > least.saturating_add(step)));
@@ -78,13 +78,13 @@ impl Probed {
 /// Probes this radiator's disk and the places at which backups fail, and records each improvement in the queue.
 pub(super) struct EarlyRetryProber {
     backups: Backups,
-    places: BTreeMap<HomeName, Probed>,
-    own_disk: Probed,
+    places: BTreeMap<HomeName, ProbeHistory>,
+    own_disk: ProbeHistory,
 }
 
 impl EarlyRetryProber {
     pub fn new(backups: Backups) -> Self {
-        Self { backups, places: BTreeMap::new(), own_disk: Probed::default() }
+        Self { backups, places: BTreeMap::new(), own_disk: ProbeHistory::default() }
     }
 
     fn probe_own_disk(&mut self) {
@@ -105,7 +105,7 @@ impl EarlyRetryProber {
             return;
         }
 
-        let room = room_at(&self.backups, place).await.unwrap_or_else(|e| {
+        let room = free_bytes_at(&self.backups, place).await.unwrap_or_else(|e| {
             tracing::debug!(%place, "it still can't be used: {e:#}");
             let fault = e.chain().find_map(|cause| cause.downcast_ref::<PlaceError>()?.fault());
             probed.has_other_fault = fault.is_some_and(|fault| !is_harmless_to_repeat(fault));
@@ -163,13 +163,13 @@ impl Worker for EarlyRetryProber {
 /// The places and friends at which a backup that this radiator may make waits for something that a probe can see.
 fn worth_probing(state: &State, is_mine: impl Fn(&Subject) -> bool) -> BTreeSet<HomeName> {
     let mut places = BTreeSet::new();
-    for wish in wanted_backups(state).into_iter().filter(|wish| is_mine(&wish.subject)) {
-        for place in wish.friends.iter().filter(|place| !state.is_spread(place)) {
+    for schedule in wanted_backups(state).into_iter().filter(|schedule| is_mine(&schedule.subject)) {
+        for place in schedule.friends.iter().filter(|place| !state.is_spread(place)) {
             // Looking for a disk that is away in turn would keep the one in its place from sleeping.
-            let is_away = |disk| state.is_away_in_turn(&wish.subject, disk);
+            let is_away = |disk| state.is_away_in_turn(&schedule.subject, disk);
             let is_replaced = is_away(place) && !state.disks_in_turn(place).into_iter().all(is_away);
 
-            let failure = state.backup_record(&wish.subject, place).failure;
+            let failure = state.backup_record(&schedule.subject, place).failure;
             if !is_replaced && failure.is_some_and(|failure| can_be_probed(&failure, state.is_place(place))) {
                 places.insert(place.clone());
             }
@@ -193,8 +193,8 @@ fn is_harmless_to_repeat(fault: PlaceFault) -> bool {
     )
 }
 
-/// The free bytes, or 0 if they are unknown. `None`: it takes no backups yet.
-async fn room_at(backups: &Backups, place: &HomeName) -> anyhow::Result<Option<u64>> {
+/// Returns the free bytes at a place, or 0 if they are unknown. Returns `None` if it accepts no backups yet.
+async fn free_bytes_at(backups: &Backups, place: &HomeName) -> anyhow::Result<Option<u64>> {
     let connection = connect_to_vault(&backups.node, place).await?;
     if connection.read_only {
         return Ok(None);
@@ -220,7 +220,7 @@ mod tests {
             failed(&mut state, "far", NOW - 1000, &PlaceError::OtherHostKey);
             state.applied_ms = applied_ms;
             let mut records = records(&state);
-            causes.end_pauses(&state, &mut records, NOW);
+            causes.end_retry_delays(&state, &mut records, NOW);
             let zone = thermidor_host::time_zone::get();
             decide(&wanted_backups(&state), &records, &BTreeSet::new(), 0, NOW, &zone)
                 .iter()
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn only_a_return_or_new_room_is_a_reason_to_try_again() {
-        let mut probed = Probed::default();
+        let mut probed = ProbeHistory::default();
         let found = [None, Some(50), Some(50), Some(5), Some(12), Some(40), None, Some(40)];
         let reasons = found.map(|room| probed.has_improved(room, 10));
         assert_eq!(reasons, [false, true, false, false, false, true, false, true]);

@@ -1,5 +1,5 @@
-//! Reports first backups that neither fail nor get on. The home's state can't show these: it has no record of an upload
-//! that runs.
+//! Reports first backups that neither fail nor make progress. The home's state can't show these, because it has no
+//! record of a running upload.
 
 use super::commands::running;
 use super::problems::{allowed_age, at_risk};
@@ -60,18 +60,19 @@ impl Worker for FirstBackupMonitor {
     }
 }
 
-/// The pairs that have no verified backup and no failure, each with how long that may last.
+/// Returns the pairs that have no verified backup and no failure, each with how long that may last.
 fn awaited(state: &State) -> BTreeMap<JobKey, Duration> {
     let known = complete_records(state);
     let mut all = BTreeMap::new();
-    for wish in without_away_disks(state, wanted_backups(state)) {
-        if matches!(&wish.subject, Subject::Service(service) if state.blocked_by_restore(service).is_some()) {
+    for schedule in without_away_disks(state, wanted_backups(state)) {
+        if matches!(&schedule.subject, Subject::Service(service) if state.blocked_by_restore(service).is_some())
+        {
             continue;
         }
-        for place in &wish.friends {
-            let pair = (wish.subject.clone(), place.clone());
+        for place in &schedule.friends {
+            let pair = (schedule.subject.clone(), place.clone());
             if known.get(&pair).is_none_or(|record| record.proven.is_none() && record.failure.is_none()) {
-                all.insert(pair, Duration::from_millis(allowed_age(&wish, &known, unix_ms())));
+                all.insert(pair, Duration::from_millis(allowed_age(&schedule, &known, unix_ms())));
             }
         }
     }
@@ -86,8 +87,8 @@ impl IdleSince {
     fn problems(&mut self, state: &State, busy: &BTreeSet<JobKey>, now: Instant) -> Vec<Problem> {
         let mut awaited = awaited(state);
         // First uploads to a place take turns.
-        let uploading =
-            BTreeSet::from_iter(busy.iter().filter(|pair| awaited.contains_key(pair)).map(|pair| &pair.1));
+        let uploading: BTreeSet<_> =
+            busy.iter().filter(|pair| awaited.contains_key(pair)).map(|pair| &pair.1).collect();
         awaited.retain(|pair, _| !uploading.contains(&pair.1));
         self.0.retain(|pair, _| awaited.contains_key(pair));
 

@@ -11,13 +11,14 @@ use thermidor_volume::host_path::copy_folder;
 use tokio::time::Instant;
 
 /// How long the copies of a service may take together.
-pub(super) const COPY_MAX: Duration = Duration::from_secs(600);
-/// How often the free space is checked meanwhile.
-const LOOK: Duration = Duration::from_millis(100);
-const OTHERWISE: &str = "Make it a replicated volume, or declare `while: running`";
+pub(super) const COPY_TIMEOUT: Duration = Duration::from_secs(600);
+/// How often the free space is checked during a copy.
+const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+const ALTERNATIVES_HINT: &str = "Make it a replicated volume, or declare `while: running`";
 
 /// The folder for all copies.
-pub(super) fn place(data: &Path) -> PathBuf {
+pub(super) fn copies_dir(data: &Path) -> PathBuf {
     data.join(thermidor_host::paths::BACKUP_FOLDER).join("copies")
 }
 
@@ -31,9 +32,9 @@ pub(super) async fn copy_all(folders: &mut [(VolumeName, PathBuf)], to: &Path) -
     Ok(())
 }
 
-/// When copies that begin now must be complete.
+/// Returns the time by which copies that begin now must be complete.
 pub(super) fn deadline() -> Instant {
-    Instant::now() + COPY_MAX
+    Instant::now() + COPY_TIMEOUT
 }
 
 /// Copies a folder to the entry `name` of `dir`. Errors call it `shown`.
@@ -46,39 +47,40 @@ pub(super) async fn copy_one(
 ) -> anyhow::Result<()> {
     make_dir(dir).with_context(|| dir.display().to_string())?;
     let copy = dir.join(name);
+
     tokio::select! {
         copied = copy_folder(from, &copy) => copied.with_context(|| format!("copying {shown}")),
-        short = wait_until_short(dir) => {
+        short = wait_until_disk_is_full(dir) => {
             short?;
-            bail!("this radiator's disk has no room for a copy of {shown}. {OTHERWISE}");
+            bail!("this radiator's disk has no room for a copy of {shown}. {ALTERNATIVES_HINT}");
         }
         () = tokio::time::sleep_until(deadline) => {
-            bail!("copying {shown} takes more than {} minutes. {OTHERWISE}", COPY_MAX.as_secs() / 60);
+            bail!("copying {shown} takes more than {} minutes. {ALTERNATIVES_HINT}", COPY_TIMEOUT.as_secs() / 60);
         }
     }
 }
 
 /// Returns once only the reserve for volumes and the home's log is free.
-async fn wait_until_short(dir: &Path) -> std::io::Result<()> {
+async fn wait_until_disk_is_full(dir: &Path) -> std::io::Result<()> {
     loop {
         let space = free_for_test_restore(dir)?;
         if space.free == 0 || space.free_files == Some(0) {
             return Ok(());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(SPACE_POLL_INTERVAL).await;
     }
 }
 
 pub(super) async fn remove(copies: PathBuf) {
     let removed = tokio::task::spawn_blocking(move || remove_dir_if_there(&copies)).await;
-    if let Err(e) = removed.map_err(std::io::Error::other).and_then(|removed| removed) {
+    if let Err(e) = removed.map_err(std::io::Error::other).flatten() {
         tracing::warn!("can't delete the copies that a backup has made: {e}");
     }
 }
 
 /// Deletes what a daemon that was killed has left.
 pub(super) async fn remove_leftovers(data: &Path) {
-    remove(place(data)).await;
+    remove(copies_dir(data)).await;
 }
 
 #[cfg(test)]
@@ -90,15 +92,17 @@ mod tests {
     async fn a_copy_keeps_links_and_permissions_and_does_not_follow_the_folder() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("folder");
-        let to = place(dir.path()).join("one");
+        let to = copies_dir(dir.path()).join("one");
         std::fs::create_dir(&folder).unwrap();
         std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o750)).unwrap();
         std::fs::write(folder.join("a"), "then").unwrap();
         std::fs::hard_link(folder.join("a"), folder.join("b")).unwrap();
         std::os::unix::fs::symlink("nowhere", folder.join("link")).unwrap();
+
         let mut folders = [(VolumeName::new("plain").unwrap(), folder.clone())];
         copy_all(&mut folders, &to).await.unwrap();
         std::fs::write(folder.join("a"), "later").unwrap();
+
         let copy = &folders[0].1;
         assert_eq!(std::fs::read_to_string(copy.join("b")).unwrap(), "then");
         assert_eq!(
@@ -111,6 +115,7 @@ mod tests {
         assert!(
             format!("{:#}", copy_all(&mut missing, &to).await.unwrap_err()).starts_with("copying gone: cp: ")
         );
+
         remove_leftovers(dir.path()).await;
         assert!(!to.exists() && folder.exists());
     }

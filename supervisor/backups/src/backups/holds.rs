@@ -1,5 +1,5 @@
-//! Holds a service, paused or stopped, while a backup captures its volumes. The radiator that makes the backup asks the
-//! active one, which ends the hold by itself after a time limit, or when the service is to leave.
+//! Holds a service, paused or stopped, while a backup captures its volumes. The radiator that makes the backup asks
+//! the active one, which ends the hold by itself after a time limit, or when the service is to leave.
 
 use anyhow::{Context as _, anyhow, ensure};
 use futures::future::try_join_all;
@@ -22,9 +22,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 /// How long the volumes of a service may take to write out what is in memory.
-const WRITE_OUT_MAX: Duration = Duration::from_secs(10);
+const WRITE_BACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long anything else may take, beside the service's own time to stop.
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A request to the active radiator. `claim` is a random number that names the hold.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub enum HoldRequest {
         limit_ms: u64,
         claim: u64,
     },
-    /// Fails if the hold has ended before.
+    /// Ends the hold, and fails if it has ended already.
     End {
         service: ServiceName,
         claim: u64,
@@ -56,7 +56,8 @@ pub(super) struct HoldClaim {
 }
 
 impl HoldClaim {
-    /// Returns once the service writes nothing any more, for `limit` at most. `None` if nothing has to be held.
+    /// Holds the service for at most `limit`, and returns once it has stopped writing. Returns `None` if nothing has
+    /// to be held.
     pub async fn make(
         node: &Node,
         state: &State,
@@ -64,13 +65,21 @@ impl HoldClaim {
         mode: BackupMode,
         limit: Duration,
     ) -> anyhow::Result<Option<Self>> {
-        let active = state.active_radiator(service);
-        let Some(active) = active.filter(|_| mode != BackupMode::Running) else { return Ok(None) };
+        let Some(active) = state.active_radiator(service) else { return Ok(None) };
+        if mode == BackupMode::Running {
+            return Ok(None);
+        }
+
         let hold = Self { active, service: service.clone(), mode, claim: rand::random() };
         let limit_ms = limit.as_millis() as u64;
         let begin = HoldRequest::Begin { service: service.clone(), mode, limit_ms, claim: hold.claim };
-        let begun =
-            call(node, active, &begin, stop_max(state, service) + 2 * WRITE_OUT_MAX + ANSWER_MAX).await;
+        let begun = call(
+            node,
+            active,
+            &begin,
+            stop_timeout(state, service) + 2 * WRITE_BACK_TIMEOUT + RESPONSE_TIMEOUT,
+        )
+        .await;
         begun.with_context(|| {
             format!("{service} could not be {} on {}", mode.as_str(), state.name_of(active))
         })?;
@@ -80,19 +89,19 @@ impl HoldClaim {
     /// Lets the service go on. Fails if it may have written something since the hold began.
     pub async fn release(self, node: &Node) -> anyhow::Result<()> {
         let end = HoldRequest::End { service: self.service.clone(), claim: self.claim };
-        let ended = call(node, self.active, &end, ANSWER_MAX).await.map(drop);
+        let ended = call(node, self.active, &end, RESPONSE_TIMEOUT).await.map(drop);
         ended.with_context(|| format!("{} did not stay {} long enough", self.service, self.mode.as_str()))
     }
 }
 
-fn stop_max(state: &State, service: &ServiceName) -> Duration {
+fn stop_timeout(state: &State, service: &ServiceName) -> Duration {
     let spec = state.declared_service(service);
-    Duration::from_secs(spec.map_or(0, |spec| spec.stop_grace_s)) + ANSWER_MAX
+    Duration::from_secs(spec.map_or(0, |spec| spec.stop_grace_s)) + RESPONSE_TIMEOUT
 }
 
 struct Held {
     claim: u64,
-    /// Ends the hold, and gets back whether it lasted until then; `None` once it was used.
+    /// Ends the hold, and receives whether it lasted until then. `None` once it was used.
     ending: Option<oneshot::Sender<oneshot::Sender<bool>>>,
 }
 
@@ -110,15 +119,16 @@ impl Holds {
         Self { node, paths, shared, held: Arc::default() }
     }
 
-    /// Answers a request of a radiator, which may be this one.
+    /// Handles a request of a radiator, which may be this one.
+    #[deprecated = "answer=>handle_request"]
     pub async fn answer(&self, request: HoldRequest) -> anyhow::Result<Acknowledged> {
-        let done = match request {
+        match request {
             HoldRequest::Begin { service, mode, limit_ms, claim } => {
-                self.begin(service, mode, Duration::from_millis(limit_ms), claim).await
+                self.begin(service, mode, Duration::from_millis(limit_ms), claim).await?;
             }
-            HoldRequest::End { service, claim } => self.end(&service, claim).await,
-        };
-        done.map(|()| Acknowledged)
+            HoldRequest::End { service, claim } => self.end(&service, claim).await?,
+        }
+        Ok(Acknowledged)
     }
 
     async fn begin(
@@ -129,14 +139,15 @@ impl Holds {
         claim: u64,
     ) -> anyhow::Result<()> {
         let (ending, end) = oneshot::channel();
-        let (tell, begun) = oneshot::channel();
+        let (begun_sender, begun) = oneshot::channel();
         {
             let mut held = self.held.lock();
             ensure!(!held.contains_key(&service), "another backup holds it");
             held.insert(service.clone(), Held { claim, ending: Some(ending) });
         }
-        // A task of its own, which cleans up whatever becomes of this request.
-        thermidor_worker::spawn(self.clone().keep(service, mode, limit, tell, end));
+
+        // The hold has a task of its own, which cleans up even if this request is cancelled.
+        thermidor_worker::spawn(self.clone().hold_until_end(service, mode, limit, begun_sender, end));
         begun.await?
     }
 
@@ -147,13 +158,14 @@ impl Holds {
             .get_mut(service)
             .filter(|held| held.claim == claim)
             .and_then(|held| held.ending.take());
-        let (tell, lasted) = oneshot::channel();
-        let is_asked = ending.is_some_and(|ending| ending.send(tell).is_ok());
-        ensure!(is_asked && lasted.await == Ok(true), "its time was over, or it was moved or restarted");
+
+        let (reply_sender, lasted) = oneshot::channel();
+        let is_sent = ending.is_some_and(|ending| ending.send(reply_sender).is_ok());
+        ensure!(is_sent && lasted.await == Ok(true), "its time was over, or it was moved or restarted");
         Ok(())
     }
 
-    async fn keep(
+    async fn hold_until_end(
         self,
         service: ServiceName,
         mode: BackupMode,
@@ -166,19 +178,21 @@ impl Holds {
             held = self.hold(&service, mode, limit, &mut pause) => held,
             () = self.wait_until_leaving(&service) => Err(anyhow!("it does not run there any more")),
         };
+
         let is_held = held.is_ok();
         // If nobody waits for the answer, nobody will end the hold.
         let is_awaited = begun.send(held).is_ok() && is_held;
-        let asker = tokio::select! {
-            asker = end, if is_awaited => asker.ok(),
+        let reply_sender = tokio::select! {
+            reply_sender = end, if is_awaited => reply_sender.ok(),
             () = tokio::time::sleep(if is_awaited { limit } else { Duration::ZERO }) => None,
             () = self.wait_until_leaving(&service) => None,
         };
-        let lasted = self.let_go(&service, pause).await;
+
+        let lasted = self.resume(&service, pause).await;
         self.held.lock().remove(&service);
-        if let Some(asker) = asker {
-            // It may have given up.
-            let _ = asker.send(lasted);
+        if let Some(reply_sender) = reply_sender {
+            // The requesting radiator may have given up.
+            let _ = reply_sender.send(lasted);
         }
     }
 
@@ -189,46 +203,50 @@ impl Holds {
         limit: Duration,
         pause: &mut Option<PausedCgroup>,
     ) -> anyhow::Result<()> {
-        // Most of it is written while the service still runs.
-        self.write_out(service).await?;
+        // Most data is written back while the service still runs.
+        self.write_back_volumes(service).await?;
+
         match self.first_process(service) {
             Some(pid) if mode == BackupMode::Paused => {
                 let cgroup = cgroup_of(pid)?;
                 self.shared.lock().services.edit(service).backup_hold = Some(BackupHold::Paused);
                 *pause = Some(
-                    PausedCgroup::begin(Some(&self.paths.run), cgroup.folder(), limit + WRITE_OUT_MAX)
+                    PausedCgroup::begin(Some(&self.paths.run), cgroup.folder(), limit + WRITE_BACK_TIMEOUT)
                         .await?,
                 );
             }
-            // One that does not run must not start meanwhile.
+            // A service that does not run must not start meanwhile.
             _ => self.stop(service).await?,
         }
+
         tracing::info!(%service, "{} for its backup", mode.as_str());
-        self.write_out(service).await
+        self.write_back_volumes(service).await
     }
 
     async fn stop(&self, service: &ServiceName) -> anyhow::Result<()> {
         let mut changes = self.shared.containers_changed.subscribe();
         self.shared.lock().services.edit(service).backup_hold = Some(BackupHold::Stopped);
         self.shared.wake.notify_one();
-        let within = stop_max(&self.node.state().borrow(), service);
+
+        let stop_limit = stop_timeout(&self.node.state().borrow(), service);
         let stopped = async {
-            while self.runs(service) {
+            while self.may_be_running(service) {
                 changes.changed().await?;
             }
             Ok(())
         };
-        timeout(within, stopped)
+        timeout(stop_limit, stopped)
             .await
-            .with_context(|| format!("it has not stopped within {} s", within.as_secs()))?
+            .with_context(|| format!("it has not stopped within {} s", stop_limit.as_secs()))?
     }
 
-    /// Returns whether the service was held until now.
-    async fn let_go(&self, service: &ServiceName, pause: Option<PausedCgroup>) -> bool {
+    /// Ends the hold, and returns whether the service was held until now.
+    async fn resume(&self, service: &ServiceName, pause: Option<PausedCgroup>) -> bool {
         let lasted = match pause {
             Some(pause) => pause.end().await,
-            None => Ok(!self.runs(service)),
+            None => Ok(!self.may_be_running(service)),
         };
+
         self.shared.lock().services.edit(service).backup_hold = None;
         self.shared.wake.notify_one();
         lasted.unwrap_or_else(|e| {
@@ -238,7 +256,7 @@ impl Holds {
     }
 
     /// A container that was not seen yet may run.
-    fn runs(&self, service: &ServiceName) -> bool {
+    fn may_be_running(&self, service: &ServiceName) -> bool {
         self.shared.lock().containers.get(service).is_none_or(|seen| seen.found.running)
     }
 
@@ -255,12 +273,12 @@ impl Holds {
         let _ = self.node.state().wait_for(|state| !stays(state)).await;
     }
 
-    /// Brings what the service has written into its replicas, also if it has not asked for that.
-    async fn write_out(&self, service: &ServiceName) -> anyhow::Result<()> {
+    /// Brings what the service has written into its replicas, even if it has not called fsync.
+    async fn write_back_volumes(&self, service: &ServiceName) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
         let replicated = state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder());
         let written = try_join_all(replicated.map(|(name, _)| write_back::here(&self.paths, name)));
-        timeout(WRITE_OUT_MAX, written)
+        timeout(WRITE_BACK_TIMEOUT, written)
             .await
             .context("its volumes are too slow")?
             .context("writing its volumes out")?;

@@ -12,11 +12,11 @@ use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::app_paths::clean;
 use thermidor_model::state::State;
 
-/// By path; `None`: that is not known.
-type Looks = BTreeMap<String, Option<FolderLook>>;
+/// A summary of each folder, by its path. `None` if it is not known.
+type FolderSummaries = BTreeMap<String, Option<FolderLook>>;
 
-/// Fails unless each folder is the one that the home knows. A backup of an empty mount point would pass for the newest,
-/// and the real ones would expire.
+/// Fails unless each folder is the one that the home knows. A backup of an empty mount point would pass for the
+/// newest, and the real ones would expire.
 pub(super) async fn ensure_present(
     backups: &Backups,
     state: &State,
@@ -26,16 +26,17 @@ pub(super) async fn ensure_present(
     let mut least = state.least_in_host_folders(app, backups.node.id());
     least.retain(|path, _| spec.host_path_in_backup(path).is_some());
     let found = backups.engine.look_at_folders(app, least.keys().cloned().collect()).await?;
-    compare(&least, &found)
+    ensure_nothing_lacks(&least, &found)
 }
 
-fn compare(least: &Looks, found: &Looks) -> anyhow::Result<()> {
+fn ensure_nothing_lacks(least: &FolderSummaries, found: &FolderSummaries) -> anyhow::Result<()> {
     for (path, least) in least {
         let least = least.as_ref().with_context(|| format!("it is not known yet what {path} holds"))?;
         let lack = match found.get(path).and_then(Option::as_ref) {
-            Some(look) => look.lack(least, path),
+            Some(summary) => summary.lack(least, path),
             None => Some(format!("readable {path}")),
         };
+
         if let Some(lack) = lack {
             anyhow::bail!("{path} can't be backed up: {}", lack_words(&[lack]));
         }
@@ -43,7 +44,7 @@ fn compare(least: &Looks, found: &Looks) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The folders of Thermidor itself that lie in an app's backed-up folders, as `VOLUME/PATH`: the radiator's data, and
+/// Returns Thermidor's own folders that lie in an app's backed-up folders, as `VOLUME/PATH`: the radiator's data, and
 /// the places on disks. A backup that contained its own repository would grow without end.
 pub(crate) fn own_folders_inside(state: &State, app: &ServiceName, data: &Path) -> Vec<String> {
     let Some(spec) = state.declared_service(app) else { return Vec::new() };
@@ -61,18 +62,20 @@ mod tests {
 
     #[test]
     fn an_empty_mount_point_is_not_backed_up() {
-        let looks = |look: Option<FolderLook>| Looks::from([("/mnt/usb/photos".to_owned(), look)]);
-        let disk = looks(Some(FolderLook::new("/mnt/usb", true)));
-        compare(&disk, &disk).unwrap();
-        for (found, words) in [
+        let summaries =
+            |summary: Option<FolderLook>| FolderSummaries::from([("/mnt/usb/photos".to_owned(), summary)]);
+        let disk = summaries(Some(FolderLook::new("/mnt/usb", true)));
+        ensure_nothing_lacks(&disk, &disk).unwrap();
+
+        for (found, message) in [
             (Some(FolderLook::new("/", false)), "no file system mounted at /mnt/usb"),
             (Some(FolderLook::new("/", true)), "no file system mounted at /mnt/usb"),
             (Some(FolderLook::new("/mnt/usb", false)), "no files in /mnt/usb/photos"),
             (None, "no readable /mnt/usb/photos"),
         ] {
-            let error = compare(&disk, &looks(found)).unwrap_err().to_string();
-            assert!(error.contains(words), "{error}");
+            let error = ensure_nothing_lacks(&disk, &summaries(found)).unwrap_err().to_string();
+            assert!(error.contains(message), "{error}");
         }
-        assert!(compare(&looks(None), &disk).is_err());
+        assert!(ensure_nothing_lacks(&summaries(None), &disk).is_err());
     }
 }

@@ -1,5 +1,5 @@
-//! One subject, one task, several friends: the source is frozen once, and the friends are served in parallel. Each is
-//! free for its next task as soon as it is done, however long the others take.
+//! Runs one task for one subject at several friends. The source is frozen once, and the friends are served in
+//! parallel. Each is free for its next task as soon as it is done, however long the others take.
 
 use super::due::{Run, is_wanted};
 use super::queue::{BackupQueue, RunningTask, SnapshotSlot};
@@ -33,16 +33,16 @@ use thermidor_transport::DialError;
 use tokio::sync::watch;
 
 /// Time limit for recording the result. Without a majority that is retried until there is one.
-const NOTE_MAX: Duration = Duration::from_secs(10);
-const NOTES_MAX: u32 = 30;
+const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
+const RECORD_ATTEMPTS_MAX: u32 = 30;
 /// How long a recorded result may take to be applied here. Deciding earlier would repeat the task.
-const SEEN_MAX: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A backup whose snapshot has lasted this long goes on from a new one at once. A shorter life is a failure, so that a
 /// disk on which no snapshot lasts is reported.
-const WORTH_CONTINUING: Duration = Duration::from_secs(3600);
+const SNAPSHOT_LIFETIME_MIN: Duration = Duration::from_secs(3600);
 
-/// How often the household is reminded of a link that restic can't store, ms.
+/// How often the household is reminded of a link that restic can't store.
 const LINK_REMINDER_MS: u64 = 30 * 24 * 3_600_000;
 
 /// A task for one subject at several friends.
@@ -71,7 +71,7 @@ impl Drop for PairTask {
     fn drop(&mut self) {
         let mut inner = self.queue.lock();
         inner.running.remove(&self.key());
-        inner.left.insert(self.key(), Instant::now());
+        inner.last_stopped.insert(self.key(), Instant::now());
         self.queue.wake.notify_one();
     }
 }
@@ -85,6 +85,7 @@ impl BackupJob {
         for (admitted, is_requested) in friends {
             let friend = admitted.decision.friend;
             tracing::info!(%subject, %friend, ?task, "{}", admitted.decision.why);
+
             let key = (subject.clone(), friend.clone());
             let progress = watch::Sender::default();
             let place = admitted.place;
@@ -92,9 +93,10 @@ impl BackupJob {
                 RunningTask { task, place, begun, folder: folder.into(), progress: progress.subscribe() };
             let mut inner = queue.lock();
             if is_requested {
-                inner.ordered.retain(|(pair, requested)| (pair, *requested) != (&key, task));
+                inner.requests.retain(|(pair, requested)| (pair, *requested) != (&key, task));
             }
             inner.running.insert(key, running);
+
             let subject = subject.clone();
             let folder = folder.into();
             let queue = queue.clone();
@@ -110,36 +112,38 @@ impl BackupJob {
                 queue,
             });
         }
+
         let _slot = task.needs_source().then(|| queue.take_snapshot_slot(folder));
         Self { subject, task, pairs, _slot }
     }
 
     /// Runs the task and records the results in the home's state.
     pub async fn run(self, backups: &Backups, state: &State) {
-        let prepared = match self.why_all_are_away(backups, state).await {
+        let prepared = match self.errors_if_all_are_away(backups, state).await {
             Some(errors) => Err(errors),
-            None => self.prepared(backups, state).await.map_err(|error| vec![error]),
+            None => self.prepare(backups, state).await.map_err(|error| vec![error]),
         };
         let (restic, source) = match prepared {
             Ok(prepared) => prepared,
             Err(errors) => {
                 for (pair, e) in self.pairs.into_iter().zip(errors.iter().cycle()) {
-                    let was = pair.known(state);
+                    let was = pair.current_record(state);
                     let record = failed(&was, FailureEnds::ByItself, format!("{e:#}"));
                     pair.finish(&backups.node, &was, with_fault(record, e.downcast_ref())).await;
                 }
                 return;
             }
         };
-        let with = JobContext { backups, state, restic, source: source.as_ref() };
-        futures::future::join_all(self.pairs.into_iter().map(|pair| with.serve(pair))).await;
+
+        let context = JobContext { backups, state, restic, source: source.as_ref() };
+        futures::future::join_all(self.pairs.into_iter().map(|pair| context.serve(pair))).await;
         if let Some(source) = source {
             source.release().await;
         }
     }
 
-    /// A service is not held for friends who are all away. Returns the error of each, in the order of the pairs.
-    async fn why_all_are_away(&self, backups: &Backups, state: &State) -> Option<Vec<anyhow::Error>> {
+    /// Returns the error of each friend, in the order of the pairs, if all are away. The service is then not held.
+    async fn errors_if_all_are_away(&self, backups: &Backups, state: &State) -> Option<Vec<anyhow::Error>> {
         let Subject::Service(service) = &self.subject else { return None };
         let holds_service =
             self.task.needs_source() && state.spec()?.backup_mode(service) != BackupMode::Running;
@@ -161,13 +165,14 @@ impl BackupJob {
         Some(errors.into_values().collect())
     }
 
-    async fn prepared<'a>(
+    async fn prepare<'a>(
         &self,
         backups: &'a Backups,
         state: &State,
     ) -> anyhow::Result<(&'a Restic, Option<BackupSource>)> {
         anyhow::ensure!(state.kit.is_some(), "the home has no recovery kit: run `thermidor kit print`");
         let restic = backups.queue.restic(&backups.paths).await?;
+
         if !self.task.needs_source() {
             return Ok((restic, None));
         }
@@ -180,36 +185,39 @@ impl PairTask {
         (self.subject.clone(), self.friend.clone())
     }
 
-    fn known(&self, state: &State) -> BackupRecord {
+    fn current_record(&self, state: &State) -> BackupRecord {
         let records = state.backups.get(&self.subject);
         records.and_then(|records| records.get(&self.friend)).cloned().unwrap_or_default()
     }
 
-    /// Records the result, and then tells whoever waits for it.
+    /// Records the result in the home's state, and then in the queue for commands that wait for it.
     async fn finish(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
         let Self { subject, friend, task, .. } = self;
-        let (record, why) = settle(*task, was, record);
-        match &why {
+        let (record, reason) = settle(*task, was, record);
+        match &reason {
             None => tracing::info!(%subject, %friend, ?task, "done"),
-            Some(why) => tracing::warn!(%subject, %friend, ?task, "{why}"),
+            Some(reason) => tracing::warn!(%subject, %friend, ?task, "{reason}"),
         }
-        self.note(node, was, record).await;
+
+        self.record_result(node, was, record).await;
         let requested = self.is_requested.then_some(self.task);
-        self.queue.lock().note_end(self.key(), requested, self.begun_ms, (unix_ms(), why));
+        self.queue.lock().record_end(self.key(), requested, self.begun_ms, (unix_ms(), reason));
     }
 
-    async fn note(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
+    async fn record_result(&self, node: &Node, was: &BackupRecord, record: BackupRecord) {
         let friend = &self.friend;
         if record == *was {
             return;
         }
-        for _ in 0..NOTES_MAX {
+
+        for _ in 0..RECORD_ATTEMPTS_MAX {
             let folder_now = node.state().borrow().backup_folder(&self.subject).to_owned();
             if folder_now != self.folder {
                 // The record has followed the service to its new name. The next backup finds what this one has made.
                 tracing::info!(subject = %self.subject, %friend, "it was renamed: the result is not recorded");
                 return;
             }
+
             let command = Command::NoteBackup {
                 subject: self.subject.clone(),
                 friend: friend.clone(),
@@ -218,20 +226,21 @@ impl PairTask {
             };
             let proposed = async {
                 if let Some(keep) = kept::before_shrinking(&self.subject, friend, was, &record) {
-                    node.propose(keep, within(NOTE_MAX)).await?;
+                    node.propose(keep, within(RECORD_TIMEOUT)).await?;
                 }
-                node.propose(command, within(NOTE_MAX)).await
+                node.propose(command, within(RECORD_TIMEOUT)).await
             };
+
             match proposed.await {
-                Ok(Outcome::Refused(why)) => {
+                Ok(Outcome::Refused(reason)) => {
                     // It was recorded before the answer was lost, or the friend was removed meanwhile.
                     tracing::info!(
                         subject = %self.subject, %friend,
-                        "the home did not record the result of a backup: {why}"
+                        "the home did not record the result of a backup: {reason}"
                     );
                     return;
                 }
-                Ok(_) => return self.seen(node, was).await,
+                Ok(_) => return self.wait_until_applied(node, was).await,
                 Err(e) => {
                     tracing::warn!(
                         subject = %self.subject, %friend,
@@ -244,12 +253,12 @@ impl PairTask {
     }
 
     /// Waits until this radiator has applied the recorded result.
-    async fn seen(&self, node: &Node, was: &BackupRecord) {
+    async fn wait_until_applied(&self, node: &Node, was: &BackupRecord) {
         let friend = &self.friend;
         let mut applied = node.state();
-        let seen = applied.wait_for(|state| self.known(state) != *was);
-        // Otherwise it is applied, or the daemon is ending.
-        if tokio::time::timeout(SEEN_MAX, seen).await.is_err() {
+        let seen = applied.wait_for(|state| self.current_record(state) != *was);
+        // Without a timeout the result is applied, or the daemon is ending.
+        if tokio::time::timeout(APPLY_TIMEOUT, seen).await.is_err() {
             tracing::info!(
                 subject = %self.subject, %friend,
                 "the result of a backup is recorded but not yet applied here"
@@ -277,30 +286,32 @@ impl JobContext<'_> {
         let friend = &pair.friend;
         let task = pair.task;
         let node = &self.backups.node;
-        let mut was = pair.known(self.state);
+
+        let mut was = pair.current_record(self.state);
         let planned = self.state.backup_record(subject, friend);
         if planned != was {
             // Each friend of a spread backup has its number in the state before it gets a share.
-            pair.note(node, &was, planned.clone()).await;
-            if pair.known(&node.state().borrow()) != planned {
-                let why = "the home has not recorded the friends of the spread backup".to_owned();
-                return pair.finish(node, &was, failed(&was, FailureEnds::ByItself, why)).await;
+            pair.record_result(node, &was, planned.clone()).await;
+            if pair.current_record(&node.state().borrow()) != planned {
+                let reason = "the home has not recorded the friends of the spread backup".to_owned();
+                return pair.finish(node, &was, failed(&was, FailureEnds::ByItself, reason)).await;
             }
             was = planned;
         }
-        let mut record = Box::pin(self.at(&pair, &was)).await;
+
+        let mut record = Box::pin(self.run_at_friend(&pair, &was)).await;
         if let Some(source) = self.source.filter(|source| record.made != Some(source.taken))
             && let Some(loss) = source.loss().await
         {
             record.failure = failure_after_loss(&was, loss.clone(), pair.begun.elapsed());
             if task == Task::Repair {
-                // It would begin by reading everything again.
+                // A new repair would begin by reading everything again.
                 record.failure = failed(&was, FailureEnds::ByAPerson, loss).failure;
             } else if record.failure.is_none() {
                 // What has arrived is not sent again. The backup is still due, and a person who waits goes on waiting.
                 tracing::info!(%subject, %friend, "{loss}; it goes on from a new one");
                 record.failure.clone_from(&was.failure);
-                pair.note(node, &was, record).await;
+                pair.record_result(node, &was, record).await;
                 if pair.is_requested {
                     pair.queue.lock().request(pair.key(), task);
                 }
@@ -310,59 +321,68 @@ impl JobContext<'_> {
         pair.finish(node, &was, record).await;
     }
 
-    async fn carried_out(
+    async fn carry_out(
         &self,
         pair: &PairTask,
-        round: &VaultJob<'_>,
+        vault_job: &VaultJob<'_>,
         connection: &VaultConnection,
         was: &BackupRecord,
     ) -> BackupRecord {
-        let backups = self.backups;
-        let state = self.state;
         match (self.source, pair.task) {
-            (Some(source), _) => self.sent(pair, (round, connection), source, was).await,
+            (Some(source), _) => self.send_backup(pair, (vault_job, connection), source, was).await,
             (None, Task::TestRestore) => {
-                test_restore::run(backups, state, round, connection, was, pair.is_requested).await
+                test_restore::run(self.backups, self.state, vault_job, connection, was, pair.is_requested)
+                    .await
             }
-            (None, Task::Ask) => round.audit(was, unix_ms).await,
-            (None, Task::Forget(what)) => {
-                let mut shares = BackupRecord::default();
-                if forgets_everything(what, was) {
-                    match spread::forget_former_shares(self, &pair.subject, &pair.friend).await {
-                        Ok(left) => shares = left,
-                        Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
-                    }
-                }
-                let before = round.snapshot_count().await.ok();
-                let mut record = round.forget(what, &kept::cutoffs(state, &pair.subject), was, unix_ms).await;
-                // A vault deletes at most half of a home's data at a time. The other shares follow like the rest of a copy.
-                record.tidied = shares.tidied.or(record.tidied);
-                let count = before
-                    .zip(round.snapshot_count().await.ok())
-                    .map(|(before, left)| before.saturating_sub(left));
-                if let Some(count) = count.filter(|_| what != Forget::Rest) {
-                    let subject = pair.subject.to_string();
-                    let friend = pair.friend.to_string();
-                    let begun_ms = pair.begun_ms;
-                    pair.queue
-                        .lock()
-                        .deletions
-                        .insert(pair.key(), DeletedBackups { subject, friend, begun_ms, count });
-                }
-                if record.failure.is_none() && (what == Forget::Everything || count != Some(0)) {
-                    changes::record_deletion(&backups.node, &pair.key(), what).await;
-                }
-                record
-            }
-            (None, _) => round.prove(was, unix_ms).await,
+            (None, Task::Ask) => vault_job.audit(was, unix_ms).await,
+            (None, Task::Forget(what)) => self.delete_backups(pair, vault_job, what, was).await,
+            (None, _) => vault_job.prove(was, unix_ms).await,
         }
     }
 
-    /// Makes a backup, alone or as a part of a repair.
-    async fn sent(
+    /// Deletes backups at one friend, and records how many are gone.
+    async fn delete_backups(
         &self,
         pair: &PairTask,
-        (round, connection): (&VaultJob<'_>, &VaultConnection),
+        vault_job: &VaultJob<'_>,
+        what: Forget,
+        was: &BackupRecord,
+    ) -> BackupRecord {
+        let mut shares = BackupRecord::default();
+        if forgets_everything(what, was) {
+            match spread::forget_former_shares(self, &pair.subject, &pair.friend).await {
+                Ok(remaining) => shares = remaining,
+                Err(e) => return failed(was, FailureEnds::ByItself, format!("{e:#}")),
+            }
+        }
+
+        let before = vault_job.snapshot_count().await.ok();
+        let mut record =
+            vault_job.forget(what, &kept::cutoffs(self.state, &pair.subject), was, unix_ms).await;
+        // A vault deletes at most half of a home's data at a time. The other shares follow like the rest of a copy.
+        record.tidied = shares.tidied.or(record.tidied);
+        let after = vault_job.snapshot_count().await.ok();
+
+        let count = before.zip(after).map(|(before, after)| before.saturating_sub(after));
+        if let Some(count) = count
+            && what != Forget::Rest
+        {
+            let subject = pair.subject.to_string();
+            let friend = pair.friend.to_string();
+            let deleted = DeletedBackups { subject, friend, begun_ms: pair.begun_ms, count };
+            pair.queue.lock().deletions.insert(pair.key(), deleted);
+        }
+        if record.failure.is_none() && (what == Forget::Everything || count != Some(0)) {
+            changes::record_deletion(&self.backups.node, &pair.key(), what).await;
+        }
+        record
+    }
+
+    /// Makes a backup, alone or as a part of a repair.
+    async fn send_backup(
+        &self,
+        pair: &PairTask,
+        (vault_job, connection): (&VaultJob<'_>, &VaultConnection),
         source: &BackupSource,
         was: &BackupRecord,
     ) -> BackupRecord {
@@ -374,13 +394,14 @@ impl JobContext<'_> {
             Subject::Service(_) => source.content(state),
         };
 
-        // Whoever asks for a backup may rely on a new one, as an update does. The home's hash leaves out what may wait.
+        // Whoever asks for a backup may rely on a new one, as an update does. The home's hash leaves out what may
+        // wait.
         let is_scheduled = pair.task == Task::Backup && !pair.is_requested;
         if is_scheduled
             && pair.subject != Subject::HomeItself
             && !is_restoring
             && let Some(content) = &content
-            && let Some(record) = round.confirm_unchanged(content, source.taken, was, unix_ms).await
+            && let Some(record) = vault_job.confirm_unchanged(content, source.taken, was, unix_ms).await
         {
             return record;
         }
@@ -400,25 +421,30 @@ impl JobContext<'_> {
             images: &source.images,
             exclude: &source.exclude,
         };
+
         let mut record = if pair.task == Task::Repair {
-            repair(node, round, &files, was).await
+            repair(node, vault_job, &files, was).await
         } else if is_restoring || connection.spread().is_some_and(|server| !server.may_prune()) {
-            // The backup that is being restored may have expired, and what is deleted could return with an absent friend.
-            round.back_up_files(&files, was, unix_ms).await
+            // The backup that is being restored may have expired, and what is deleted could return with an absent
+            // friend.
+            vault_job.back_up_files(&files, was, unix_ms).await
         } else {
-            round
+            vault_job
                 .back_up_and_tidy(&files, &retention_policy(state, &pair.subject, &pair.friend), was, unix_ms)
                 .await
         };
-        if let Err(e) = kept::name_backup_before_rescue(node, state, round, was, &record).await {
+
+        if let Err(e) = kept::name_backup_before_rescue(node, state, vault_job, was, &record).await {
             tracing::warn!(subject = %pair.subject, "can't look for the last backup before the rescue: {e}");
         }
-        // Once a day.
+
+        // This runs only after the daily deletion of expired backups.
         if record.tidied != was.tidied
             && let Err(e) = warn_of_spoiled_links(node, self.restic, &pair.subject, &stage.dir).await
         {
             tracing::warn!(subject = %pair.subject, "can't look for links that restic would spoil: {e:#}");
         }
+
         if record.made == Some(source.taken) {
             record.folders.clone_from(&source.folders);
             record.content = content;
@@ -426,26 +452,28 @@ impl JobContext<'_> {
         record
     }
 
-    async fn at(&self, work: &PairTask, was: &BackupRecord) -> BackupRecord {
+    /// Connects to the pair's friend, runs the task there, and returns the new record.
+    async fn run_at_friend(&self, pair: &PairTask, was: &BackupRecord) -> BackupRecord {
         let backups = self.backups;
         let state = self.state;
-        let friend = &work.friend;
+        let friend = &pair.friend;
         let Some(home) = state.name_at(friend).cloned() else { return was.clone() };
-        if work.task == Task::Forget(Forget::Everything) && is_wanted(&wanted_backups(state), &work.key()) {
-            let why = "home.yaml asks for these backups again: nothing was deleted";
-            return failed(was, FailureEnds::ByItself, why.into());
+        if pair.task == Task::Forget(Forget::Everything) && is_wanted(&wanted_backups(state), &pair.key()) {
+            let cause = "home.yaml asks for these backups again: nothing was deleted";
+            return failed(was, FailureEnds::ByItself, cause.into());
         }
-        let connected = match (state.is_spread(friend), work.task) {
+
+        let connected = match (state.is_spread(friend), pair.task) {
             (false, _) => connect_to_vault(&backups.node, friend).await,
             (true, Task::Forget(what)) if forgets_everything(what, was) => {
-                let record = spread::forget_everything(self, &work.subject, was).await;
+                let record = spread::forget_everything(self, &pair.subject, was).await;
                 if record.failure.is_none() {
-                    changes::record_deletion(&backups.node, &work.key(), what).await;
+                    changes::record_deletion(&backups.node, &pair.key(), what).await;
                 }
                 return record;
             }
             (true, _) => {
-                connect_to_spread(&backups.node, &backups.paths.data, state, &work.subject, None).await
+                connect_to_spread(&backups.node, &backups.paths.data, state, &pair.subject, None).await
             }
         };
         let connection = match connected {
@@ -456,35 +484,17 @@ impl JobContext<'_> {
                     backups.refused.notify_one();
                 }
                 let hint = e.downcast_ref::<DialError>().map(|e| confirmation_hint(e, &home));
-                let why = format!("{e:#}{}", hint.unwrap_or_default());
-                return with_fault(failed(was, passes_of(&e), why), e.downcast_ref());
+                let cause = format!("{e:#}{}", hint.unwrap_or_default());
+                return with_fault(failed(was, passes_of(&e), cause), e.downcast_ref());
             }
         };
+
+        if let Some(reason) = read_only_reason(pair, &connection, was, &home) {
+            return failed(was, FailureEnds::ByItself, reason);
+        }
+
         let is_place = connection.place().is_some();
-        // One damaged repository must not hold up the others, and a repair or a deletion may be what it waits for.
-        let has_old_head = was.head.is_some() && was.old_keys.is_empty();
-        if is_place
-            && connection.read_only
-            && has_old_head
-            && !matches!(work.task, Task::Repair | Task::Forget(_))
-        {
-            return failed(
-                was,
-                FailureEnds::ByItself,
-                "it is being changed over to the new recovery kit".into(),
-            );
-        }
-        if !is_place
-            && (work.task.needs_source() || matches!(work.task, Task::Forget(_)))
-            && connection.read_only
-        {
-            let why = format!(
-                "{friend} accepts no backup until somebody there confirms the recovery of this home: \
-                 run `thermidor friend confirm {home}` there"
-            );
-            return failed(was, FailureEnds::ByItself, why);
-        }
-        let round = VaultJob {
+        let vault_job = VaultJob {
             restic: self.restic,
             at: connection.local_address(),
             kit: &connection.kit,
@@ -492,51 +502,83 @@ impl JobContext<'_> {
             is_place,
             generation: state.generation,
             vault: friend.clone(),
-            subject: work.subject.clone(),
-            folder_name: state.backup_folder_at(&work.subject, friend),
-            challenges: super::challenge_file(&backups.paths.data, &work.folder, friend),
+            subject: pair.subject.clone(),
+            folder_name: state.backup_folder_at(&pair.subject, friend),
+            challenges: super::challenge_file(&backups.paths.data, &pair.folder, friend),
         };
+
+        // The task is given up if a restore exchanges its files, or if the vault refuses it.
         let exchanged = async {
-            let (Some(source), Subject::Service(service)) = (self.source, &work.subject) else {
+            let (Some(source), Subject::Service(service)) = (self.source, &pair.subject) else {
                 return std::future::pending().await;
             };
             source.until_exchanged(backups.node.state(), state, service).await;
             format!("a restore has exchanged the files of {service} while they were read")
         };
-        let job = Box::pin(self.carried_out(work, &round, &connection, was));
+        let job = Box::pin(self.carry_out(pair, &vault_job, &connection, was));
         let job = async {
             match connection.spread() {
-                Some(server) => spread::run(self, (server, &round), work.task, was, job).await,
+                Some(server) => spread::run(self, (server, &vault_job), pair.task, was, job).await,
                 None => job.await,
             }
         };
         let mut record = tokio::select! {
-            why = exchanged => return failed(was, FailureEnds::ByItself, why),
+            cause = exchanged => return failed(was, FailureEnds::ByItself, cause),
             record = job => record,
             // restic would retry for minutes, although that cannot help.
-            why = connection.wait_for_refusal() => {
+            cause = connection.wait_for_refusal() => {
                 if is_place {
-                    return with_fault(failed(was, FailureEnds::ByItself, why), connection.place_error().as_ref());
+                    return with_fault(failed(was, FailureEnds::ByItself, cause), connection.place_error().as_ref());
                 }
                 backups.refused.notify_one();
-                return failed(was, FailureEnds::ByAPerson, why);
+                return failed(was, FailureEnds::ByAPerson, cause);
             }
         };
+
         if record.made > was.made || record.proven > was.proven {
             record.disk_on = connection.place().and_then(|place| radiator_with_disk(&backups.node, place));
         }
-        if matches!(work.task, Task::TestRestore | Task::Fill) || record.failure == was.failure {
+        if matches!(pair.task, Task::TestRestore | Task::Fill) || record.failure == was.failure {
             return record;
         }
+
         // restic reports only that the vault is unreachable; the connection knows why.
-        if let (Some(failure), Some(trouble)) = (&mut record.failure, connection.last_error())
+        if let (Some(failure), Some(error)) = (&mut record.failure, connection.last_error())
             && failure.passes == FailureEnds::ByItself
         {
-            failure.why = trouble;
+            failure.why = error;
             return with_fault(record, connection.place_error().as_ref());
         }
         record
     }
+}
+
+/// Returns why the task can't be done, if the vault is read-only. `home` is this home's name at the friend.
+fn read_only_reason(
+    pair: &PairTask,
+    connection: &VaultConnection,
+    was: &BackupRecord,
+    home: &HomeName,
+) -> Option<String> {
+    if !connection.read_only {
+        return None;
+    }
+
+    if connection.place().is_some() {
+        // One damaged repository must not hold up the others, and a repair or a deletion may be what it waits for.
+        let has_old_head = was.head.is_some() && was.old_keys.is_empty();
+        let must_wait = has_old_head && !matches!(pair.task, Task::Repair | Task::Forget(_));
+        return must_wait.then(|| "it is being changed over to the new recovery kit".into());
+    }
+
+    let friend = &pair.friend;
+    let writes = pair.task.needs_source() || matches!(pair.task, Task::Forget(_));
+    writes.then(|| {
+        format!(
+            "{friend} accepts no backup until somebody there confirms the recovery of this home: \
+             run `thermidor friend confirm {home}` there"
+        )
+    })
 }
 
 /// Repairs a repository, and records what has become of its backups.
@@ -550,27 +592,28 @@ async fn repair(
     if record.failure.is_some() && repaired.lost_snapshots.is_empty() {
         return record;
     }
-    let told = async {
+
+    let recorded = async {
         let damaged = round.damaged_snapshots().await?;
         changes::record_repair(node, &(round.subject.clone(), round.vault.clone()), &repaired, &damaged)
             .await;
         kept::follow_replacements(node, round, &damaged).await
     };
-    if let Err(e) = told.await {
+    if let Err(e) = recorded.await {
         tracing::warn!(subject = %round.subject, ?repaired, "can't record the result of a repair: {e:#}");
     }
     record
 }
 
-/// The failure of a backup whose snapshot has ended after that time. restic takes the files for unreadable, but no
-/// person is needed: a snapshot lasts a day, and a first upload may take weeks.
+/// Returns the failure, if any, of a backup whose snapshot has ended after `lasted`. restic takes the files for
+/// unreadable, but no person is needed: a snapshot lasts a day, and a first upload may take weeks.
 fn failure_after_loss(was: &BackupRecord, loss: String, lasted: Duration) -> Option<BackupFailure> {
-    (lasted < WORTH_CONTINUING)
+    (lasted < SNAPSHOT_LIFETIME_MIN)
         .then(|| BackupFailure::next(was.failure.as_ref(), unix_ms(), FailureEnds::ByItself, loss))
 }
 
-fn failed(was: &BackupRecord, passes: FailureEnds, why: String) -> BackupRecord {
-    was.after_failure(unix_ms(), passes, why)
+fn failed(was: &BackupRecord, ends: FailureEnds, reason: String) -> BackupRecord {
+    was.after_failure(unix_ms(), ends, reason)
 }
 
 /// What the daily deletion must keep of a subject's backups.
@@ -640,6 +683,7 @@ mod tests {
         let mut state = state();
         let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
         service.backup.as_mut().unwrap().keep = Retention::lasting(10);
+
         let days = |subject| {
             let policy = retention_policy(&state, &subject, &home("alice"));
             [policy.all_days, policy.daily_days, policy.weekly_days, policy.monthly_days]

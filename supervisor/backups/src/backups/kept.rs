@@ -1,4 +1,4 @@
-//! A task's share in keeping backups: it has the one before a shrinking kept, and names the one before a rescue.
+//! Protects backups from expiry: keeps the last one before a sharp shrinking, and names the last one before a rescue.
 
 use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restic::Snapshot;
@@ -12,13 +12,13 @@ use thermidor_model::state::State;
 use thermidor_radiator::command_support::{record, record_event};
 use thermidor_raft::Node;
 
-/// The last backup before each of these must not be deleted.
+/// Returns the points in time before which the last backup must not be deleted.
 pub(super) fn cutoffs(state: &State, subject: &Subject) -> Vec<Cutoff> {
     state.kept_backups_of(subject).iter().map(|kept| kept.before).collect()
 }
 
-/// The generation that the last unreleased rescue has begun. Its state may have been too old to know what was kept
-/// before, so no earlier backup expires.
+/// Returns the generation that the last unreleased rescue has begun. The rescued state may have been too old to know
+/// what was kept before, so no earlier backup expires.
 pub(super) fn rescued_generation(state: &State, subject: &Subject) -> Option<u64> {
     let generation = |kept: KeptBackup| match (kept.reason, kept.before) {
         (KeepReason::Rescue, Cutoff::Order(order)) => Some(order.generation),
@@ -27,7 +27,7 @@ pub(super) fn rescued_generation(state: &State, subject: &Subject) -> Option<u64
     state.kept_backups_of(subject).into_iter().filter_map(generation).max()
 }
 
-/// The command that must be applied before `record` replaces `was`, if its backup contains far less.
+/// Returns the command that must be applied before `record` replaces `was`, if the new backup contains far less.
 pub(super) fn before_shrinking(
     subject: &Subject,
     place: &HomeName,
@@ -36,6 +36,7 @@ pub(super) fn before_shrinking(
 ) -> Option<Command> {
     let Subject::Service(service) = subject else { return None };
     record.shrinking_since(was)?;
+
     // A shrunken backup whose record was lost may lie between the two.
     let next = was.order.map(|order| BackupOrder { number: order.number + 1, ..order });
     let order = KeepOrder::Shrunk { place: place.clone(), order: next.or(record.order)? };
@@ -46,19 +47,22 @@ pub(super) fn before_shrinking(
 pub(super) async fn name_backup_before_rescue(
     node: &Node,
     state: &State,
-    round: &VaultJob<'_>,
+    vault_job: &VaultJob<'_>,
     was: &BackupRecord,
     record: &BackupRecord,
 ) -> Result<(), JobError> {
-    let Subject::Service(service) = &round.subject else { return Ok(()) };
+    let Subject::Service(service) = &vault_job.subject else { return Ok(()) };
     let is_first_after = |cutoff: Cutoff| {
         let had_later = was.made.is_some() && !cutoff.is_after_last(was);
         !had_later && record.made.is_some() && !cutoff.is_after_last(record)
     };
+
     let rescues = state.releasable_backups(service).iter().filter(|kept| kept.reason == KeepReason::Rescue);
     for rescue in rescues.filter(|kept| is_first_after(kept.before)) {
-        let Some(last) = round.kept_before(rescue.before, record).await?.into_iter().next() else { continue };
-        let backup = NamedBackup::new(round.vault.clone(), last.id.as_str());
+        let Some(last) = vault_job.kept_before(rescue.before, record).await?.into_iter().next() else {
+            continue;
+        };
+        let backup = NamedBackup::new(vault_job.vault.clone(), last.id.as_str());
         let made_ms = last.time.as_millisecond().try_into().unwrap_or_default();
         record_event(node, BackupEvent::FoundBeforeRescue { service: service.clone(), backup, made_ms })
             .await;
@@ -66,19 +70,19 @@ pub(super) async fn name_backup_before_rescue(
     Ok(())
 }
 
-/// Lets the advice name the snapshots with which a repair has replaced kept ones.
+/// Records which snapshots a repair has put in the place of kept ones, so that advice to a person names the new ones.
 pub(super) async fn follow_replacements(
     node: &Node,
-    round: &VaultJob<'_>,
+    vault_job: &VaultJob<'_>,
     replacements: &[Snapshot],
 ) -> anyhow::Result<()> {
-    let Subject::Service(service) = &round.subject else { return Ok(()) };
+    let Subject::Service(service) = &vault_job.subject else { return Ok(()) };
     let state = node.state().borrow();
     for replacement in replacements {
         let Some(original) = &replacement.original else { continue };
-        let old = NamedBackup::new(round.vault.clone(), original.as_str());
+        let old = NamedBackup::new(vault_job.vault.clone(), original.as_str());
         if state.releasable_backups(service).iter().any(|kept| kept.newest.as_ref() == Some(&old)) {
-            let new = NamedBackup::new(round.vault.clone(), replacement.id.as_str());
+            let new = NamedBackup::new(vault_job.vault.clone(), replacement.id.as_str());
             let order = KeepOrder::Replaced { old, new };
             record(node, Command::KeepBackups { service: service.clone(), order }).await?;
         }
@@ -107,10 +111,12 @@ mod tests {
                 order: Some(BackupOrder { generation: 1, number: 2 * made, restore: 0 }),
                 ..BackupRecord::default()
             };
+
             let was = Box::new(records[records.len() - 1].clone());
             if let Some(keep) = before_shrinking(&subject, &home("alice"), &was, &record) {
                 done(&mut state, keep);
             }
+
             records.push(record.clone());
             let record = Box::new(record);
             done(
@@ -122,6 +128,7 @@ mod tests {
         let [cutoff] = cutoffs(&state, &subject)[..] else { panic!("{:?}", state.kept_backups) };
         let unrecorded = BackupOrder { generation: 1, number: 5, restore: 0 };
         assert!(cutoff.is_after_last(&records[2]) && !cutoff.is_after(Some(unrecorded), 0));
+
         let size = |files| BackupSize { files, bytes: files << 20 };
         let shrunk = BackupEvent::Shrunk {
             service: mail(),

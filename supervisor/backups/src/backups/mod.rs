@@ -1,5 +1,5 @@
-//! Backups to places and friends. The radiator where it disturbs least backs up a service, the leader the home itself. The crate
-//! `backup` decides from the records in the home's state what is due; this module carries it out.
+//! Backups to places and friends. A service is backed up by the radiator where that disturbs least, and the home
+//! itself by the leader. The crate `backup` decides from the home's state what is due; this module carries it out.
 
 mod before_update;
 mod changes;
@@ -60,12 +60,12 @@ use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tracing::Instrument as _;
-use wanted::{declared, service_backers};
+use wanted::{backup_radiators, declared};
 
 /// How often due backups are looked for.
-const EVERY: Duration = Duration::from_secs(5);
-/// A radiator that has been silent for longer, ms, backs nothing up. One whose daemon restarts is silent for a moment.
-const GONE_MS: u64 = 10_000;
+const SCHEDULE_INTERVAL: Duration = Duration::from_secs(5);
+/// A radiator that has been silent for longer backs nothing up. A daemon that restarts is silent for a moment.
+const SILENCE_MAX_MS: u64 = 10_000;
 
 /// Starts the workers that make and watch backups.
 pub fn spawn_workers(workers: &Workers, backups: Backups, shared: SharedObserved) {
@@ -96,7 +96,7 @@ impl Worker for BackupScheduler {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(EVERY)
+        Some(SCHEDULE_INTERVAL)
     }
 
     async fn start(&mut self) {
@@ -120,7 +120,7 @@ impl Worker for BackupScheduler {
         // The other radiators are asked what they are running only if a scheduled task is due.
         let gone = backups.gone(&state).await;
         let mut left_out = BTreeSet::new();
-        if backups.look(&gone, &left_out, self.awake).1.iter().any(|run| !run.is_requested()) {
+        if backups.due_runs(&gone, &left_out, self.awake).1.iter().any(|run| !run.is_requested()) {
             let unasked = gone.iter().copied().chain([backups.node.id()]).collect::<BTreeSet<_>>();
             left_out = running(&backups.node, &state, &unasked).await;
             for subject in wanted::not_yet_run(&state, &backups.leader, false).await {
@@ -129,7 +129,7 @@ impl Worker for BackupScheduler {
             }
         }
 
-        let (state, runs) = backups.look(&gone, &left_out, self.awake);
+        let (state, runs) = backups.due_runs(&gone, &left_out, self.awake);
         for run in runs {
             let backups = backups.clone();
             let state = state.clone();
@@ -148,7 +148,7 @@ impl Worker for BackupScheduler {
     }
 }
 
-/// The configuration that a mail service has.
+/// A function that returns the configuration of a mail service.
 pub type MailConfigOf = dyn Fn(&State, &ServiceName, &MailSpec) -> anyhow::Result<MailConfig> + Send + Sync;
 
 /// The backups that this radiator makes. Cheap to clone.
@@ -158,9 +158,9 @@ pub struct Backups {
     pub leader: Leader,
     pub paths: Paths,
     pub queue: BackupQueue,
-    /// Notified when a friend has refused this home: it is then asked why.
+    /// Notified when a friend has refused this home, so that the friend is asked why.
     pub refused: Arc<Notify>,
-    /// For test restores.
+    /// The engine in which test restores run.
     pub engine: Engine,
     pub specs: ContainerSpecs,
     pub mail_config: Arc<MailConfigOf>,
@@ -169,37 +169,43 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// Radiators that could back something up but have been silent for long, according to the leader: on an idle volume
-    /// a dead radiator stays in sync until the next write. If this radiator is the first choice anyway, it does not
-    /// ask.
+    /// Returns the radiators that have been silent for long, according to the leader: on an idle volume a dead
+    /// radiator stays in sync until the next write. The leader is asked only if this radiator is a later choice for
+    /// some service.
     async fn gone(&self, state: &State) -> BTreeSet<NodeId> {
         let me = self.node.id();
         let is_second = |(service, _): (&ServiceName, _)| {
-            let able = service_backers(state, service);
-            able.first() != Some(&me) && able.contains(&me)
+            let candidates = backup_radiators(state, service);
+            candidates.first() != Some(&me) && candidates.contains(&me)
         };
         if !declared(state).any(is_second) {
             return BTreeSet::new();
         }
+
         match self.leader.ask_view().await {
-            Some(view) => state.members.keys().copied().filter(|n| view.silence_ms(*n) > GONE_MS).collect(),
+            Some(view) => {
+                state.members.keys().copied().filter(|n| view.silence_ms(*n) > SILENCE_MAX_MS).collect()
+            }
             // Without a leader no backup could be recorded either.
             None => BTreeSet::new(),
         }
     }
 
-    /// The home's state, and what to begin now.
-    fn look(
+    /// Returns the home's state, and the tasks to begin now.
+    fn due_runs(
         &self,
         gone: &BTreeSet<NodeId>,
         left_out: &BTreeSet<JobKey>,
         awake: u64,
     ) -> (Arc<State>, Vec<due::Run>) {
         let leader = self.node.leadership().borrow().leader;
-        // The queue first: a task that it no longer has is in the state.
+        // The queue is locked first, so that a task which it no longer has is in the state.
         let queue = self.queue.lock();
         let state = self.node.state().borrow();
-        let (me, now, instant) = (self.node.id(), unix_ms(), Instant::now());
+
+        let me = self.node.id();
+        let now = unix_ms();
+        let instant = Instant::now();
         let runs =
             ScheduleInputs { state: &state, queue: &queue, me, leader, gone, left_out, awake, now, instant }
                 .runs();

@@ -15,7 +15,7 @@ use thermidor_model::testing::mail;
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
 
-/// Mail goes to these places, of which all but the first take turns with the first.
+/// Returns a home whose mail is backed up to these places, of which all but the first take turns with the first.
 pub(super) fn home_with(places: &[(&str, &str)]) -> State {
     let mut state = state();
     let spec = &mut state.declared.as_mut().unwrap().spec;
@@ -32,7 +32,7 @@ pub(super) fn home_with(places: &[(&str, &str)]) -> State {
     state
 }
 
-/// Mail and the home itself were backed up and tested at that time.
+/// Records that mail and the home itself were backed up and tested at that time.
 pub(super) fn backed_up(state: &mut State, place: &str, at: u64) {
     for subject in [Subject::HomeItself, Subject::Service(mail())] {
         let record =
@@ -57,9 +57,9 @@ fn problems(state: &State) -> Vec<String> {
 }
 
 #[track_caller]
-fn assert_only_problem(state: &State, words: &[&str]) {
+fn assert_only_problem(state: &State, phrases: &[&str]) {
     let problems = problems(state);
-    assert!(matches!(&problems[..], [only] if words.iter().all(|it| only.contains(it))), "{problems:?}");
+    assert!(matches!(&problems[..], [only] if phrases.iter().all(|it| only.contains(it))), "{problems:?}");
 }
 
 #[test]
@@ -103,12 +103,13 @@ fn a_disk_that_takes_turns_may_be_away_for_30_days() {
         statuses.iter().all(|status| !status.is_warning() && !status.text.contains("blue")),
         "{statuses:?}"
     );
+
     assert_only_problem(
         &away_for(30),
         &["blue takes turns with red, but has been away for 30 days", "bring it home"],
     );
 
-    // It is back, and its own test restore is still to come.
+    // The disk is back, and its own test restore is still to come.
     let mut state = away_for(29);
     backed_up(&mut state, "blue", now);
     state.backups.get_mut(&Subject::Service(mail())).unwrap().get_mut("blue").unwrap().drilled =
@@ -165,9 +166,8 @@ fn the_test_restores_of_five_services_leave_half_of_a_buckets_free_downloads() {
         subjects.push(Subject::Service(service));
     }
 
-    let budgets = Vec::from_iter(
-        subjects.iter().map(|it| test_restore_budget(&state, it, &home("far")).unwrap() >> 20),
-    );
+    let budgets: Vec<_> =
+        subjects.iter().map(|it| test_restore_budget(&state, it, &home("far")).unwrap() >> 20).collect();
     assert_eq!(budgets, [131, 131, 16, 16, 36]);
     assert_eq!(test_restore_budget(&state, &subjects[0], &home("alice")), None);
 }

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, OnceCell, watch};
 pub struct BackupQueue {
     inner: Arc<Mutex<QueueState>>,
     pub(super) wake: Arc<Notify>,
-    /// One for all backups here: it can clean up its cache only if nothing else uses it.
+    /// All backups here share one restic, because it can clean up its cache only if nothing else uses it.
     restic: Arc<OnceCell<Restic>>,
 }
 
@@ -25,20 +25,20 @@ pub struct BackupQueue {
 pub struct QueueState {
     pub running: BTreeMap<JobKey, RunningTask>,
     /// The requests that wait, the oldest first.
-    pub ordered: Vec<(JobKey, Task)>,
+    pub requests: Vec<(JobKey, Task)>,
     pub ended: BTreeMap<JobKey, TaskEnd>,
     pub ended_requests: BTreeMap<(JobKey, BackupTask), EndedRequest>,
     pub deletions: BTreeMap<JobKey, DeletedBackups>,
-    /// When each pair last left its place, also if its task is not finished.
-    pub left: BTreeMap<JobKey, Instant>,
+    /// When each pair's last task stopped running, even if it is not finished.
+    pub last_stopped: BTreeMap<JobKey, Instant>,
     /// The names of the snapshots that running backups read.
     pub snapshots: BTreeSet<SnapshotName>,
     /// How many jobs use snapshots of each service, by the name of its folder.
     pub snapshot_users: BTreeMap<String, usize>,
-    /// Locked while the volumes of a service are captured.
+    /// A lock for each service, which is held while its volumes are captured.
     pub capturing: BTreeMap<ServiceName, Arc<tokio::sync::Mutex<()>>>,
-    /// No test restore has left anything behind.
-    pub swept: bool,
+    /// Whether everything that test restores have left behind is removed.
+    pub is_swept: bool,
     pub ended_causes: EndedCauses,
 }
 
@@ -46,19 +46,20 @@ impl QueueState {
     /// Adds a request, unless the same one is waiting.
     pub(crate) fn request(&mut self, pair: JobKey, task: Task) {
         let request = (pair, task);
-        if !self.ordered.contains(&request) {
-            self.ordered.push(request);
+        if !self.requests.contains(&request) {
+            self.requests.push(request);
         }
     }
 
-    /// The oldest request for a pair. The others wait for it.
+    /// Returns the oldest request for a pair. The others wait for it.
     pub(super) fn next_request(&self, pair: &JobKey) -> Option<Task> {
-        self.ordered.iter().find(|(other, _)| other == pair).map(|(_, task)| *task)
+        self.requests.iter().find(|(other, _)| other == pair).map(|(_, task)| *task)
     }
 
-    /// `requested` is the task that has ended, if a command has asked for it.
-    pub(super) fn note_end(&mut self, pair: JobKey, requested: Option<Task>, begun_ms: u64, end: TaskEnd) {
+    /// Records how a task has ended. `requested` is that task, if a command has asked for it.
+    pub(super) fn record_end(&mut self, pair: JobKey, requested: Option<Task>, begun_ms: u64, end: TaskEnd) {
         self.ended.insert(pair.clone(), end.clone());
+
         let kinds = [BackupTask::Make, BackupTask::Prove, BackupTask::Drill];
         if let Some(task) = kinds.into_iter().find(|kind| requested == Some((*kind).into())) {
             let subject = pair.0.to_string();
@@ -74,15 +75,15 @@ pub(crate) struct RunningTask {
     pub task: Task,
     pub place: Place,
     pub begun: Instant,
-    /// The folder in the friend's vault that it uses.
+    /// The folder in the friend's vault that the task uses.
     pub folder: String,
     pub progress: watch::Receiver<Progress>,
 }
 
-/// How the last task of a pair ended here: when, Unix ms, and why it failed.
+/// When the last task of a pair ended here, in Unix milliseconds, and its error if it failed.
 pub(crate) type TaskEnd = (u64, Option<String>);
 
-/// One of the few snapshots that backups may have of a service's volumes at a time. It is free again once this is dropped.
+/// Reserves one of the few snapshots that backups may have of a service's volumes at a time, until it is dropped.
 pub(super) struct SnapshotSlot {
     queue: BackupQueue,
     folder: String,

@@ -27,27 +27,27 @@ use thermidor_volume::image::position::read_position;
 use thermidor_volume::snapshot::SnapshotPurpose;
 
 /// How long a service may be held for snapshots. On a standby each waits a few seconds for a flush.
-const SNAPSHOTS_MAX: Duration = Duration::from_secs(20);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Files that do not change until they are released, unless they are folders of a service that keeps running.
 pub struct BackupSource {
-    /// When they were taken, Unix ms.
+    /// When the files were captured, in Unix milliseconds.
     pub taken: u64,
     /// Where each volume is read; empty for the home itself.
     pub volumes: Vec<(VolumeName, PathBuf)>,
-    /// Where the replicated ones were.
+    /// The positions of the replicated volumes.
     pub positions: Vec<VolumePosition>,
     /// Whether the snapshots have all that the service had written, and nothing beyond these positions.
     is_at_positions: bool,
-    /// The images that have written them.
+    /// The images that have written the files.
     pub images: Vec<PartImage>,
     /// The `host:` folders, which are read in place.
     pub folders: BTreeSet<String>,
     /// Patterns for `VOLUME/PATH` that are left out.
     pub exclude: Vec<String>,
-    /// Of the folders that are read in place.
+    /// Copies of the databases in the folders that are read in place.
     pub(super) databases: DatabaseCopies,
-    /// Of its snapshots, and of the folder with its copies.
+    /// The name of the snapshots, and of the folder with the copies.
     name: SnapshotName,
     snapshots: Vec<(VolumeName, VolumeControl)>,
     copies: Option<PathBuf>,
@@ -64,7 +64,8 @@ impl BackupSource {
     pub async fn take(backups: &Backups, state: &State, subject: &Subject) -> anyhow::Result<Self> {
         let Subject::Service(service) = subject else { return Self::empty(&backups.queue) };
         let capturing = backups.queue.lock().capturing.entry(service.clone()).or_default().clone();
-        let _alone = capturing.lock().await;
+        let _capture_guard = capturing.lock().await;
+
         let mut source = Self::empty(&backups.queue)?;
         match source.capture(backups, state, service).await {
             Ok(()) => Ok(source),
@@ -85,6 +86,7 @@ impl BackupSource {
             }
             number += 1;
         };
+
         Ok(Self {
             taken,
             volumes: Vec::new(),
@@ -110,6 +112,7 @@ impl BackupSource {
         let paths = &backups.paths;
         let home = state.home.clone().context("this home is not created yet")?;
         let spec = state.spec().context("this home has no home.yaml")?;
+
         host_folders::ensure_present(backups, state, service).await?;
         if let Some(declared) = spec.services.get(service) {
             self.folders = declared.backed_up_folders().cloned().collect();
@@ -135,7 +138,7 @@ impl BackupSource {
 
         let mut mode = spec.backup_mode(service);
         if mode != BackupMode::Running && !self.volumes.is_empty() {
-            self.copies = Some(folder_copy::place(&paths.data).join(self.name.as_str()));
+            self.copies = Some(folder_copy::copies_dir(&paths.data).join(self.name.as_str()));
         }
         if declared_mode(state, service) != Some(BackupMode::Running) {
             self.databases = self.find_databases(paths).await;
@@ -164,7 +167,8 @@ impl BackupSource {
         mode: BackupMode,
     ) -> anyhow::Result<()> {
         let makes_copies = self.copies.is_some() || !self.databases.is_empty();
-        let limit = if makes_copies { folder_copy::COPY_MAX + SNAPSHOTS_MAX } else { SNAPSHOTS_MAX };
+        let limit =
+            if makes_copies { folder_copy::COPY_TIMEOUT + SNAPSHOT_TIMEOUT } else { SNAPSHOT_TIMEOUT };
         // Unless a person has asked for it, volumes that are a moment apart are better than no backup.
         let tolerate = |error: anyhow::Error| {
             if declared_mode(state, service).is_some() {
@@ -174,16 +178,21 @@ impl BackupSource {
             Ok(())
         };
 
-        // A hold writes the volumes back itself. After a failure, which is logged, the snapshots have what was fsynced.
+        // A hold writes the volumes back itself. After a failure, which is logged, the snapshots have what was
+        // fsynced.
         let mut is_written_back = true;
         if mode == BackupMode::Running {
             is_written_back = write_back::before_snapshot(node, state, service).await.is_none();
         }
+
         let hold = HoldClaim::make(node, state, service, mode, limit).await;
         is_written_back &= hold.is_ok();
         let hold = match hold {
             Ok(hold) => hold,
-            Err(e) => tolerate(e).map(|()| None)?,
+            Err(e) => {
+                tolerate(e)?;
+                None
+            }
         };
 
         // Read first, so that a backup never claims a write that it lacks.
@@ -195,15 +204,19 @@ impl BackupSource {
             Some(hold) => hold.release(node).await,
             None => Ok(()),
         };
+
+        // Errors are returned only now that the service is released.
         frozen?;
         self.positions = positions?;
         self.is_at_positions = is_written_back && positions_after? == self.positions;
+
         let now = node.state().borrow();
         let is_torn = now.has_swapped_since(state, service);
         anyhow::ensure!(!is_torn, "a restore has exchanged the files of {service} meanwhile");
         self.images = state.images_of_data(service);
         let has_switched = now.is_between_versions(service) && now.images_of_data(service) != self.images;
         anyhow::ensure!(!has_switched, "an update has given {service} another version meanwhile");
+
         released.or_else(tolerate)?;
         if let Err(e) = copied {
             tolerate(e)?;
@@ -214,14 +227,15 @@ impl BackupSource {
 
     /// Searches the folders that are not copied whole. Call it before snapshots are added to the volumes.
     async fn find_databases(&self, paths: &Paths) -> DatabaseCopies {
-        let uncopied = self.volumes.iter().filter(|_| self.copies.is_none());
-        let volumes = uncopied.map(|(name, path)| LiveFolder { name: name.to_string(), path: path.clone() });
+        let uncopied = if self.copies.is_none() { &self.volumes[..] } else { &[] };
+        let volumes =
+            uncopied.iter().map(|(name, path)| LiveFolder { name: name.to_string(), path: path.clone() });
         let on_host =
             self.folders.iter().map(|path| LiveFolder { name: folder_name(path), path: path.into() });
-        let folders = Vec::from_iter(volumes.chain(on_host));
+        let folders: Vec<_> = volumes.chain(on_host).collect();
         let exclude = self.exclude.clone();
 
-        let dir = folder_copy::place(&paths.data).join(format!("{}-databases", self.name));
+        let dir = folder_copy::copies_dir(&paths.data).join(format!("{}-databases", self.name));
         blocking(move || DatabaseCopies::plan(&folders, &exclude, dir)).await
     }
 
@@ -251,45 +265,44 @@ impl BackupSource {
     }
 
     async fn remove_unused_snapshots(&self, control: &VolumeControl) -> anyhow::Result<()> {
-        for left in control.snapshots().await? {
-            let is_read = self.queue.lock().snapshots.contains(&left.name);
-            if SnapshotPurpose::of(&left.name) == SnapshotPurpose::Backup && !is_read {
-                remove(control, left.name).await;
+        for snapshot in control.snapshots().await? {
+            let is_read = self.queue.lock().snapshots.contains(&snapshot.name);
+            if SnapshotPurpose::of(&snapshot.name) == SnapshotPurpose::Backup && !is_read {
+                remove(control, snapshot.name).await;
             }
         }
         Ok(())
     }
 
-    /// A hash that two sources share only if their backups would be the same. `None` if the replicas don't prove what
-    /// this one contains: nothing counts the writes to a folder.
+    /// Returns a hash that two sources share only if their backups would be the same. Returns `None` if the replicas
+    /// don't prove what this source contains: nothing counts the writes to a folder.
     pub fn content(&self, state: &State) -> Option<String> {
         let has_folders = !self.folders.is_empty() || self.volumes.len() > self.positions.len();
         if has_folders || !self.is_at_positions {
             return None;
         }
 
-        // A volume of the same name may have been created anew, and a new epoch reaches the header only with its first flush.
+        // A volume of the same name may have been created anew, and a new epoch reaches the header only with its first
+        // flush.
         let identity = |at: &VolumePosition| state.volumes.get(&at.volume).map(|it| (it.epoch, &it.replicas));
         let identities = Vec::from_iter(self.positions.iter().map(identity));
         let all = (state.generation, identities, &self.positions, &self.images, &self.exclude);
         Some(blake3::hash(format!("{all:?}").as_bytes()).to_hex().to_string())
     }
 
-    /// Why the files can no longer be read, if a snapshot was given up or its process has ended.
+    /// Returns why the files can no longer be read, if a snapshot was given up or its process has ended.
     pub async fn loss(&self) -> Option<String> {
         for (name, control) in &self.snapshots {
-            let why = match control
-                .snapshots()
-                .await
-                .map(|all| all.into_iter().find(|one| one.name == self.name))
-            {
+            let snapshots = control.snapshots().await;
+            let own = snapshots.map(|all| all.into_iter().find(|snapshot| snapshot.name == self.name));
+            let reason = match own {
                 Ok(Some(view)) if view.lost.is_none() && view.mounted.is_some() => continue,
                 Ok(view) => {
                     view.and_then(|view| view.lost).unwrap_or_else(|| "it is no longer mounted".into())
                 }
                 Err(e) => e.to_string(),
             };
-            return Some(format!("the snapshot of {name} ended before the backup did: {why}"));
+            return Some(format!("the snapshot of {name} ended before the backup did: {reason}"));
         }
         None
     }
@@ -322,7 +335,7 @@ fn declared_mode(state: &State, service: &ServiceName) -> Option<BackupMode> {
 }
 
 async fn remove(control: &VolumeControl, name: SnapshotName) {
-    // Unmounting one that was never mounted fails; only the removal matters.
+    // Unmounting a snapshot that was never mounted fails; only the removal matters.
     let unmounted = control.unmount_snapshot(name.clone()).await;
     if let Err(e) = control.remove_snapshot(name.clone()).await {
         tracing::warn!(snapshot = %name, ?unmounted, "can't remove the snapshot of a backup: {e}");
@@ -351,6 +364,7 @@ mod tests {
             change(&mut source, &mut state);
             source.content(&state)
         };
+
         let same = content(|_, _| ());
         assert!(same.is_some());
         assert_eq!(content(|source, _| source.taken += 1), same);
@@ -371,7 +385,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_content_is_unknown_if_the_volumes_could_not_be_written_back() {
-        // Its only member has no address of any other.
+        // The home's only member has no address of any other.
         let home = SmallHome::new().await;
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
@@ -399,6 +413,7 @@ mod tests {
             let (_sender, states) = watch::channel(Arc::new(state));
             source.until_exchanged(states.into(), &earlier, &mail()).now_or_never().is_some()
         };
+
         let mut source = BackupSource::empty(&BackupQueue::default()).unwrap();
         source.volumes.push((box_volume(), "folder".into()));
         assert!(!ends(&source, RestoreStage::Filling { held: false }));

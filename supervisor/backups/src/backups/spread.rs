@@ -1,4 +1,4 @@
-//! What a task does besides when its backup is spread over friends.
+//! The additional steps of a task whose backup is spread over friends.
 
 use super::challenge_file;
 use super::job::JobContext;
@@ -16,7 +16,7 @@ use thermidor_model::spread::HolderRecord;
 
 /// Runs a task through the server of a spread backup. `job` is what the task does at a single friend.
 pub(super) async fn run(
-    with: &JobContext<'_>,
+    context: &JobContext<'_>,
     (server, round): (&SpreadServer, &VaultJob<'_>),
     task: Task,
     was: &BackupRecord,
@@ -33,6 +33,7 @@ pub(super) async fn run(
             .recorded(was.after_failure(unix_ms(), FailureEnds::ByItself, error.to_string()), unix_ms())
             .await;
     }
+
     match task {
         Task::Ask => server.audit(was, unix_ms).await,
         Task::TestRestore => {
@@ -43,7 +44,9 @@ pub(super) async fn run(
             server.recorded(job.await, unix_ms()).await
         }
         Task::Backup => {
-            server.run(was, unix_ms, async { without_old_keys(with, server, round, job.await).await }).await
+            server
+                .run(was, unix_ms, async { without_old_keys(context, server, round, job.await).await })
+                .await
         }
         _ => server.run(was, unix_ms, job).await,
     }
@@ -51,39 +54,42 @@ pub(super) async fn run(
 
 /// Once all friends have confirmed a new kit, the keys of earlier ones are deleted.
 async fn without_old_keys(
-    with: &JobContext<'_>,
+    context: &JobContext<'_>,
     server: &SpreadServer,
-    round: &VaultJob<'_>,
+    vault_job: &VaultJob<'_>,
     record: BackupRecord,
 ) -> BackupRecord {
     if record.failure.is_some() || server.ensure_all_answer().is_err() || !server.has_several_keys().await {
         return record;
     }
     // The kit may have been replaced during the backup, and then the other key is the new one.
-    let node = &with.backups.node;
+    let node = &context.backups.node;
     let now = node.state().borrow();
     let is_newest =
-        thermidor_friends::recovery_kit::kit(node).is_ok_and(|kit| kit.as_ref() == Some(round.kit));
-    match now.spread_of(&round.subject) {
-        Some(spread) if is_newest && !keeps_old_kit(&now, &round.subject, &spread) => {
-            round.replace_kit(round.kit, &record, unix_ms).await
+        thermidor_friends::recovery_kit::kit(node).is_ok_and(|kit| kit.as_ref() == Some(vault_job.kit));
+
+    match now.spread_of(&vault_job.subject) {
+        Some(spread) if is_newest && !keeps_old_kit(&now, &vault_job.subject, &spread) => {
+            vault_job.replace_kit(vault_job.kit, &record, unix_ms).await
         }
         _ => record,
     }
 }
 
-/// Deletes all of a spread backup, at each friend apart: that works also when too few are left to read it.
+/// Deletes all of a spread backup, at each friend separately, which works even when too few are left to read it.
 pub(super) async fn forget_everything(
-    with: &JobContext<'_>,
+    context: &JobContext<'_>,
     subject: &Subject,
     was: &BackupRecord,
 ) -> BackupRecord {
     let Some(mut spread) = was.spread.clone() else { return BackupRecord::default() };
-    let holders = spread.holders.keys().filter(|friend| with.state.friends.contains_key(*friend));
+
+    let holders = spread.holders.keys().filter(|friend| context.state.friends.contains_key(*friend));
     let forgotten = holders.map(|friend| async move {
-        forget_shares(with, subject, friend).await.map_err(|error| format!("{friend}: {error:#}"))
+        forget_shares(context, subject, friend).await.map_err(|error| format!("{friend}: {error:#}"))
     });
     let results = join_all(forgotten).await;
+
     let failures: Vec<&str> =
         results.iter().filter_map(|result| result.as_ref().err()).map(String::as_str).collect();
     let unfinished = results.iter().flatten().find(|record| is_unfinished(record));
@@ -93,12 +99,15 @@ pub(super) async fn forget_everything(
     if failures.is_empty() && unfinished.is_none() {
         return BackupRecord::default();
     }
+
     // Whoever still has shares stays known, with its number.
-    (spread.head, spread.bears) = (None, None);
+    spread.head = None;
+    spread.bears = None;
     for holder in spread.holders.values_mut() {
         *holder =
             HolderRecord { number: holder.number, is_former: holder.is_former, ..HolderRecord::default() };
     }
+
     let rest = BackupRecord {
         spread: Some(spread),
         tidied: unfinished.and_then(|record| record.tidied),
@@ -111,13 +120,14 @@ pub(super) async fn forget_everything(
     }
 }
 
-/// Deletes the shares of a friend that `spread:` no longer names, if it has any. The record says whether some are left.
+/// Deletes the shares of a friend that `spread:` no longer names, if it has any. The returned record says whether
+/// some are left.
 pub(super) async fn forget_former_shares(
-    with: &JobContext<'_>,
+    context: &JobContext<'_>,
     subject: &Subject,
     friend: &HomeName,
 ) -> anyhow::Result<BackupRecord> {
-    let spread = with
+    let spread = context
         .state
         .spread_of(subject)
         .filter(|spread| spread.holders.get(friend).is_some_and(|holder| holder.is_former));
@@ -126,18 +136,19 @@ pub(super) async fn forget_former_shares(
         !spread.needs_filling(),
         "the shares of {subject} at {friend} may be needed until all friends in `spread:` are filled: try again then"
     );
-    forget_shares(with, subject, friend).await
+    forget_shares(context, subject, friend).await
 }
 
 async fn forget_shares(
-    with: &JobContext<'_>,
+    context: &JobContext<'_>,
     subject: &Subject,
     friend: &HomeName,
 ) -> anyhow::Result<BackupRecord> {
-    let JobContext { backups, state, restic, .. } = *with;
+    let JobContext { backups, state, restic, .. } = *context;
     let connection = connect_to_vault(&backups.node, friend).await?;
     let folder = spread_folder(state, subject)?;
-    let round = VaultJob {
+
+    let vault_job = VaultJob {
         restic,
         at: connection.local_address(),
         kit: &connection.kit,
@@ -149,6 +160,10 @@ async fn forget_shares(
         folder_name: folder.to_string(),
         challenges: challenge_file(&backups.paths.data, folder.as_str(), friend),
     };
-    let mut record = round.forget(Forget::Everything, &[], &BackupRecord::default(), unix_ms).await;
-    record.failure.take().map_or(Ok(record), |failure| Err(anyhow::Error::msg(failure.why)))
+
+    let mut record = vault_job.forget(Forget::Everything, &[], &BackupRecord::default(), unix_ms).await;
+    match record.failure.take() {
+        Some(failure) => Err(anyhow::Error::msg(failure.why)),
+        None => Ok(record),
+    }
 }

@@ -18,18 +18,18 @@ use thermidor_model::backup::Subject;
 use thermidor_model::backup_sources::folder_name;
 use thermidor_model::state::State;
 
-/// Emptied when it is dropped.
+/// The folder that restic reads for one backup. It is emptied when this is dropped.
 pub struct BackupStage {
     pub dir: PathBuf,
 }
 
-fn place(data: &Path) -> PathBuf {
+fn stages_dir(data: &Path) -> PathBuf {
     data.join(thermidor_host::paths::BACKUP_FOLDER).join("stage")
 }
 
 impl BackupStage {
-    /// The home itself is exported for the recovery kit that the friend knows; a service's volumes and folders are
-    /// mounted.
+    /// Fills the stage. The home itself is exported for the recovery kit that the friend knows; a service's volumes
+    /// and folders are mounted.
     pub async fn set_up(
         backups: &Backups,
         state: &State,
@@ -39,7 +39,8 @@ impl BackupStage {
     ) -> anyhow::Result<Self> {
         let node = &backups.node;
         let friend = &connection.vault;
-        let stage = Self { dir: place(&backups.paths.data).join(format!("{subject}.{friend}")) };
+        let stage = Self { dir: stages_dir(&backups.paths.data).join(format!("{subject}.{friend}")) };
+
         if *subject == Subject::HomeItself {
             let whole = backups.build_contexts.state_for_export(state).await;
             make_private(&stage.dir)?;
@@ -52,6 +53,7 @@ impl BackupStage {
                 HomeExport { state, home_keys: keys.home_keys, authority_key_pem: keys.authority_key_pem };
             home.write_into(&stage.dir, &kit)?;
         }
+
         for (name, from) in &source.volumes {
             let to = stage.dir.join("volumes").join(name.as_str());
             durable_file::make_dir(&to)?;
@@ -74,20 +76,21 @@ impl BackupStage {
 
 /// Mounts a folder with the mounts in it, as the app sees it, or a single file. Sockets and devices are left out.
 fn mount_host_folder(from: &Path, to: &Path) -> io::Result<()> {
-    let about = from.metadata()?;
-    if about.is_dir() {
+    let metadata = from.metadata()?;
+    if metadata.is_dir() {
         durable_file::make_dir(to)?;
-    } else if about.is_file() {
-        // Without truncating: a mount that could not be removed may still be there.
+    } else if metadata.is_file() {
+        // The file is not truncated, because a mount that could not be removed may still be there.
         std::fs::File::options().append(true).create(true).open(to)?;
     } else {
         return Ok(());
     }
+
     mount_bind_recursive(from, to)?;
     Ok(make_private_mount(to)?)
 }
 
-/// Otherwise what is mounted or unmounted inside it would be so in the original folder too.
+/// Keeps mounts and unmounts below `point` from propagating to the original folder.
 fn make_private_mount(point: &Path) -> rustix::io::Result<()> {
     mount_change(point, MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
 }
@@ -102,13 +105,13 @@ impl Drop for BackupStage {
 
 /// Unmounts what a daemon that was killed has left.
 pub fn remove_leftovers(data: &Path) -> anyhow::Result<()> {
-    for stage in entries(&place(data))? {
+    for stage in entries(&stages_dir(data))? {
         clear(&stage).with_context(|| stage.display().to_string())?;
     }
     Ok(())
 }
 
-/// Deletes nothing recursively: a volume that is still mounted must not be touched.
+/// Empties a stage. It deletes nothing recursively, because a volume that is still mounted must not be touched.
 fn clear(stage: &Path) -> io::Result<()> {
     for volume in entries(&stage.join("volumes"))? {
         // The copy of a database may lie on top of the volume.
@@ -120,8 +123,10 @@ fn clear(stage: &Path) -> io::Result<()> {
                 Err(e) => return Err(e.into()),
             }
         }
+
         if volume.is_dir() { std::fs::remove_dir(&volume)? } else { std::fs::remove_file(&volume)? }
     }
+
     entries(stage)?.iter().filter(|path| path.is_file()).try_for_each(std::fs::remove_file)
 }
 

@@ -14,19 +14,20 @@ const DAY_MS: u64 = 86_400_000;
 /// Attempts at several disks that end within this many ms count as one.
 const TOGETHER_MS: u64 = 60_000;
 
-/// The wanted backups without the disks that are away. If all disks of a group are, the one that was here last stays.
-pub(super) fn without_away_disks(state: &State, mut wishes: Vec<BackupSchedule>) -> Vec<BackupSchedule> {
-    for BackupSchedule { subject, friends, .. } in &mut wishes {
+/// Returns the wanted backups without the disks that are away. If all of a group are, the last one that was here
+/// stays.
+pub(super) fn without_away_disks(state: &State, mut schedules: Vec<BackupSchedule>) -> Vec<BackupSchedule> {
+    for BackupSchedule { subject, friends, .. } in &mut schedules {
         friends.retain(|place| {
             let rank = |disk: &&HomeName| (!state.is_away_in_turn(subject, disk), state.last_backup_at(disk));
             !state.is_away_in_turn(subject, place)
                 || state.disks_in_turn(place).into_iter().max_by_key(rank) == Some(place)
         });
     }
-    wishes
+    schedules
 }
 
-/// The records in which a test restore from one disk counts for those that take turns with it.
+/// Returns the records, in which a test restore from one disk now counts for those that take turns with it.
 pub(super) fn sharing_test_restores(
     state: &State,
     mut records: BTreeMap<JobKey, BackupRecord>,
@@ -42,36 +43,40 @@ pub(super) fn sharing_test_restores(
 /// Whether a disk has gone, and another one that may have replaced it has not been looked for since.
 pub(super) fn may_have_been_swapped(state: &State, subject: &Subject, disk: &HomeName) -> bool {
     let failure = |disk| state.backup_record(subject, disk).failure;
-    let Some(gone) = failure(disk).filter(|_| state.is_away_in_turn(subject, disk)) else { return false };
+    let Some(gone) = failure(disk) else { return false };
+    if !state.is_away_in_turn(subject, disk) {
+        return false;
+    }
+
     let mut others = state.disks_in_turn(disk).into_iter().filter_map(failure);
     others.any(|other| other.at.saturating_add(TOGETHER_MS) < gone.since)
 }
 
-/// The problem of a disk that has missed its turn, or has left before everything was backed up.
+/// Returns the problem of a disk that has missed its turn, or has left before everything was backed up.
 pub(super) fn overdue(state: &State, disk: &HomeName, now: UnixMs) -> Option<Problem> {
     if !state.takes_turns(disk) {
         return None;
     }
 
     let days_since = |at: UnixMs| now.saturating_sub(at) / DAY_MS;
-    let waiting = |wish: BackupSchedule| {
-        let record = state.backup_record(&wish.subject, disk);
+    let waiting = |schedule: BackupSchedule| {
+        let record = state.backup_record(&schedule.subject, disk);
         let since = record.made.or(record.failure.map(|failure| failure.since))?;
-        let is_waiting = wish.friends.contains(disk) && state.is_away_in_turn(&wish.subject, disk);
-        is_waiting.then(|| (days_since(since), wish.subject))
+        let is_waiting = schedule.friends.contains(disk) && state.is_away_in_turn(&schedule.subject, disk);
+        is_waiting.then(|| (days_since(since), schedule.subject))
     };
     let (days, subject) = wanted_backups(state).into_iter().filter_map(waiting).max()?;
     if days < AWAY_DAYS_MAX {
         return None;
     }
 
-    let trouble = match days_since(state.last_backup_at(disk)?) {
+    let absence = match days_since(state.last_backup_at(disk)?) {
         away @ AWAY_DAYS_MAX.. => format!("has been away for {away} days"),
         _ => format!("has had no backup of {subject} for {days} days"),
     };
-    let others =
-        Vec::from_iter(state.disks_in_turn(disk).into_iter().filter(|it| *it != disk).map(HomeName::as_str));
-    let text = format!("{disk} takes turns with {}, but {trouble}", listed(&others));
+    let others: Vec<_> =
+        state.disks_in_turn(disk).into_iter().filter(|it| *it != disk).map(HomeName::as_str).collect();
+    let text = format!("{disk} takes turns with {}, but {absence}", listed(&others));
     let path = &state.backup_place(disk)?.address;
     let hint = format!("bring it home and mount it at {path}, then run `thermidor backup run --to {disk}`");
     Some(Problem::new(ProblemCode::BackupAtRisk, text).advise("; ", hint).about(disk))

@@ -11,8 +11,8 @@ use thermidor_model::telemetry::Serving;
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_radiator::leader::Leader;
 
-/// Interval of a backup that is due at once, ms: not 0, so that the loop does not spin.
-const SOON: u64 = 1;
+/// The interval of a backup that is due at once. It is not 0, so that the scheduler does not spin.
+const AT_ONCE_MS: u64 = 1;
 
 /// All records, by subject and friend.
 pub fn records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
@@ -24,7 +24,8 @@ pub fn records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
     all.collect()
 }
 
-/// The same for schedules and ages: a backup that lacks one of its service's folders counts as not made.
+/// Returns the records for schedules and ages, in which a backup that lacks one of its service's folders counts as
+/// not made.
 pub fn complete_records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
     let mut all = records(state);
     for ((subject, _), record) in &mut all {
@@ -40,16 +41,17 @@ pub fn complete_records(state: &State) -> BTreeMap<JobKey, BackupRecord> {
 /// Subjects that may be in a friend's vault.
 pub fn subjects_at(state: &State, friend: &HomeName) -> BTreeSet<Subject> {
     let known = state.backups.iter().filter(|(_, records)| records.contains_key(friend));
-    let wished = wanted_backups(state).into_iter().filter(|wish| wish.friends.contains(friend));
-    known.map(|(subject, _)| subject.clone()).chain(wished.map(|wish| wish.subject)).collect()
+    let scheduled = wanted_backups(state).into_iter().filter(|schedule| schedule.friends.contains(friend));
+    known.map(|(subject, _)| subject.clone()).chain(scheduled.map(|schedule| schedule.subject)).collect()
 }
 
 /// The wanted backups: of each service what home.yaml declares, at places and at friends that lend space, and of
 /// the home itself at each place and each of these friends.
 pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
     let lends = |friend: &&HomeName| state.takes_backups(friend);
-    let mut wishes = Vec::new();
-    let mut all: BTreeSet<&HomeName> = state.backup_places().map(|(name, _)| name).collect();
+    let mut schedules = Vec::new();
+    let mut home_targets: BTreeSet<&HomeName> = state.backup_places().map(|(name, _)| name).collect();
+
     for (service, spec) in declared(state) {
         let mut friends: Vec<HomeName> = spec.to.iter().filter(lends).cloned().collect();
         // The first backup fixes how many friends are needed, so a mistake in the list must not reach it.
@@ -59,12 +61,13 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
         if is_ready && state.is_spread(&HomeName::spread()) {
             friends.push(HomeName::spread());
         }
-        all.extend(spec.spread.iter().filter(lends));
+
+        home_targets.extend(spec.spread.iter().filter(lends));
         if friends.is_empty() {
             continue;
         }
-        all.extend(spec.to.iter().filter(lends));
-        wishes.push(BackupSchedule {
+        home_targets.extend(spec.to.iter().filter(lends));
+        schedules.push(BackupSchedule {
             subject: Subject::Service(service.clone()),
             friends,
             every: spec.every_ms,
@@ -73,24 +76,26 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
             retry: spec.retry_ms,
         });
     }
-    if all.is_empty() {
-        return wishes;
+
+    if home_targets.is_empty() {
+        return schedules;
     }
+
     let retry = retry_ms(state);
     let content = content_hash(state);
-    for friend in all {
+    for friend in home_targets {
         let record = state.backups.get(&Subject::HomeItself).and_then(|records| records.get(friend));
         let is_same = record.is_some_and(|record| record.content.as_ref() == Some(&content));
-        wishes.push(BackupSchedule {
+        schedules.push(BackupSchedule {
             subject: Subject::HomeItself,
             friends: vec![friend.clone()],
-            every: if is_same { HOME_EVERY_MS } else { SOON },
+            every: if is_same { HOME_EVERY_MS } else { AT_ONCE_MS },
             windows: Vec::new(),
             test_restore_every: 0,
             retry,
         });
     }
-    wishes
+    schedules
 }
 
 /// Services that are to be backed up.
@@ -99,39 +104,40 @@ pub fn declared(state: &State) -> impl Iterator<Item = (&ServiceName, &BackupSpe
     services.filter_map(|(name, spec)| Some((name, spec.backup.as_ref()?)))
 }
 
-/// The services that are to get their first backup, and have not run yet. That backup would be empty.
-/// Unless a person has asked, a service that is still starting gets some minutes to write its files.
-pub async fn not_yet_run(state: &State, leader: &Leader, is_asked: bool) -> BTreeSet<Subject> {
-    let is_starting = |it: &Serving| !is_asked && it.awaits_answer && it.unchanged_ms < 600_000;
+/// Returns the services that are to get their first backup, and have not run yet. That backup would be empty.
+/// Unless a person has requested it, a service that is still starting gets some minutes to write its files.
+pub async fn not_yet_run(state: &State, leader: &Leader, is_requested: bool) -> BTreeSet<Subject> {
+    let is_starting = |it: &Serving| !is_requested && it.awaits_answer && it.unchanged_ms < 600_000;
     let is_new = |name: &&ServiceName| {
         let mut records =
             state.backups.get(&Subject::Service((*name).clone())).into_iter().flat_map(|all| all.values());
         records.all(|record| record.made.is_none())
     };
-    let mut new = Vec::from_iter(declared(state).map(|(name, _)| name).filter(is_new));
+
+    let mut new: Vec<_> = declared(state).map(|(name, _)| name).filter(is_new).collect();
     if !new.is_empty()
         && let Some(view) = leader.ask_view().await
     {
         let has_run = |name: &ServiceName| {
             let mut instances = view.reports.values().filter_map(|report| report.instances.get(name));
-            instances.any(|it| {
+            let has_started = instances.any(|it| {
                 it.running && !is_starting(&it.serving) || it.ended_count > 0 || it.serving.has_succeeded
-            }) || state.overrides.stopped.contains(name)
-                || state.is_shared_folder(name)
+            });
+            has_started || state.overrides.stopped.contains(name) || state.is_shared_folder(name)
         };
         new.retain(|name| state.awaits_first_data(name) || !has_run(name));
     }
     new.into_iter().cloned().map(Subject::Service).collect()
 }
 
-/// A hash that changes with the home itself: with what people declared, made or paired, and nothing that changes
-/// automatically. Targets, boosts and modes are left to the daily backup, since an automation may set them every minute.
+/// Returns a hash of what people have declared, made or paired, and of nothing that changes automatically. Targets,
+/// boosts and modes are left to the daily backup, since an automation may set them every minute.
 pub fn content_hash(state: &State) -> String {
     let friends: BTreeMap<_, _> =
         state.friends.iter().map(|(n, f)| (n, (&f.identity, f.confirmed_ms))).collect();
     let Overrides { stopped, stopped_parts, holds, targets_c: _, target_ends_ms: _, mode: _, heat_off: _ } =
         &state.overrides;
-    let told = (
+    let home_content = (
         state.generation,
         state.declared.as_ref().map(|d| (d.revision, &d.text)),
         (stopped, stopped_parts, holds),
@@ -144,17 +150,20 @@ pub fn content_hash(state: &State) -> String {
         // A friend that has accepted a new kit gets the home under it at once.
         state.kit_change.as_ref().map(|change| change.waiting.keys().collect::<Vec<_>>()),
     );
+
     // This always serializes; should it fail, the home is backed up once more than needed.
-    let mut text = serde_json::to_vec(&told).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
+    let mut text = serde_json::to_vec(&home_content).unwrap_or_else(|_| unix_ms().to_le_bytes().to_vec());
+
     // A recovered home must know which folders of apps were copied.
     text.extend(state.volumes.values().flat_map(|volume| volume.settled.keys()).flat_map(|at| at.bytes()));
-    // And which share each friend holds.
+    // It must also know which share each friend holds.
     for spread in state.backups.keys().filter_map(|subject| state.recorded_spread(subject)) {
         text.push(spread.needed);
         text.extend(
             spread.holders.iter().flat_map(|(name, holder)| name.as_str().bytes().chain([holder.number])),
         );
     }
+
     for records in state.mail.values() {
         text.extend(serde_json::to_vec(&(&records.people, &records.dkim)).unwrap_or_default());
     }
@@ -169,23 +178,24 @@ pub fn backup_candidates(
     leader: Option<NodeId>,
     gone: &BTreeSet<NodeId>,
 ) -> Vec<NodeId> {
-    let mut able = match subject {
+    let mut candidates = match subject {
         Subject::HomeItself => home_backup_radiator(state, leader).into_iter().collect(),
-        Subject::Service(service) => service_backers(state, service),
+        Subject::Service(service) => backup_radiators(state, service),
     };
     // If all are gone, the order stays as it was.
-    able.sort_by_key(|node| gone.contains(node));
-    able
+    candidates.sort_by_key(|node| gone.contains(node));
+    candidates
 }
 
 /// Radiators that can back a service up, the best one first: a standby that is in sync on all of its volumes, because
 /// nothing there waits for the disk; then the active one; then those that are off. A host folder exists only where it
 /// is used.
-pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
+pub fn backup_radiators(state: &State, service: &ServiceName) -> Vec<NodeId> {
     let active = state.active_radiator(service);
     if state.has_backups_read_in_place(service) {
         return active.into_iter().collect();
     }
+
     // A test restore runs the service, so those that may not run it come last too.
     let place = state.declared_service(service).map(|spec| &spec.place);
     let is_on = |node: &NodeId| {
@@ -194,6 +204,7 @@ pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
             .get(node)
             .is_some_and(|m| m.off.is_none() && place.is_none_or(|place| place.allows(&m.name)))
     };
+
     let standbys = state.members_with_data(service).into_iter().filter(|node| Some(*node) != active);
     let (on, off): (Vec<NodeId>, Vec<NodeId>) = standbys.partition(is_on);
     on.into_iter().chain(active).chain(off).collect()
@@ -201,7 +212,7 @@ pub fn service_backers(state: &State, service: &ServiceName) -> Vec<NodeId> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use super::super::{GONE_MS, backup_statuses};
+    use super::super::{SILENCE_MAX_MS, backup_statuses};
     use super::*;
     use thermidor_api::leader_view::LeaderView;
     use thermidor_model::backup::FailureEnds;
@@ -227,6 +238,7 @@ pub(super) mod tests {
             ..BackupSpec::default()
         };
         spec.services.get_mut(&mail()).unwrap().backup = Some(backup);
+
         let identity = FriendIdentity {
             key: PublicKey([1; 32]),
             transport: PublicKey([2; 32]),
@@ -244,15 +256,19 @@ pub(super) mod tests {
     fn a_standby_in_sync_backs_up_else_the_active() {
         let mut state = state();
         assert_eq!(state.services[&mail()].active, Some(1));
-        assert_eq!(service_backers(&state, &mail()), [2, 3, 1]);
+        assert_eq!(backup_radiators(&state, &mail()), [2, 3, 1]);
+
         state.members.get_mut(&2).unwrap().off = Some(Off { until_ms: None, power_off: false });
-        assert_eq!(service_backers(&state, &mail()), [3, 1, 2]);
+        assert_eq!(backup_radiators(&state, &mail()), [3, 1, 2]);
+
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
         volume.in_sync = [1].into();
-        assert_eq!(service_backers(&state, &mail()), [1]);
+        assert_eq!(backup_radiators(&state, &mail()), [1]);
+
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
-        (volume.in_sync, volume.driver) = ([1, 2, 3].into(), thermidor_model::spec::VolumeDriver::Local);
-        assert_eq!(service_backers(&state, &mail()), [1], "a folder is only where it is used");
+        volume.in_sync = [1, 2, 3].into();
+        volume.driver = thermidor_model::spec::VolumeDriver::Local;
+        assert_eq!(backup_radiators(&state, &mail()), [1], "a folder is only where it is used");
     }
 
     #[test]
@@ -262,7 +278,7 @@ pub(super) mod tests {
         let folders = BTreeSet::from(["/mnt/photos".to_owned()]);
         let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
         service.backup.as_mut().unwrap().folders = folders.clone();
-        assert_eq!(service_backers(&state, &mail()), [1]);
+        assert_eq!(backup_radiators(&state, &mail()), [1]);
 
         let mut age_with = |folders| {
             let now = Some(unix_ms());
@@ -291,8 +307,8 @@ pub(super) mod tests {
     fn a_member_that_never_reported_is_silent_since_the_leadership_began() {
         let mut view = LeaderView { leader: 1, silent_ms: [(2, 40)].into(), ..LeaderView::default() };
         assert_eq!([1, 2, 3].map(|node| view.silence_ms(node)), [0, 40, 0], "it has just begun");
-        view.leading_ms = GONE_MS + 1;
-        assert_eq!([1, 2, 3].map(|node| view.silence_ms(node)), [0, 40, GONE_MS + 1]);
+        view.leading_ms = SILENCE_MAX_MS + 1;
+        assert_eq!([1, 2, 3].map(|node| view.silence_ms(node)), [0, 40, SILENCE_MAX_MS + 1]);
     }
 
     #[test]
@@ -307,10 +323,12 @@ pub(super) mod tests {
             key: PublicKey([9; 32]),
         };
         let was = content_hash(&state);
+
         let words = std::array::from_fn(|_| "word".to_owned());
         let waiting = [(home("alice"), KitAcceptance { words, announced_ms: None })].into();
         state.kit_change = Some(KitChange { begun_ms: 1, before, waiting, opens: Default::default() });
         assert_ne!(content_hash(&state), was, "it is left again at once");
+
         let subjects = subjects_at(&state, &home("alice"));
         assert_eq!(subjects, [Subject::HomeItself, Subject::Service(mail())].into());
     }
@@ -333,10 +351,12 @@ pub(super) mod tests {
             (&all[0].subject, all[0].friends.as_slice()),
             (&Subject::Service(mail()), &[home("alice")][..])
         );
-        assert_eq!((&all[1].subject, all[1].every), (&Subject::HomeItself, SOON));
+        assert_eq!((&all[1].subject, all[1].every), (&Subject::HomeItself, AT_ONCE_MS));
+
         let (_, warnings) = backup_statuses(&state);
         assert!(warnings.iter().any(|w| w.to_string().contains("there is no friend carol")), "{warnings:?}");
         assert_eq!(warnings.len(), 1, "a first backup that is still to come is no problem");
+
         state.friends.get_mut(&home("alice")).unwrap().confirmed_ms = None;
         assert_eq!(wanted_backups(&state), []);
     }
@@ -359,6 +379,7 @@ pub(super) mod tests {
                 ..BackupRecord::default()
             }
         };
+
         let mut warned = |passes| {
             let known = [(home("alice"), record(passes))].into();
             state.backups.insert(Subject::Service(mail()), known);
@@ -368,6 +389,7 @@ pub(super) mod tests {
                 w.to_string().contains("alice has failed") && w.to_string().contains("it has lost something")
             })
         };
+
         assert!(warned(FailureEnds::ByAPerson));
         assert!(!warned(FailureEnds::ByItself), "one that is away comes back");
     }
@@ -401,6 +423,7 @@ pub(super) mod tests {
                 .filter(|warning| warning.to_string().contains("its clock is 400 days ahead"))
                 .count()
         };
+
         assert_eq!(
             warnings_with(Subject::Service("films".parse().unwrap())),
             0,
@@ -417,6 +440,7 @@ pub(super) mod tests {
             BackupRecord { made: Some(1), content: Some(content_hash(&state)), ..BackupRecord::default() };
         state.backups.entry(Subject::HomeItself).or_default().insert(home("alice"), record);
         assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "what is noted of a backup is no change");
+
         let counted = thermidor_model::Command::NoteEnergy { node: 1, ledger: Default::default() };
         thermidor_model::testing::done(&mut state, counted);
         assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "nor is counted energy");
@@ -428,6 +452,6 @@ pub(super) mod tests {
         state.overrides.mode.until_ms = Some(5);
         assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "nor is a turn of a thermostat");
         state.overrides.stopped.insert(mail());
-        assert_eq!(wanted_backups(&state)[1].every, SOON);
+        assert_eq!(wanted_backups(&state)[1].every, AT_ONCE_MS);
     }
 }

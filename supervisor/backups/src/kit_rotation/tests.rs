@@ -41,7 +41,7 @@ impl KitHome {
         let connection = connect_to_vault(&self.node, &lender.name).await.unwrap();
         let restic = self.queue.restic(&self.paths).await.unwrap();
         let subject = Subject::Service(mail());
-        let round = VaultJob {
+        let vault_job = VaultJob {
             restic,
             at: connection.local_address(),
             kit: &connection.kit,
@@ -53,6 +53,7 @@ impl KitHome {
             folder_name: subject.to_string(),
             challenges: challenge_file(&self.paths.data, subject.as_str(), &lender.name),
         };
+
         let was = self.record(lender);
         let progress = watch::Sender::new(Progress::default());
         let files = FrozenFiles {
@@ -66,11 +67,12 @@ impl KitHome {
             images: &[],
             exclude: &[],
         };
-        let record = round.back_up_files(&files, &was, unix_ms).await;
+
+        let record = vault_job.back_up_files(&files, &was, unix_ms).await;
         let friend = lender.name.clone();
         let was = Box::new(was);
-        let noted = Box::new(record.clone());
-        self.apply(Command::NoteBackup { subject, friend, was, record: noted }).await;
+        let recorded = Box::new(record.clone());
+        self.apply(Command::NoteBackup { subject, friend, was, record: recorded }).await;
         record
     }
 
@@ -93,7 +95,7 @@ impl KitHome {
         }
     }
 
-    async fn bring(&self, admitted: &mut Admitted) {
+    async fn bring_kit(&self, admitted: &mut Admitted) {
         bring_kit_to_friends(&self.node, &self.paths, &self.queue, &self.state(), admitted).await.unwrap();
         assert_eq!(self.state().check(), Vec::<String>::new());
     }
@@ -105,8 +107,9 @@ async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one
     let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
     let old = thermidor_friends::recovery_kit::ensure_kit(&home.node).await.unwrap();
     let alpes = home.pair("alpes", &old).await;
+
     let subject = Subject::Service(mail());
-    // Its other friends are gone.
+    // The other friends of the spread backup are gone.
     let holders = ["alpes", "lac", "port", "colline"].map(|name| HomeName::new(name).unwrap());
     let spread = SpreadRecord { head: Some(1), ..SpreadRecord::for_friends(None, &holders) };
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
@@ -116,13 +119,14 @@ async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one
     replace_kit(&home.node).await.unwrap();
     let new = kit(&home.node).unwrap().unwrap();
     let begun = Instant::now();
-    home.bring(&mut Admitted::new()).await;
+    home.bring_kit(&mut Admitted::new()).await;
     alpes.confirm(&new, 1);
     while home.state().accepts_only_old_kit(&alpes.name) {
-        assert!(begun.elapsed() < PATIENCE, "the friend's confirmation is not recorded");
+        assert!(begun.elapsed() < VAULT_TIMEOUT, "the friend's confirmation is not recorded");
         tokio::time::sleep(Duration::from_millis(50)).await;
-        home.bring(&mut Admitted::new()).await;
+        home.bring_kit(&mut Admitted::new()).await;
     }
+
     let connection = connect_to_spread(&home.node, &home.paths.data, &home.state(), &subject, None).await;
     assert_eq!(connection.unwrap().kit, old);
 }
@@ -132,6 +136,7 @@ async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_h
     let home = KitHome { home: SmallHome::new().await, queue: BackupQueue::default() };
     let none = replace_kit(&home.node).await.unwrap_err().to_string();
     assert!(none.contains("`thermidor kit print` creates one"), "{none}");
+
     let alpes =
         home.pair("alpes", &thermidor_friends::recovery_kit::ensure_kit(&home.node).await.unwrap()).await;
     let source = home.dir.path().join("source");
@@ -140,47 +145,51 @@ async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_h
     assert_eq!(home.back_up(&alpes, &source).await.failure, None);
     let old = kit(&home.node).unwrap().unwrap();
 
-    let said = replace_kit(&home.node).await.unwrap();
-    assert_eq!(said.waits[0].friend, "alpes");
+    let replacement = replace_kit(&home.node).await.unwrap();
+    assert_eq!(replacement.waits[0].friend, "alpes");
     let again = replace_kit(&home.node).await.unwrap_err().to_string();
     assert!(again.contains("alpes must confirm that first"), "{again}");
     let state = home.state();
     let new = kit(&home.node).unwrap().unwrap();
     assert_ne!(new, old);
     assert_eq!(kit_for(&home.node, &state, &alpes.name).unwrap(), Some(old.clone()));
+
     // The export for this friend opens with the old kit, and contains no other one.
-    let (left, sealed_by) = home_export(&home.node, &state, true).unwrap();
+    let (exported, sealed_by) = home_export(&home.node, &state, true).unwrap();
     assert_eq!(sealed_by, old);
-    let entropy = home.node.identity().open(KIT_SECRET, &left.secrets[KIT_SECRET]).unwrap();
+    let entropy = home.node.identity().open(KIT_SECRET, &exported.secrets[KIT_SECRET]).unwrap();
     assert_eq!(Kit::from_entropy(&entropy), Some(old.clone()));
-    assert!(!left.secrets.contains_key(OLD_KIT_SECRET));
-    assert!(!left.secrets.values().any(|sealed| *sealed == state.secrets[KIT_SECRET]));
+    assert!(!exported.secrets.contains_key(OLD_KIT_SECRET));
+    assert!(!exported.secrets.values().any(|sealed| *sealed == state.secrets[KIT_SECRET]));
     assert_eq!(home_export(&home.node, &state, false).unwrap().1, new);
 
     let mut admitted = Admitted::new();
     assert!(!home.opens(&alpes, &old, &new).await);
     for _ in 0..2 {
-        home.bring(&mut admitted).await;
+        home.bring_kit(&mut admitted).await;
     }
     let state = home.state();
     assert!(state.kit_change.as_ref().unwrap().waiting[&alpes.name].announced_ms.is_some());
     assert_eq!(alpes.status().await.kit_said, Some(NewKeys::of(&new).unwrap()));
     assert!(home.opens(&alpes, &old, &new).await && home.opens(&alpes, &old, &old).await);
+
     std::fs::write(source.join("another"), "dear friends").unwrap();
     assert_eq!(home.back_up(&alpes, &source).await.failure, None, "backups go on");
 
     alpes.confirm(&new, 1);
     let begun = Instant::now();
     while connect_with_kit(&home.state(), &alpes.name, &new).await.is_err() {
-        assert!(begun.elapsed() < PATIENCE, "the new kit is not let in");
+        assert!(begun.elapsed() < VAULT_TIMEOUT, "the new kit is not let in");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert!(connect_to_vault(&home.node, &alpes.name).await.is_err(), "the old one is refused");
-    home.bring(&mut admitted).await;
+
+    home.bring_kit(&mut admitted).await;
     let state = home.state();
     assert!(state.kit_change.is_none() && !state.secrets.contains_key(OLD_KIT_SECRET));
     assert!(home.record(&alpes).old_keys.is_empty() && home.record(&alpes).failure.is_none());
     assert!(home.opens(&alpes, &new, &new).await && !home.opens(&alpes, &new, &old).await);
+
     std::fs::write(source.join("third"), "dear").unwrap();
     assert_eq!(home.back_up(&alpes, &source).await.failure, None, "no loss is told");
     assert!(connect_with_kit(&state, &alpes.name, &old).await.is_err());

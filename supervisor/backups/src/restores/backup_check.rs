@@ -1,9 +1,9 @@
-//! Asks the places for a service that is held after a rescue or a promotion. `State::backup_verdict` decides what their
-//! answers mean.
+//! Queries the places about a service that is held after a rescue or a promotion. `State::backup_verdict` decides what
+//! their responses mean.
 
 use super::find_snapshot::source_of;
 use super::friend_backups::{BackupPlace, ReadPurpose};
-use super::{AGAIN, AGAIN_UNSAID, Restores};
+use super::{DECISION_RETRY_DELAY, RETRY_DELAY_MAX, Restores};
 use crate::backups::retry_ms;
 use anyhow::Context as _;
 use futures::future::join_all;
@@ -37,7 +37,7 @@ const LEADER_CONTACT_RETRY_DELAY: Duration = Duration::from_secs(2);
 pub(super) struct BackupChecker {
     restores: Restores,
     states: StateWatch,
-    due: Vec<(ServiceName, u64, bool)>,
+    due: Vec<DueCheck>,
     tasks: JoinSet<()>,
 }
 
@@ -60,7 +60,7 @@ impl Worker for BackupChecker {
         // Dropping the previous set aborts its checks.
         self.tasks = JoinSet::new();
         self.due = due_checks(&self.states.borrow(), self.restores.node.id());
-        for (service, ..) in &self.due {
+        for DueCheck { service, .. } in &self.due {
             self.tasks.spawn(self.restores.clone().check_until_decided(service.clone()).in_current_span());
         }
         Ok(())
@@ -73,13 +73,25 @@ impl Worker for BackupChecker {
     }
 }
 
-/// Each with its number, and whether an earlier restore has set files aside. A restore that is under way goes first.
-fn due_checks(state: &State, node: NodeId) -> Vec<(ServiceName, u64, bool)> {
+/// A check that this radiator has to carry out. It is restarted if any field changes.
+#[derive(PartialEq, Eq)]
+struct DueCheck {
+    service: ServiceName,
+    number: u64,
+    /// Whether an earlier restore has set files aside.
+    has_files_aside: bool,
+}
+
+/// Returns the checks of the services that are active on `node`. A restore that is under way goes first.
+fn due_checks(state: &State, node: NodeId) -> Vec<DueCheck> {
     let due = |service: &ServiceName| {
         let check = state.backup_check(service)?;
         let stage = state.restores.get(service).map(|restore| restore.stage);
-        matches!(stage, None | Some(RestoreStage::Swapped))
-            .then(|| (service.clone(), check.number, stage.is_some()))
+        matches!(stage, None | Some(RestoreStage::Swapped)).then(|| DueCheck {
+            service: service.clone(),
+            number: check.number,
+            has_files_aside: stage.is_some(),
+        })
     };
     state.services.keys().filter(|service| state.is_active_on(service, node)).filter_map(due).collect()
 }
@@ -97,34 +109,34 @@ impl Restores {
                 is_recorded && !matches!(verdict, BackupVerdict::Ask(Question::Unasked { .. }));
             if !is_recorded {
                 tracing::info!(%service, ?verdict, "compared its replica with its backups");
-                self.tell_restore(&service, RestoreOrder::Checked { number: check.number, verdict }).await;
+                self.propose_order(&service, RestoreOrder::Checked { number: check.number, verdict }).await;
             }
 
-            let retry_delay = AGAIN.min(Duration::from_millis(retry_ms(&state)));
-            tokio::time::sleep(if waits_for_a_person { AGAIN_UNSAID } else { retry_delay }).await;
+            let retry_delay = RETRY_DELAY_MAX.min(Duration::from_millis(retry_ms(&state)));
+            tokio::time::sleep(if waits_for_a_person { DECISION_RETRY_DELAY } else { retry_delay }).await;
         }
     }
 
     async fn verdict(&self, state: &State, service: &ServiceName, check: &BackupCheck) -> BackupVerdict {
-        let ask = async |place: HomeName| {
+        let query = async |place: HomeName| {
             let shown = self.last_backups(state, service, &place);
             let shown = if state.may_have_newer_backup(service, check, &place, None) {
                 shown.await
             } else {
                 tokio::time::timeout(UNSUSPECTED_TIMEOUT, shown).await.unwrap_or_else(|late| Err(late.into()))
             };
-            let answer = shown.map(PlaceAnswer::Has).unwrap_or_else(|error| {
+            let response = shown.map(PlaceAnswer::Has).unwrap_or_else(|error| {
                 tracing::warn!(%service, %place, "can't ask for a backup that is newer than its replica: {error:#}");
                 PlaceAnswer::Silent
             });
-            (place, answer)
+            (place, response)
         };
 
-        let mut questions = Vec::new();
+        let mut queries = Vec::new();
         for place in places_of(state, &Subject::Service(service.clone())) {
-            questions.push(ask(place));
+            queries.push(query(place));
         }
-        state.backup_verdict(service, check, &join_all(questions).await.into_iter().collect())
+        state.backup_verdict(service, check, &join_all(queries).await.into_iter().collect())
     }
 
     async fn last_backups(
@@ -198,6 +210,7 @@ impl MemberCall for ShowPositions {
 }
 
 impl ShowPositions {
+    #[deprecated = "answer=>handle_request"]
     pub async fn answer(self, paths: Paths) -> anyhow::Result<BTreeMap<VolumeName, Position>> {
         let read = move |volume: VolumeName| match read_position(&paths.volume(volume.as_str())) {
             Ok(position) => Ok((volume, position)),
@@ -207,7 +220,7 @@ impl ShowPositions {
     }
 }
 
-/// Where a radiator's replicas are, of a volume that is to be promoted and of the others of its service.
+/// Returns the positions of a radiator's replicas of a volume that is to be promoted, and of its service's others.
 pub async fn positions_for_promotion(
     node: &Node,
     state: &State,

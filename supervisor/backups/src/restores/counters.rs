@@ -7,18 +7,18 @@ use std::time::Duration;
 use thermidor_model::ServiceName;
 
 /// How long the speed is measured before the time left is estimated.
-const MEASURED_MIN: Duration = Duration::from_secs(5);
-/// The speed is the average of this time.
-const MEASURED_MAX: Duration = Duration::from_secs(600);
+const MEASUREMENT_MIN: Duration = Duration::from_secs(5);
+/// The speed is averaged over this time.
+const SPEED_WINDOW: Duration = Duration::from_secs(600);
 /// There is no estimate if nothing has arrived for this long.
-const SILENT_MAX: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Bytes restored, bytes in all, and seconds left if that can be estimated.
-pub(crate) type Counted = (u64, u64, Option<u64>);
+pub(crate) type ByteProgress = (u64, u64, Option<u64>);
 
 /// The restores on this radiator. Clones share them.
 #[derive(Clone, Default)]
-pub struct RestoreProgress(Arc<Mutex<BTreeMap<ServiceName, Counted>>>);
+pub struct RestoreProgress(Arc<Mutex<BTreeMap<ServiceName, ByteProgress>>>);
 
 /// The service counts as being restored as long as this lives.
 pub(crate) struct RestoreCounter {
@@ -27,7 +27,7 @@ pub(crate) struct RestoreCounter {
 }
 
 impl RestoreProgress {
-    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceName, Counted>> {
+    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<ServiceName, ByteProgress>> {
         self.0.lock()
     }
 
@@ -39,7 +39,7 @@ impl RestoreProgress {
 }
 
 impl RestoreCounter {
-    pub(super) fn set(&self, counted: Counted) {
+    pub(super) fn set(&self, counted: ByteProgress) {
         self.all.lock().insert(self.service.clone(), counted);
     }
 }
@@ -50,26 +50,27 @@ impl Drop for RestoreCounter {
     }
 }
 
-/// The recent speed of a download. Pure: times are arguments.
+/// Measures the recent speed of a download. It reads no clock: times are arguments.
 #[derive(Default)]
 pub(super) struct DownloadSpeed {
-    /// Times at which the downloaded bytes had grown, and their number then.
-    seen: VecDeque<(Duration, u64)>,
+    /// The times at which the number of downloaded bytes had grown, each with that number.
+    samples: VecDeque<(Duration, u64)>,
 }
 
 impl DownloadSpeed {
     /// Takes the bytes that were downloaded until now, and returns the seconds for the `missing` ones. What an earlier
     /// attempt has left says nothing about the speed.
     pub fn seconds_left(&mut self, now: Duration, fetched: u64, missing: u64) -> Option<u64> {
-        if fetched > self.seen.back().map_or(0, |(_, bytes)| *bytes) {
-            self.seen.push_back((now, fetched));
+        if fetched > self.samples.back().map_or(0, |(_, bytes)| *bytes) {
+            self.samples.push_back((now, fetched));
         }
-        while self.seen.len() > 2 && self.seen.front().is_some_and(|(at, _)| now - *at > MEASURED_MAX) {
-            self.seen.pop_front();
+        while self.samples.len() > 2 && self.samples.front().is_some_and(|(at, _)| now - *at > SPEED_WINDOW) {
+            self.samples.pop_front();
         }
-        let (begun, first) = *self.seen.front()?;
-        let (last, _) = *self.seen.back()?;
-        let is_known = now - begun >= MEASURED_MIN && now - last < SILENT_MAX && fetched > first;
+
+        let (begun, first) = *self.samples.front()?;
+        let (last, _) = *self.samples.back()?;
+        let is_known = now - begun >= MEASUREMENT_MIN && now - last < STALL_TIMEOUT && fetched > first;
         is_known.then(|| ((now - begun).as_secs_f64() * missing as f64 / (fetched - first) as f64) as u64)
     }
 }

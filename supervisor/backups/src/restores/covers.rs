@@ -1,5 +1,5 @@
-//! Keeps a restore's folders out of the sight of the service's container. They are covered in the container only. While
-//! it starts they are covered on the machine too, since it has no mounts of its own before that.
+//! Hides a restore's folders from the service's container by covering them there. While the container starts they are
+//! covered on the machine too, since it has no mounts of its own before that.
 
 use super::Restores;
 use super::stages::{Place, finish_exchanges, places, renew_rewound_mail};
@@ -18,7 +18,7 @@ use tokio::sync::OwnedMutexGuard;
 
 const FOLDERS: [&str; 2] = [STAGING, BEFORE];
 /// Longest pause of a service while its staging folder is created.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often work is repeated at once because starts were in its way.
 const REPEATS_MAX: u32 = 3;
 
@@ -34,9 +34,10 @@ pub async fn start_covered(
     start: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
     let all = places(paths, state, service);
-    let mut starts = uncovered(shared, service, &all).await?;
+    let mut starts = lock_uncovered(shared, service, &all).await?;
     finish_exchanges(paths, state, service).await?;
     renew_rewound_mail(paths, state, service).await?;
+
     let before = *starts;
     for place in &all {
         for name in FOLDERS {
@@ -47,6 +48,7 @@ pub async fn start_covered(
             }
         }
     }
+
     let started = start.await;
     if *starts != before
         && let Err(e) = move_covers(shared, service, &all).await
@@ -63,7 +65,11 @@ pub async fn uncover_volume(paths: &Paths, volume: &VolumeName) -> anyhow::Resul
 }
 
 /// Waits for the end of a start. Until the result is dropped, this machine sees the restore's folders.
-async fn uncovered(shared: &SharedObserved, service: &ServiceName, all: &[Place]) -> anyhow::Result<NoStart> {
+async fn lock_uncovered(
+    shared: &SharedObserved,
+    service: &ServiceName,
+    all: &[Place],
+) -> anyhow::Result<NoStart> {
     let no_start = shared.no_start(service).await;
     // A daemon may have been killed during a start.
     move_covers(shared, service, all).await?;
@@ -77,9 +83,12 @@ async fn move_covers(shared: &SharedObserved, service: &ServiceName, all: &[Plac
             if !place.run(move |root| folder_cover::is_covered(&root.join(name))).await? {
                 continue;
             }
+
             let pid = first_process(shared, service)?;
             let replace = move |root: &Path| {
-                pid.map_or(Ok(()), |pid| folder_cover::cover_in(pid, &root.join(name)))?;
+                if let Some(pid) = pid {
+                    folder_cover::cover_in(pid, &root.join(name))?;
+                }
                 folder_cover::uncover(&root.join(name))
             };
             place.run(replace).await?;
@@ -88,16 +97,17 @@ async fn move_covers(shared: &SharedObserved, service: &ServiceName, all: &[Plac
     Ok(())
 }
 
-/// The first process of the service's container; `None` if that does not run, and for an app, whose parts mount only
-/// folders below the volume's root.
+/// Returns the first process of the service's container. Returns `None` if it does not run, and for an app, whose
+/// parts mount only folders below the volume's root.
 fn first_process(shared: &SharedObserved, service: &ServiceName) -> anyhow::Result<Option<u32>> {
     let found = shared.lock();
     if found.containers.get(service).is_some_and(|seen| !seen.found.parts.is_empty()) {
         return Ok(None);
     }
+
     let pid = found.containers.get(service).filter(|seen| seen.found.running).and_then(|seen| seen.found.pid);
     match &found.engine_trouble {
-        Some(why) if pid.is_none() => anyhow::bail!("can't tell whether its container runs: {why}"),
+        Some(reason) if pid.is_none() => anyhow::bail!("can't tell whether its container runs: {reason}"),
         _ => Ok(pid),
     }
 }
@@ -105,7 +115,7 @@ fn first_process(shared: &SharedObserved, service: &ServiceName) -> anyhow::Resu
 impl Restores {
     /// Keeps the service from starting, and so from covering the restore's folders on this machine.
     pub(super) async fn no_start(&self, state: &State, service: &ServiceName) -> anyhow::Result<NoStart> {
-        uncovered(&self.shared, service, &places(&self.paths, state, service)).await
+        lock_uncovered(&self.shared, service, &places(&self.paths, state, service)).await
     }
 
     /// Does work that fails on a covered folder, and takes too long for a start to wait. It is repeated if a start was
@@ -138,21 +148,25 @@ impl Restores {
         let is_held = state.blocked_by_restore(service).is_some();
         let pid = if is_held { None } else { first_process(&self.shared, service)? };
         let Some(pid) = pid else { return place.run(restore::staging).await.map(drop) };
+
         let is_hidden = move |root: &Path| {
             let staging = root.join(STAGING);
-            let is_there = staging.symlink_metadata().is_ok_and(|about| about.is_dir());
+            let is_there = staging.symlink_metadata().is_ok_and(|metadata| metadata.is_dir());
             Ok(is_there && !folder_cover::is_visible_in(pid, &staging)?)
         };
         if place.run(is_hidden).await? {
             return place.run(restore::staging).await.map(drop);
         }
+
         // The container may hold open what it could see. For the same reason it must not run before the cover is on.
         place.run(restore::discard_restored).await?;
-        let pausing =
-            async { PausedCgroup::begin(Some(&self.paths.run), cgroup_of(pid)?.folder(), PAUSE_MAX).await };
+        let pausing = async {
+            PausedCgroup::begin(Some(&self.paths.run), cgroup_of(pid)?.folder(), PAUSE_TIMEOUT).await
+        };
         let pause = pausing.await.context("pausing its container to hide the restored files from it")?;
         let made = place.run(move |root| folder_cover::cover_in(pid, &restore::new_staging(root)?)).await;
         let has_lasted = pause.end().await.context("letting its container go on")?;
+
         made?;
         if !has_lasted {
             place.run(restore::discard_restored).await?;

@@ -10,7 +10,7 @@ use thermidor_model::restore::RestoreOptions;
 use thermidor_model::testing::mail;
 
 /// Changes the byte in the middle of a file.
-fn rot(file: &Path) {
+fn corrupt(file: &Path) {
     let mut content = std::fs::read(file).unwrap();
     let middle = content.len() / 2;
     content[middle] ^= 1;
@@ -19,8 +19,9 @@ fn rot(file: &Path) {
 }
 
 impl MailHome {
-    async fn begin(&self, wish: RestoreOptions) {
-        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish }).unwrap()).await;
+    async fn begin(&self, options: RestoreOptions) {
+        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish: options }).unwrap())
+            .await;
     }
 
     fn last_event(&self) -> String {
@@ -30,9 +31,12 @@ impl MailHome {
     /// Restores into a folder, which fails; returns the folder and the message.
     async fn save_intact(&self) -> (PathBuf, String) {
         let dir = self.dir.path().join("saved");
-        let telling = Default::default();
-        let failed =
-            self.restores.restore_into(&mail(), &Default::default(), &dir, &telling).await.unwrap_err();
+        let progress_sender = Default::default();
+        let failed = self
+            .restores
+            .restore_into(&mail(), &Default::default(), &dir, &progress_sender)
+            .await
+            .unwrap_err();
         (dir, format!("{failed:#}"))
     }
 }
@@ -41,16 +45,16 @@ impl MailHome {
 async fn a_person_can_let_a_restore_finish_without_a_damaged_file() {
     let home = MailHome::new().await;
     let alice = home.add_friend("alice").await;
-    // So large that the middle of the largest pack is in it.
+    // The file is so large that the middle of the largest pack is in it.
     let noise: Vec<String> = (0..4000_u32).map(|n| blake3::hash(&n.to_le_bytes()).to_string()).collect();
     home.put("large", &noise.concat());
     home.put("small", "early");
     home.back_up(&alice).await;
     home.put("small", "late");
-    rot(alice.stored("data").last().unwrap());
+    corrupt(alice.stored("data").last().unwrap());
 
-    let (dir, said) = home.save_intact().await;
-    assert!(said.contains("names the rest: box/large."), "{said}");
+    let (dir, message) = home.save_intact().await;
+    assert!(message.contains("names the rest: box/large."), "{message}");
     assert_eq!(std::fs::read_to_string(dir.join("box/small")).unwrap(), "early");
     assert!(dir.join("box/large.damaged").exists() && !dir.join("box/large").exists());
 
@@ -62,8 +66,8 @@ async fn a_person_can_let_a_restore_finish_without_a_damaged_file() {
         "{trouble}"
     );
 
-    let wish = RestoreOptions { accept_damaged: true, ..Default::default() };
-    home.begin(wish).await;
+    let options = RestoreOptions { accept_damaged: true, ..Default::default() };
+    home.begin(options).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(home.read("small").as_deref(), Some("early"));
     assert!(!home.root().join("large").exists() && !home.root().join("large.damaged").exists());
@@ -79,10 +83,14 @@ async fn a_damaged_index_costs_only_the_files_that_it_lists() {
     let first = alice.stored("index");
     home.put("new/2", "in the second index");
     home.back_up(&alice).await;
-    first.iter().for_each(|index| rot(index));
-    let (dir, said) = home.save_intact().await;
-    assert_eq!(std::fs::read_to_string(dir.join("box/new/2")).unwrap(), "in the second index", "{said}");
-    assert!(std::fs::read_to_string(dir.join("damaged-files.txt")).unwrap().contains("box/old/"), "{said}");
+    first.iter().for_each(|index| corrupt(index));
+
+    let (dir, message) = home.save_intact().await;
+    assert_eq!(std::fs::read_to_string(dir.join("box/new/2")).unwrap(), "in the second index", "{message}");
+    assert!(
+        std::fs::read_to_string(dir.join("damaged-files.txt")).unwrap().contains("box/old/"),
+        "{message}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +102,7 @@ async fn damage_in_an_older_backup_does_not_hold_up_the_newest() {
     let first = alice.stored("index");
     home.put("marie/1", "newer");
     home.back_up(&alice).await;
-    first.iter().for_each(|index| rot(index));
+    first.iter().for_each(|index| corrupt(index));
 
     std::fs::remove_file(home.root().join("marie/1")).unwrap();
     let path = Some("box/marie".to_owned());
@@ -115,12 +123,14 @@ async fn the_end_of_a_restore_names_a_friend_that_was_away() {
     let alice = home.add_friend("alice").await;
     let carol = home.add_friend("carol").await;
     carol.task.abort();
+
     home.put("a", "a letter");
     home.back_up(&alice).await;
     let subject = Subject::Service(mail());
     let friend = carol.name.clone();
     let record = Box::new(BackupRecord { made: Some(1), ..BackupRecord::default() });
     home.apply(Command::NoteBackup { subject, friend, was: Box::default(), record }).await;
+
     home.begin(Default::default()).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert!(home.last_event().contains("The backups at carol were not available"), "{}", home.last_event());

@@ -58,6 +58,7 @@ async fn a_database_that_began_again_is_noticed_although_its_rows_were_in_its_lo
     create(&db);
     add(&db, 200_000);
     home.back_up(&alice).await;
+
     std::fs::remove_dir_all(home.root().join("data")).unwrap();
     create(&db);
     home.back_up(&alice).await;
@@ -80,13 +81,16 @@ async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
     for deleted_since_s in [None, Some(unix_ms() / 1000 - 3600)] {
         close(&db);
         std::fs::remove_file(home.root().join("data/attachment")).unwrap();
-        let said = home.restore(RestoreOptions { deleted_since_s, ..home.part("/srv/data") }).await;
-        assert!(said.contains("1 file is back. The SQLite database") && said.contains(advice), "{said}");
+        let message = home.restore(RestoreOptions { deleted_since_s, ..home.part("/srv/data") }).await;
+        assert!(
+            message.contains("1 file is back. The SQLite database") && message.contains(advice),
+            "{message}"
+        );
         assert_eq!(home.names("data"), ["attachment", "my notes"]);
         assert_eq!(rows(&db), "2050");
     }
-    for wish in [home.part("/srv/data/my notes"), home.replacing("/srv/data/my notes-wal")] {
-        let refused = home.refusal(wish).await;
+    for options in [home.part("/srv/data/my notes"), home.replacing("/srv/data/my notes-wal")] {
+        let refused = home.refusal(options).await;
         assert!(refused.contains(advice), "{refused}");
     }
 
@@ -106,6 +110,7 @@ async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
         home.until_stage(Some(RestoreStage::Swapped)).await;
         assert_eq!((rows(&db).as_str(), home.read("data/attachment").as_deref()), (expected, Some("new")));
     }
+
     home.order(RestoreOrder::Keep).await;
     home.until_stage(None).await;
     assert_eq!(home.names(""), ["data"]);
@@ -119,16 +124,18 @@ async fn a_deleted_database_comes_back_from_one_backup_of_several_places() {
     let databases = ["db", "gone/db"].map(|path| home.root().join(path));
     databases.iter().for_each(|db| create(db));
     home.back_up_at(&carol, hours_ago(1)).await;
+
     for db in &databases {
         add(db, 2000);
         close(db);
     }
     home.back_up(&alice).await;
+
     std::fs::remove_file(&databases[0]).unwrap();
     std::fs::remove_dir_all(home.root().join("gone")).unwrap();
 
-    let said = home.restore(RestoreOptions { deleted_since_s: Some(1), ..home.part("/srv") }).await;
-    assert!(said.ends_with("2 files are back"), "{said}");
+    let message = home.restore(RestoreOptions { deleted_since_s: Some(1), ..home.part("/srv") }).await;
+    assert!(message.ends_with("2 files are back"), "{message}");
     assert_eq!(databases.map(|db| rows(&db)), ["2050", "2050"]);
 }
 
@@ -144,6 +151,7 @@ async fn a_database_is_replaced_from_the_last_backup_of_any_place_that_has_it() 
     add(&db, 2000);
     close(&db);
     home.back_up_at(&carol, hours_ago(2)).await;
+
     std::fs::remove_file(&db).unwrap();
     home.back_up_at(&alice, hours_ago(1)).await;
 
@@ -152,6 +160,7 @@ async fn a_database_is_replaced_from_the_last_backup_of_any_place_that_has_it() 
     add(&db, 7);
     let refused = home.refusal(home.part("/srv/data/db")).await;
     assert!(refused.contains("`thermidor restore mail /srv/data/db --replace`"), "{refused}");
+
     let replace = RestoreOrder::Begin { wish: home.replacing("/srv/data/db") };
     for (order, expected) in [(replace, "2050"), (RestoreOrder::Undo, "57")] {
         home.order(order).await;
@@ -188,6 +197,7 @@ async fn webmails_damaged_database_is_replaced_and_no_mailbox_changes() {
     create(&db);
     home.put(uids, "3 V1700000000 N1\n");
     home.back_up(&alice).await;
+
     add(&db, 2000);
     home.put("webmail/roundcube.db", "damaged");
     home.put(uids, "3 V1700000000 N2\n");
@@ -214,16 +224,20 @@ async fn a_vanished_folder_comes_back_with_a_whole_database_but_not_with_half_of
         home.put(file, "old");
     }
     home.back_up(&alice).await;
+
     ["pg", "sql"].iter().for_each(|folder| std::fs::remove_dir_all(home.root().join(folder)).unwrap());
 
-    let said = home.restore(home.part("/srv")).await;
-    assert!(said.contains("database /srv/sql was left alone") && !said.contains("PostgreSQL"), "{said}");
+    let message = home.restore(home.part("/srv")).await;
+    assert!(
+        message.contains("database /srv/sql was left alone") && !message.contains("PostgreSQL"),
+        "{message}"
+    );
     assert_eq!((home.read(segment).as_deref(), home.read("sql/ibdata1")), (Some("old"), None));
 
     let half = home.part("/srv/sql");
     let saved = home.dir.path().join("saved");
-    let said = home.restores.restore_into(&mail(), &half, &saved, &Default::default()).await.unwrap();
-    assert!(said.contains("keeps some of its files in another folder"), "{said}");
+    let message = home.restores.restore_into(&mail(), &half, &saved, &Default::default()).await.unwrap();
+    assert!(message.contains("keeps some of its files in another folder"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -251,21 +265,24 @@ async fn a_servers_folder_is_only_replaced_as_a_whole() {
         home.put(&format!("whole/17/{file}"), "old");
     }
     home.back_up(&alice).await;
+
     std::fs::rename(home.root().join("pg/pg_wal/1"), home.root().join("pg/pg_wal/2")).unwrap();
     home.put("photo", "new");
 
     let advice = "`thermidor restore mail /srv/pg --replace`";
-    for wish in [home.part("/srv/pg"), home.part("/srv/pg/pg_wal/1"), home.replacing("/srv/pg/base")] {
-        let refused = home.refusal(wish).await;
+    for options in [home.part("/srv/pg"), home.part("/srv/pg/pg_wal/1"), home.replacing("/srv/pg/base")] {
+        let refused = home.refusal(options).await;
         assert!(refused.contains(advice), "{refused}");
     }
+
     for half in ["/srv/split", "/srv/wal", "/srv/main", "/srv/tables", "/srv/deep", "/srv/redo"] {
         let refused = home.refusal(home.replacing(half)).await;
         assert!(refused.contains("`thermidor restore mail` takes both back"), "{refused}");
     }
     home.restores.preview(&home.state(), &mail(), home.replacing("/srv/whole")).await.unwrap().unwrap();
-    let said = home.restore(home.part("/srv")).await;
-    assert!(said.contains(advice), "{said}");
+
+    let message = home.restore(home.part("/srv")).await;
+    assert!(message.contains(advice), "{message}");
     assert_eq!(home.names("pg/pg_wal"), ["2"]);
 
     home.order(RestoreOrder::Begin { wish: home.replacing("/srv/pg") }).await;

@@ -14,7 +14,7 @@ use thermidor_model::restore_impossible::Impossible;
 use thermidor_model::restore_result::{Replacement, SkippedDatabase};
 use thermidor_model::{ServiceName, State};
 
-/// So many of the databases that a merge has left alone are named.
+/// How many of the databases that a merge has left alone are named.
 const NAMED_MAX: usize = 5;
 
 impl Restores {
@@ -23,20 +23,23 @@ impl Restores {
         &self,
         state: &State,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
         offer: &SnapshotOffer,
         trees: &[BlobName],
     ) -> anyhow::Result<()> {
-        let Some(path) = &wish.path else { return Ok(()) };
+        let Some(path) = &options.path else { return Ok(()) };
+
+        // The database is searched in the backup first, and then among the present files.
         let contents = offer.backups.contents().await?;
         let in_snapshot = format!("{ALL_VOLUMES}/{path}");
         let mut found =
             contents.database_at(trees, &in_snapshot).await.map_err(|e| offer.explain(service, e))?;
-        if found.is_none() && wish.replace {
+        if found.is_none() && options.replace {
             let below = contents.split_database_in(trees, &in_snapshot).await;
             let below = below.map_err(|e| offer.explain(service, e))?;
             found = below.map(|database| DatabaseAtPath { database, is_part: false, is_split: true });
         }
+
         match &mut found {
             Some(DatabaseAtPath { database, .. }) => {
                 database.path = Path::new(&database.path).strip_prefix(ALL_VOLUMES)?.to_string_lossy().into();
@@ -46,18 +49,18 @@ impl Restores {
         let Some(DatabaseAtPath { database, is_part, is_split }) = found else { return Ok(()) };
 
         if is_split {
-            let why = Impossible::SplitDatabase {
+            let reason = Impossible::SplitDatabase {
                 path: state.part_in_container(service, &database.path),
                 engine: database.engine,
             };
-            return Err(MissingPath::new(service, why).into());
+            return Err(MissingPath::new(service, reason).into());
         }
-        if wish.replace && !is_part {
+        if options.replace && !is_part {
             return Ok(());
         }
 
         let named = state.part_in_container(service, path);
-        let replacement = replacement(state, service, &database.path, wish, short_id(&offer.snapshot));
+        let replacement = replacement(state, service, &database.path, options, short_id(&offer.snapshot));
         Err(MissingPath::new(
             service,
             Impossible::Database { named, is_part, engine: database.engine, replacement },
@@ -65,8 +68,8 @@ impl Restores {
         .into())
     }
 
-    /// The database at a `VOLUME/PATH` among the service's present files. Only the radiator that has them can tell, and
-    /// it does so before it fetches anything.
+    /// Returns the database at a `VOLUME/PATH` among the service's present files. Only the radiator that has them can
+    /// tell, and it does so before it fetches anything.
     async fn present_database_at(
         &self,
         state: &State,
@@ -78,9 +81,11 @@ impl Restores {
         let folders = concerned_folders(state, service, &RestoreOptions::default());
         let mut all = places(&self.paths, state, service).into_iter().chain(folders);
         let place = all.find(|it| it.volume == volume_of(path));
-        let Some((place, below)) = place.zip(path_in_volume(path)).filter(|_| is_here) else {
+        let Some((place, below)) = place.zip(path_in_volume(path)) else { return Ok(None) };
+        if !is_here {
             return Ok(None);
-        };
+        }
+
         let mut found =
             place.run(move |root| restore::database_owning(&mut &OpenFolder::open(root)?, &below)).await?;
         if let Some(DatabaseAtPath { database, .. }) = &mut found {
@@ -90,20 +95,21 @@ impl Restores {
     }
 }
 
-/// What to say if a restore into a folder gets only half of a database.
+/// Returns a warning if a restore into a folder gets only half of a database.
 pub(super) async fn half_saved_text(
     service: &ServiceName,
-    wish: &RestoreOptions,
+    options: &RestoreOptions,
     offer: &SnapshotOffer,
     trees: &[BlobName],
 ) -> anyhow::Result<Option<String>> {
-    let Some(path) = &wish.path else { return Ok(None) };
+    let Some(path) = &options.path else { return Ok(None) };
     let contents = offer.backups.contents().await?;
     let path = format!("{ALL_VOLUMES}/{path}");
     let split = match contents.database_at(trees, &path).await.map_err(|e| offer.explain(service, e))? {
         Some(found) => found.is_split.then_some(found.database),
         None => contents.split_database_in(trees, &path).await.map_err(|e| offer.explain(service, e))?,
     };
+
     Ok(split.map(|NamedDatabase { engine, .. }| {
         format!(
             "The {engine} database there keeps some of its files in another folder, and does not open without them. \
@@ -112,7 +118,7 @@ pub(super) async fn half_saved_text(
     }))
 }
 
-/// The first of the databases that a merge has left alone. Their paths are those in their volume.
+/// Returns the first few databases that a merge has left alone. Their paths are relative to their volume.
 pub(super) fn left_alone(
     state: &State,
     service: &ServiceName,
@@ -132,18 +138,18 @@ fn volume_of(path: &str) -> &str {
     path.split('/').next().unwrap_or_default()
 }
 
-/// The restore that replaces a `VOLUME/PATH`, from the same backup if the person has chosen one.
+/// Returns the restore that replaces a `VOLUME/PATH`, from the same backup if the person has chosen one.
 fn replacement(
     state: &State,
     service: &ServiceName,
     path: &str,
-    wish: &RestoreOptions,
+    options: &RestoreOptions,
     snapshot: &str,
 ) -> Replacement {
-    let is_chosen = wish.snapshot.is_some() || wish.as_of_s.is_some();
+    let is_chosen = options.snapshot.is_some() || options.as_of_s.is_some();
     Replacement {
         path: state.part_in_container(service, path),
-        from: wish.from.clone(),
+        from: options.from.clone(),
         snapshot: is_chosen.then(|| snapshot.to_owned()),
     }
 }

@@ -26,10 +26,10 @@ use thermidor_model::restore_impossible::Impossible;
 use thermidor_model::restore_result::{Names, Remark, SearchSummary};
 use thermidor_model::{Command, ServiceName, State};
 
-/// Pause before damaged files are fetched once more.
-const DAMAGE_AGAIN: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 60 });
+/// The delay before damaged files are fetched once more.
+const DAMAGE_RETRY_DELAY: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 60 });
 /// Time limit for recording which files are left out.
-const RECORD_MAX: Duration = Duration::from_secs(10);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Within this time every radiator has reported to a new leader.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(3);
 
@@ -43,8 +43,8 @@ struct VolumeFetch {
 }
 
 impl Restores {
-    /// Restores the wanted files beside the data, after checking that there is enough space. Returns whether the backup
-    /// was made after the service started without its earlier data.
+    /// Restores the wanted files beside the data, after checking that there is enough space. Returns whether the
+    /// backup was made after the service started without its earlier data.
     pub(super) async fn fill(
         &self,
         state: &State,
@@ -52,34 +52,38 @@ impl Restores {
         wanted: &Restore,
         held: bool,
     ) -> anyhow::Result<bool> {
-        let Restore { number, ref wish, .. } = *wanted;
+        let Restore { number, wish: ref options, .. } = *wanted;
         if held {
             ensure_first_in_folders(state, service)?;
         }
 
         let plan =
-            self.plan(state, service, wish, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
-        let (offer, mut source) = (&plan.offer, plan.offer.source());
+            self.plan(state, service, options, held.then_some(wanted.begun_ms), ReadPurpose::Home).await?;
+        let offer = &plan.offer;
+        let mut source = offer.source();
         source.remarks = offer.absences().into_iter().map(Remark::PlaceAway).collect();
         tracing::info!(%service, "restoring from {source}{}", offer.remark());
         if wanted.source.as_ref() != Some(&source) {
-            self.tell_restore(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
+            self.propose_order(service, RestoreOrder::Chosen { number, source: source.clone() }).await;
         }
-        let of_images = self.prepare_images(state, service, wanted, offer).await?;
-        let (to_fill, skipped) = self.places_to_fill(state, service, wish, &plan).await?;
-        let fetches = self.make_room(state, service, wish, &plan, to_fill).await?;
+
+        let image_remarks = self.prepare_images(state, service, wanted, offer).await?;
+        let (to_fill, skipped) = self.places_to_fill(state, service, options, &plan).await?;
+        let fetches = self.make_room(state, service, options, &plan, to_fill).await?;
         self.ensure_room_on_disks(state, &fetches).await?;
+
         if !wanted.trouble.is_empty() {
-            self.tell_restore(
+            self.propose_order(
                 service,
                 RestoreOrder::Trouble { number, why: String::new(), never_kept: false, obstacle: None },
             )
             .await;
         }
+
+        // Bringing deleted files back replaces nothing, so one damaged backup among many needs no decision.
+        let accepts_damage = options.accept_damaged || options.deleted_since_s.is_some();
         let total = fetches.iter().map(|fetch| fetch.bytes).sum();
         let counter = self.progress.begin(service, total);
-        // Bringing deleted files back replaces nothing, so one damaged backup among many needs no decision.
-        let accepts_damage = wish.accept_damaged || wish.deleted_since_s.is_some();
         let mut left_out = Vec::new();
         let mut read_anew = None;
         loop {
@@ -89,41 +93,41 @@ impl Restores {
                 None => offer.backups.contents().await?,
             };
             let pass = fetch_all(service, offer, contents, &fetches, accepts_damage, &progress);
-            let found = report_progress_of(pass, &progress, total, |counted| counter.set(counted)).await?;
+            let damaged = report_progress_of(pass, &progress, total, |counted| counter.set(counted)).await?;
+
             // The friend's disk may have failed only for a moment: damage counts once it is found twice.
-            let before = std::mem::replace(&mut left_out, found);
+            let before = std::mem::replace(&mut left_out, damaged);
             if left_out.is_empty() || left_out == before {
                 break;
             }
-            tokio::time::sleep(DAMAGE_AGAIN).await;
+            tokio::time::sleep(DAMAGE_RETRY_DELAY).await;
             read_anew = Some(offer.backups.read_contents().await?);
         }
 
-        let mut lacks = Vec::from_iter(skipped.iter().map(|(place, why)| Remark::FolderSkipped {
-            folder: place.root.display().to_string(),
-            why: *why,
+        let mut remarks_to_add = Vec::from_iter(skipped.iter().map(|(place, reason)| {
+            Remark::FolderSkipped { folder: place.root.display().to_string(), why: *reason }
         }));
-        lacks.extend(of_images);
+        remarks_to_add.extend(image_remarks);
         if !left_out.is_empty() {
-            left_out
-                .iter()
-                .for_each(|name| tracing::warn!(%service, "damaged in the backup, and left out: {name}"));
-            lacks.push(Remark::Damaged(Names::of(&left_out)));
+            for name in &left_out {
+                tracing::warn!(%service, "damaged in the backup, and left out: {name}");
+            }
+            remarks_to_add.push(Remark::Damaged(Names::of(&left_out)));
         }
-        if !lacks.is_empty() {
-            source.remarks.append(&mut lacks);
+
+        if !remarks_to_add.is_empty() {
+            source.remarks.append(&mut remarks_to_add);
             // The restore must not end without saying so.
             let command =
                 Command::Restore { service: service.clone(), order: RestoreOrder::Chosen { number, source } };
             self.node
-                .propose(command, within(RECORD_MAX))
+                .propose(command, within(RECORD_TIMEOUT))
                 .await
                 .context("can't record which files are left out")?;
         }
-        Ok(state
-            .unrestored_since(service)
-            .and_then(timestamp)
-            .is_some_and(|began| offer.snapshot.is_after_loss(began, state.generation)))
+
+        let started_empty = state.unrestored_since(service).and_then(timestamp);
+        Ok(started_empty.is_some_and(|began| offer.snapshot.is_after_loss(began, state.generation)))
     }
 
     /// Checks that each volume has room for its files, and deletes what another restore has left in the others.
@@ -131,12 +135,12 @@ impl Restores {
         &self,
         state: &State,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
         plan: &RestorePlan,
         to_fill: Vec<Place>,
     ) -> anyhow::Result<Vec<VolumeFetch>> {
         let offer = &plan.offer;
-        let only_deleted = wish.deleted_since_s.is_some();
+        let only_deleted = options.deleted_since_s.is_some();
         let mut fetches = Vec::new();
         for place in self.places_in_use(state, service, &RestoreOptions::default()).await? {
             if to_fill.iter().all(|it| it.volume != place.volume) {
@@ -149,22 +153,25 @@ impl Restores {
                 place.run(restore::discard_restored).await?;
                 continue;
             };
+
             let present =
                 PresentFiles { root: place.root.clone(), in_snapshot: place.in_snapshot(), only_deleted };
-            let present = wish.merges().then_some(present);
+            let present = options.merges().then_some(present);
             let selection = Selection { trees: plan.trees.clone(), path: path.clone(), present };
             let needed = offer.backups.contents().await?.needed_space(&selection).await;
             let needed = needed.map_err(|e| offer.explain(service, e)).context(place.volume.clone())?;
+
             if only_deleted && needed.names == 0 {
                 return Err(nothing_found(
                     service,
                     offer,
-                    state.typed_part(service, wish),
+                    state.typed_part(service, options),
                     needed.is_damaged,
                 ));
             }
             if needed.is_damaged && needed.names == 0 {
-                // Not even with --accept-damaged: that would put an empty volume in the place of the present one.
+                // Even --accept-damaged does not allow this: it would put an empty volume in the place of the present
+                // one.
                 let error =
                     anyhow::Error::new(ResticError::Damaged("its list of files can't be read".into()));
                 return Err(error.context(format!(
@@ -174,26 +181,10 @@ impl Restores {
                     offer.source()
                 )));
             }
+
             let free = place.run(|root| restore::free_for_restore(root, volume_files::STAGING)).await?;
             if let Err(short) = restore::check_space(&needed.size, free) {
-                let volume = &place.volume;
-                if let Some(folder) = path_on_radiator(volume) {
-                    let text = format!(
-                        "{folder} has no room for the restored files: {short}. Make room on its disk"
-                    );
-                    return Err(NoRoom(text).into());
-                }
-                let otherwise = match state.backup_check(service) {
-                    Some(_) => format!(
-                        "start {service} on its older replica with `thermidor restore {service} --cancel`"
-                    ),
-                    None => "restore into a folder with --to".into(),
-                };
-                return Err(NoRoom(format!(
-                    "{volume} has no room for both its files and the restored ones: {short}. Raise its `size` in \
-                     home.yaml, or {otherwise}"
-                ))
-                .into());
+                return Err(no_room_error(state, service, &place.volume, short).into());
             }
             self.hidden_staging(state, service, &place).await?;
 
@@ -219,14 +210,39 @@ impl Restores {
         }
         let view = view.context("no leader tells how much room the replicas' disks have")?;
 
-        let writes =
-            Vec::from_iter(fetches.iter().map(|fetch| (fetch.place.volume.as_str(), fetch.unwritten_bytes)));
+        let writes: Vec<_> =
+            fetches.iter().map(|fetch| (fetch.place.volume.as_str(), fetch.unwritten_bytes)).collect();
         Ok(HomeStatus::of(state, Some(&view)).check_replica_disks(&writes)?)
     }
 }
 
-/// The end of a search for deleted files that has found none. That shows that nothing is missing only if all backups could
-/// be read.
+/// Returns the error for a volume or `host:` folder that is too small for the restored files.
+fn no_room_error(
+    state: &State,
+    service: &ServiceName,
+    volume: &str,
+    short: restore::NotEnoughSpace,
+) -> NoRoom {
+    if let Some(folder) = path_on_radiator(volume) {
+        return NoRoom(format!(
+            "{folder} has no room for the restored files: {short}. Make room on its disk"
+        ));
+    }
+
+    let otherwise = match state.backup_check(service) {
+        Some(_) => {
+            format!("start {service} on its older replica with `thermidor restore {service} --cancel`")
+        }
+        None => "restore into a folder with --to".into(),
+    };
+    NoRoom(format!(
+        "{volume} has no room for both its files and the restored ones: {short}. Raise its `size` in \
+         home.yaml, or {otherwise}"
+    ))
+}
+
+/// Returns the error that ends a search for deleted files which has found none. The search shows that nothing is
+/// missing only if all backups could be read.
 fn nothing_found(
     service: &ServiceName,
     offer: &SnapshotOffer,
@@ -241,8 +257,8 @@ fn nothing_found(
     MissingPath::new(service, Impossible::NothingToAdd { search, absent, is_damaged }).into()
 }
 
-/// One pass over all volumes. Returns the names of the damaged files that were left out; without `accepts_damage` such a
-/// file is an error.
+/// Makes one pass over all volumes, and returns the names of the damaged files that were left out. Without
+/// `accepts_damage` such a file is an error.
 async fn fetch_all(
     service: &ServiceName,
     offer: &SnapshotOffer,
@@ -261,7 +277,7 @@ async fn fetch_all(
             contents.fetch(selection, &staging, progress).await
         };
         if let Err(e) = fetched {
-            return Err(not_brought(place, offer.explain(service, e)).await);
+            return Err(fetch_error(place, offer.explain(service, e)).await);
         }
         place.run(restore::sync_staging).await?;
     }
@@ -270,20 +286,22 @@ async fn fetch_all(
 
 /// The error for a volume whose files could not be restored. If the volume became full, the restored files are deleted
 /// at once, because the service needs the space too.
-async fn not_brought(place: &Place, error: anyhow::Error) -> anyhow::Error {
+async fn fetch_error(place: &Place, error: anyhow::Error) -> anyhow::Error {
     let volume = &place.volume;
     let root = place.root.clone();
     if !matches!(error.downcast_ref(), Some(ResticError::DiskFull)) {
         return error.context(volume.to_string());
     }
+
     let made_room = tokio::task::spawn_blocking(move || {
         let is_full = restore::check_space(&ContentSize::default(), DiskSpace::of(&root)?).is_err();
-        // The disk with the cache is full, not the volume.
+        // If the volume is not full, the disk with the cache is.
         if is_full {
             restore::new_staging(&root)?;
         }
         Ok(is_full)
     });
+
     match made_room.await.unwrap_or_else(|e| Err(std::io::Error::other(e))) {
         Ok(true) => NoRoom(format!(
             "{volume} became full during the restore: the restored files were deleted, and the volume is \
@@ -301,31 +319,33 @@ mod tests {
     use std::path::Path;
     use std::process::Command;
 
-    /// What happened to a volume's half restored files after this error of restic, and the message.
-    async fn after(root: &Path, error: ResticError) -> (bool, String) {
+    /// Returns whether a volume's half-restored files remain after this error of restic, and the message.
+    async fn outcome_of(root: &Path, error: ResticError) -> (bool, String) {
         let half = root.join(volume_files::STAGING).join("half");
         std::fs::create_dir_all(half.parent().unwrap()).unwrap();
         std::fs::write(&half, "half").unwrap();
         let place = Place { volume: "box".into(), root: root.to_owned() };
-        let words = format!("{:#}", not_brought(&place, error.into()).await);
-        (half.exists(), words)
+        let message = format!("{:#}", fetch_error(&place, error.into()).await);
+        (half.exists(), message)
     }
 
     #[tokio::test]
     async fn a_volume_that_became_full_has_its_room_back_at_once() {
         let dir = tempfile::tempdir().unwrap();
-        let (stays, words) = after(dir.path(), ResticError::DiskFull).await;
-        assert!(stays && words == "box: this radiator's disk is full", "{words}");
-        let (stays, words) = after(dir.path(), ResticError::NoSnapshot).await;
-        assert!(stays && words.starts_with("box: "), "{words}");
+        let (stays, message) = outcome_of(dir.path(), ResticError::DiskFull).await;
+        assert!(stays && message == "box: this radiator's disk is full", "{message}");
+        let (stays, message) = outcome_of(dir.path(), ResticError::NoSnapshot).await;
+        assert!(stays && message.starts_with("box: "), "{message}");
+
         assert!(rustix::process::geteuid().is_root(), "mounting a small file system takes root");
         let root = dir.path().join("mnt");
         std::fs::create_dir(&root).unwrap();
         let mounted =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "none"]).arg(&root).status().unwrap();
         assert!(mounted.success());
-        let (stays, words) = after(&root, ResticError::DiskFull).await;
+
+        let (stays, message) = outcome_of(&root, ResticError::DiskFull).await;
         assert!(Command::new("umount").arg("-l").arg(&root).status().unwrap().success());
-        assert!(!stays && words.contains("box became full") && words.contains("`size`"), "{words}");
+        assert!(!stays && message.contains("box became full") && message.contains("`size`"), "{message}");
     }
 }

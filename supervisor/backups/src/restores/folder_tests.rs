@@ -26,8 +26,8 @@ async fn declare_backups(home: &MailHome, friend: &Friend, backup: BackupSpec) {
     home.apply(declare(&home.state(), spec)).await;
 }
 
-/// A home whose backup has the file `sea` in a folder, its state after `recover`, the snapshot and who keeps it. The
-/// test does the stages itself.
+/// Returns a home whose backup has the file `sea` in a folder, its state after `recover`, the snapshot, and the friend
+/// that keeps it. The test does the stages itself.
 async fn lost_with_folder(folder: &Path) -> (MailHome, State, String, Friend) {
     let home = MailHome::new().await;
     home.workers.shutdown().await;
@@ -35,6 +35,7 @@ async fn lost_with_folder(folder: &Path) -> (MailHome, State, String, Friend) {
     let folder = folder.display().to_string();
     declare_backups(&home, &alice, BackupSpec { folders: [folder.clone()].into(), ..Default::default() })
         .await;
+
     home.put("sea", "blue");
     let snapshot = home.back_up_as(&alice, &folder_name(&folder)).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
@@ -58,8 +59,8 @@ async fn no_app_starts_before_a_folder_that_it_shares_is_restored() {
         state
             .restores
             .insert(album(), Restore { stage, ..Restore::new(9, RestoreOptions::default(), true, 0) });
-        let why = fill(&home, &state).await.unwrap_err().to_string();
-        assert!(why.contains("once album is restored"), "{why}");
+        let reason = fill(&home, &state).await.unwrap_err().to_string();
+        assert!(reason.contains("once album is restored"), "{reason}");
         host_folders::ensure_first_in_folders(&state, &album()).unwrap();
     }
 
@@ -77,16 +78,17 @@ async fn a_folder_that_a_recovery_leaves_out_is_reported_with_its_command() {
     let (home, state, snapshot, _alice) = lost_with_folder(&photos).await;
     let command =
         format!("`thermidor restore mail {} --from alice --snapshot {}", photos.display(), &snapshot[..8]);
-    let assert_reported = async |why: &str, rest: &str| {
+
+    let assert_reported = async |reason: &str, rest: &str| {
         fill(&home, &state).await.unwrap();
-        let is_told = |state: &State| {
+        let is_reported = |state: &State| {
             let source = state.restores[&mail()].source.iter();
             let mut remarks = source.flat_map(|source| {
                 source.remarks.iter().map(|it| Wording::of_remark(&mail(), source, it).to_string())
             });
-            remarks.any(|remark| remark.contains(why) && remark.contains(&format!("{command}{rest}`")))
+            remarks.any(|remark| remark.contains(reason) && remark.contains(&format!("{command}{rest}`")))
         };
-        home.until(why, is_told).await;
+        home.until(reason, is_reported).await;
     };
 
     assert_reported("does not exist", " --to FOLDER").await;
@@ -107,6 +109,7 @@ async fn a_whole_restore_leaves_excluded_files_in_place_or_names_them() {
     home.put("a", "early");
     home.put("b.tmp", "early");
     home.back_up(&alice).await;
+
     let exclude = vec!["/srv/films".to_owned(), "*.tmp".to_owned()];
     declare_backups(&home, &alice, BackupSpec { exclude, ..Default::default() }).await;
     for name in ["a", "b.tmp", "films/long"] {

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::sync::OnceCell;
 
 /// How long a vault may take to list the complete snapshots.
-const PATIENCE: Duration = Duration::from_secs(60);
+const VAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a vault keeps what was deleted, and so how far back its views of the past are whole.
 const PAST_KEPT_S: u64 = 14 * 24 * 3600;
 
@@ -29,7 +29,7 @@ pub(super) enum ReadPurpose {
     Home,
     /// A restore into a folder, which changes no service.
     Folder,
-    /// The answer to a command.
+    /// The response to a command.
     Answer,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct BackupPlace<'a> {
 pub(super) struct FriendBackups {
     /// In the order in which they were made.
     pub snapshots: Vec<Snapshot>,
-    /// Those that lack files.
+    /// The snapshots that lack files.
     pub partial: BTreeSet<BlobName>,
     /// The present time: the later one of this clock and the friend's.
     pub now: UnixMs,
@@ -61,14 +61,14 @@ pub(super) struct FriendBackups {
 }
 
 impl BackupPlace<'_> {
-    /// What the friend has now.
+    /// Returns the backups that the friend has now.
     pub async fn present(&self) -> anyhow::Result<FriendBackups> {
         self.view(None).await
     }
 
-    /// The backups that were made until a time, in seconds since the Unix epoch. They come from what the friend has now.
-    /// Its view of that time is used only if it has a later one that was deleted since and can still be read, or if
-    /// somebody has made the present one unreadable.
+    /// Returns the backups that were made until a time, in Unix seconds. They come from what the friend has now. Its
+    /// view of that time is used only if it has a later backup that was deleted since and can still be read, or if
+    /// somebody has made the present view unreadable.
     pub async fn made_until(&self, time_s: u64) -> anyhow::Result<FriendBackups> {
         let until = |mut backups: FriendBackups| {
             backups.snapshots.retain(|snapshot| i128::from(snapshot.time.as_second()) <= time_s.into());
@@ -78,17 +78,20 @@ impl BackupPlace<'_> {
         if (unix_ms() / 1000).saturating_sub(time_s) > PAST_KEPT_S {
             return present;
         }
+
         let past = async {
             let past = until(self.view(Some(time_s)).await?);
             let known = present.as_ref().ok().and_then(FriendBackups::last_complete).map(|last| last.time);
             let Some(last) = past.last_complete().filter(|last| Some(last.time) > known) else {
                 return anyhow::Ok(None);
             };
+
             let all = Selection { trees: vec![tree_of(last)?], path: String::new(), present: None };
             let needed = past.contents().await?.needed_space(&all).await?;
             anyhow::ensure!(!needed.is_damaged, "parts of its last backup are gone");
             Ok(Some(past))
         };
+
         match past.await {
             Ok(Some(past)) => Ok(past),
             Ok(None) => present,
@@ -119,6 +122,7 @@ impl BackupPlace<'_> {
             folder,
             as_of,
         };
+
         let cache_for = |name: &str| data.join("restore").join(format!("{name}-{subject}-{friend}"));
         let cache = cache_for(match purpose {
             ReadPurpose::Home => "home",
@@ -126,13 +130,18 @@ impl BackupPlace<'_> {
             ReadPurpose::Answer => "answer",
         });
         std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
+
         let restic = Restic::find(ResticSettings::for_restore(cache)).await?;
         let snapshots = match restic.snapshots(&repository).await {
             Err(ResticError::Missing) => Vec::new(),
             snapshots => snapshots.map_err(|e| blame(connection, e))?,
         };
-        let (partial, clock) =
-            if snapshots.is_empty() { Default::default() } else { self.unsigned(&repository.folder).await? };
+        let (partial, clock) = if snapshots.is_empty() {
+            Default::default()
+        } else {
+            self.unsigned_snapshots(&repository.folder).await?
+        };
+
         // The friend's clock or this one may be behind, hardly both.
         let now = unix_ms().max(clock);
         let cache = cache_for("contents");
@@ -152,14 +161,15 @@ impl BackupPlace<'_> {
     }
 
     /// The snapshots that the home has not signed as complete, and the friend's time.
-    async fn unsigned(&self, folder: &Folder) -> anyhow::Result<(BTreeSet<BlobName>, UnixMs)> {
+    async fn unsigned_snapshots(&self, folder: &Folder) -> anyhow::Result<(BTreeSet<BlobName>, UnixMs)> {
         let Self { state, subject, connection, .. } = *self;
         let stream = TcpStream::connect(connection.local_address())
             .await
             .context("connecting to the forwarder on this machine")?;
         let mut client =
-            VaultClient::handshake(stream, connection.home.clone(), connection.vault.clone(), PATIENCE)
+            VaultClient::handshake(stream, connection.home.clone(), connection.vault.clone(), VAULT_TIMEOUT)
                 .await?;
+
         let mut partial = match client.unsigned_snapshots(folder, &connection.kit.signer()?.public()).await {
             // What restic reads is authenticated anyway, so an invalid list is no reason to give up.
             Err(e) if e.is_from_vault() => {
@@ -168,10 +178,11 @@ impl BackupPlace<'_> {
             }
             unsigned => unsigned?,
         };
+
         // The snapshot that the home recorded last is complete, even if the list does not say so yet.
         let known = state.backups.get(subject).and_then(|records| records.get(&connection.vault));
-        let noted = known.and_then(|record| record.snapshot.as_deref());
-        partial.retain(|name| noted.is_none_or(|noted| !name.to_string().starts_with(noted)));
+        let recorded = known.and_then(|record| record.snapshot.as_deref());
+        partial.retain(|name| recorded.is_none_or(|recorded| !name.to_string().starts_with(recorded)));
         Ok((partial, client.clock().unwrap_or_default()))
     }
 }
@@ -201,7 +212,7 @@ impl FriendBackups {
         self.contents.get_or_try_init(|| self.read_contents()).await
     }
 
-    /// The same with the index loaded anew.
+    /// Reads the folders and files of the snapshots, and always loads the index anew.
     pub async fn read_contents(&self) -> anyhow::Result<Contents> {
         let others = futures::future::try_join_all(self.others.iter().map(Self::reader));
         let (own, others) = tokio::try_join!(self.reader(), others)?;
@@ -212,7 +223,7 @@ impl FriendBackups {
         self.restic.open(&self.repository, &self.cache).await.map_err(|e| self.blame(e))
     }
 
-    /// An error of reading, with the connection's reason for it.
+    /// Replaces an error of reading with the connection's error, if that is its cause.
     pub fn blame(&self, error: ResticError) -> anyhow::Error {
         blame(&self.connection, error)
     }
@@ -226,6 +237,10 @@ pub(super) fn tree_of(snapshot: &Snapshot) -> anyhow::Result<BlobName> {
 /// restic reports only that the vault is unreachable; the connection knows why. That does not apply to other errors,
 /// such as a full disk.
 fn blame(connection: &VaultConnection, error: ResticError) -> anyhow::Error {
-    let trouble = if error.passes() == FailureEnds::ByItself { connection.last_error() } else { None };
-    trouble.map_or_else(|| error.into(), anyhow::Error::msg)
+    if error.passes() == FailureEnds::ByItself
+        && let Some(cause) = connection.last_error()
+    {
+        return anyhow::Error::msg(cause);
+    }
+    error.into()
 }

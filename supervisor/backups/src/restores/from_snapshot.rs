@@ -1,7 +1,8 @@
-//! What an update uses of a restore: a service that stands still, and an exchange of its files with those of a snapshot.
+//! The parts of a restore that an update uses: it waits for a service to stop, and exchanges its files with a
+//! snapshot's.
 
 use super::Restores;
-use super::stages::{Place, SETTLED, places};
+use super::stages::{Place, SETTLE_DELAY, places};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_backup::restore;
@@ -12,6 +13,7 @@ use tokio::sync::OwnedMutexGuard;
 
 impl Restores {
     /// Waits until a service that is held has its volumes and has stopped. It does not start while the result is kept.
+    #[deprecated = "until_still=>wait_until_stopped"]
     pub async fn until_still(
         &self,
         state: &State,
@@ -21,9 +23,10 @@ impl Restores {
             let engine_answers = self.shared.lock().engine_trouble.is_none();
             engine_answers && self.is_ready(state, service, RestoreStage::Swapping)
         };
+
         loop {
             // If the service was starting when it was held, its container appears first.
-            tokio::time::sleep(SETTLED).await;
+            tokio::time::sleep(SETTLE_DELAY).await;
             if is_still() {
                 let no_start = self.no_start(state, service).await?;
                 if is_still() {
@@ -44,13 +47,14 @@ impl Restores {
         let from = snapshot.clone();
         let restored = place.in_snapshot();
         let is_wanted = move || wanted.strong_count() > 0;
+
         let copy = place.run(move |root| restore::link_unchanged(root, &from, &restored, is_wanted)).await?;
         copy_folder(&snapshot, &copy).await?;
         place.run(restore::sync_staging).await
     }
 
-    /// Puts the staged files in the place of the present ones, or finishes that. `false`: a volume lacks them, and nothing
-    /// was changed.
+    /// Puts the staged files in the place of the present ones, or finishes doing so. Returns `false`, and changes
+    /// nothing, if a volume has no staged files.
     pub async fn swap_staged(
         &self,
         state: &State,
@@ -64,6 +68,7 @@ impl Restores {
                 return Ok(false);
             }
         }
+
         for place in &all {
             let restored = place.in_snapshot();
             let swap = move |root: &Path| {
@@ -78,7 +83,7 @@ impl Restores {
     /// Deletes the files that are staged, and those set aside that are also in use, once the volumes are attached.
     pub async fn tidy_set_aside(&self, state: &State, service: &ServiceName) -> anyhow::Result<()> {
         while !self.is_ready(state, service, RestoreStage::Cleaning) {
-            tokio::time::sleep(SETTLED).await;
+            tokio::time::sleep(SETTLE_DELAY).await;
         }
         self.clean_volumes(state, service, restore::keep_only_changes).await
     }

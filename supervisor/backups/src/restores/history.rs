@@ -17,30 +17,31 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spec::nearest;
 
 /// How long one command counts files. The next one continues.
-const COUNTING_MAX: Duration = Duration::from_secs(30);
+const COUNTING_TIMEOUT: Duration = Duration::from_secs(30);
 /// File in a repository's cache with the counts so far.
-const COUNTS: &str = "counts.json";
+const COUNTS_FILE: &str = "counts.json";
 
 /// Files and bytes of snapshots, by their root folders.
 type Counts = BTreeMap<BlobName, (u64, u64)>;
 
 impl Restores {
-    /// All backups of a subject at the friends that answer.
+    /// Lists all backups of a subject at the friends that respond.
     pub async fn history(&self, state: &State, subject: &Subject) -> Result<BackupHistory, CommandError> {
         if let Subject::Service(service) = subject
             && !state.services.contains_key(service)
             && !state.backups.contains_key(subject)
         {
             let near = nearest(service.as_str(), state.services.keys().map(|name| name.as_str()));
-            let meant = near.map(|near| format!("did you mean `{near}`? ")).unwrap_or_default();
+            let suggestion = near.map(|near| format!("did you mean `{near}`? ")).unwrap_or_default();
             return Err(CommandError::new(format!("there is no service {service}"))
-                .with_hint(format!("{meant}`thermidor backup ls` lists what is backed up")));
+                .with_hint(format!("{suggestion}`thermidor backup ls` lists what is backed up")));
         }
+
         let friends = places_of(state, subject);
-        let asked = friends.iter().map(|friend| self.history_at(state, subject, friend));
+        let queries = friends.iter().map(|friend| self.history_at(state, subject, friend));
         let mut all = BackupHistory::default();
         let mut failures = Vec::new();
-        for (friend, found) in friends.iter().zip(futures::future::join_all(asked).await) {
+        for (friend, found) in friends.iter().zip(futures::future::join_all(queries).await) {
             match found {
                 Ok(BackupHistory { items, warnings }) => {
                     all.items.extend(items);
@@ -49,6 +50,7 @@ impl Restores {
                 Err(e) => failures.push(format!("the backups at {friend} can't be listed: {e:#}")),
             }
         }
+
         if !failures.is_empty() && failures.len() == friends.len() {
             return Err(CommandError::new(failures.join("; "))
                 .with_hint("`thermidor backup ls` shows the last backup at each friend without asking it"));
@@ -68,23 +70,31 @@ impl Restores {
         let connection = &connect_to_place(&self.node, data, subject, friend).await?;
         let backups =
             BackupPlace { state, subject, connection, purpose: ReadPurpose::Answer, data }.present().await?;
+
         // A file that can't be parsed only costs the time to count again.
-        let stored =
-            read_if_there(&backups.cache.join(COUNTS))?.and_then(|json| serde_json::from_slice(&json).ok());
+        let stored = read_if_there(&backups.cache.join(COUNTS_FILE))?
+            .and_then(|json| serde_json::from_slice(&json).ok());
         let mut counts: Counts = stored.unwrap_or_default();
         counts.retain(|tree, _| backups.snapshots.iter().any(|snapshot| snapshot.tree == Some(*tree)));
+
         let record = state.backup_record(subject, friend);
-        let warning = match tokio::time::timeout(COUNTING_MAX, count(&backups, &record, &mut counts)).await {
-            Ok(Ok(())) => None,
-            Ok(Err(e)) => Some(format!("the files of some backups at {friend} can't be counted: {e:#}")),
-            Err(_) => {
-                Some(format!("some backups at {friend} are not counted yet: the same command continues"))
-            }
-        };
-        let kept = state.kept_backups_of(subject).into_iter().map(|kept| {
-            (kept_snapshots(&backups.snapshots, &[kept.before], |it| backups.is_complete(it)), kept)
-        });
-        let kept = Vec::from_iter(kept);
+        let warning =
+            match tokio::time::timeout(COUNTING_TIMEOUT, count_unsized(&backups, &record, &mut counts)).await
+            {
+                Ok(Ok(())) => None,
+                Ok(Err(e)) => Some(format!("the files of some backups at {friend} can't be counted: {e:#}")),
+                Err(_) => {
+                    Some(format!("some backups at {friend} are not counted yet: the same command continues"))
+                }
+            };
+
+        let kept: Vec<_> = state
+            .kept_backups_of(subject)
+            .into_iter()
+            .map(|kept| {
+                (kept_snapshots(&backups.snapshots, &[kept.before], |it| backups.is_complete(it)), kept)
+            })
+            .collect();
         let mut items = Vec::new();
         let mut before = None;
         for snapshot in &backups.snapshots {
@@ -120,7 +130,11 @@ fn recorded_size(snapshot: &Snapshot, record: &BackupRecord) -> Option<(u64, u64
 
 /// Counts the snapshots without a recorded size, the newest first. A damaged one does not keep the
 /// others from being counted.
-async fn count(backups: &FriendBackups, record: &BackupRecord, counts: &mut Counts) -> anyhow::Result<()> {
+async fn count_unsized(
+    backups: &FriendBackups,
+    record: &BackupRecord,
+    counts: &mut Counts,
+) -> anyhow::Result<()> {
     let mut result = Ok(());
     let is_unknown = |it: &&Snapshot| recorded_size(it, record).is_none() && !it.is_damaged();
     for snapshot in backups.snapshots.iter().rev().filter(is_unknown) {
@@ -128,10 +142,11 @@ async fn count(backups: &FriendBackups, record: &BackupRecord, counts: &mut Coun
         if counts.contains_key(&tree) {
             continue;
         }
+
         match backups.contents().await?.size(tree, "").await {
             Ok(size) => {
                 counts.insert(tree, (size.files, size.bytes));
-                let path = backups.cache.join(COUNTS);
+                let path = backups.cache.join(COUNTS_FILE);
                 let json = serde_json::to_vec(counts)?;
                 tokio::task::spawn_blocking(move || write_atomic(&path, &json)).await??;
             }

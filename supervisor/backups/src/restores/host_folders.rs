@@ -21,13 +21,18 @@ use thermidor_model::{ServiceName, State};
 use thermidor_volume::host_path::look_at;
 
 /// The folders that a request may concern.
-pub(super) fn concerned_folders(state: &State, service: &ServiceName, wish: &RestoreOptions) -> Vec<Place> {
+pub(super) fn concerned_folders(
+    state: &State,
+    service: &ServiceName,
+    options: &RestoreOptions,
+) -> Vec<Place> {
     let folders = state.declared_service(service).into_iter().flat_map(|spec| spec.backed_up_folders());
     let all = folders.map(|folder| Place { volume: folder_name(folder), root: folder.into() });
-    all.filter(|place| place.is_meant_by(wish)).collect()
+    all.filter(|place| place.is_meant_by(options)).collect()
 }
 
-/// Apps may share a folder, which has room for one restore. One that names it comes first, then that of the first app.
+/// Whether another app's restore has this shared folder, which has room for only one. A restore that names the folder
+/// comes first, then that of the first app.
 fn is_taken_by_other(state: &State, service: &ServiceName, place: &Place) -> bool {
     let names_it = |restore: &Restore| restore.wish.path.is_some() && place.is_meant_by(&restore.wish);
     let is_named_here = state.restores.get(service).is_some_and(names_it);
@@ -38,8 +43,8 @@ fn is_taken_by_other(state: &State, service: &ServiceName, place: &Place) -> boo
     })
 }
 
-/// Fails while the restore of an earlier app may still fill a folder that this one uses too. If this app started first,
-/// it would find nothing there, and its first file would keep the other restore out.
+/// Fails while the restore of an earlier app may still fill a folder that this one uses too. If this app started
+/// first, it would find nothing there, and its first file would keep the other restore out.
 pub(super) fn ensure_first_in_folders(state: &State, service: &ServiceName) -> anyhow::Result<()> {
     let own = concerned_folders(state, service, &RestoreOptions::default());
     for (other, restore) in state.restores.iter().filter(|(other, _)| *other < service) {
@@ -48,15 +53,17 @@ pub(super) fn ensure_first_in_folders(state: &State, service: &ServiceName) -> a
             own.iter().any(|own| own.root.starts_with(&it.root) || it.root.starts_with(&own.root))
         };
         let shared = concerned_folders(state, other, &restore.wish).into_iter().find(is_shared);
-        if let Some(place) = shared.filter(|_| is_under_way) {
+        if let Some(place) = shared
+            && is_under_way
+        {
             anyhow::bail!("it goes on once {other} is restored, since both use {}", place.root.display());
         }
     }
     Ok(())
 }
 
-/// Why a folder can't be filled without being named.
-fn why_skipped(root: &Path) -> io::Result<Option<Skipped>> {
+/// Returns why a folder can't be filled without being named, or `None` if it can.
+fn skip_reason(root: &Path) -> io::Result<Option<Skipped>> {
     Ok(if !root.try_exists()? {
         Some(Skipped::Missing)
     } else if !root.is_dir() {
@@ -69,32 +76,33 @@ fn why_skipped(root: &Path) -> io::Result<Option<Skipped>> {
 }
 
 impl Restores {
-    /// The volumes of a service and the folders that its restore is to fill, and the folders that it should but can't.
+    /// Returns the volumes and folders that a restore is to fill, and the folders that it should fill but can't.
     pub(super) async fn places_to_fill(
         &self,
         state: &State,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
         plan: &RestorePlan,
     ) -> anyhow::Result<(Vec<Place>, Vec<(Place, Skipped)>)> {
         let stage = state.restores.get(service).map(|restore| restore.stage);
         let was_lost = stage == Some(RestoreStage::Filling { held: true });
+
         let mut all = places(&self.paths, state, service);
         let mut skipped = Vec::new();
-        for place in concerned_folders(state, service, wish) {
-            if wish.path.is_some() {
-                self.ensure_restorable(state, service, wish, &place).await?;
+        for place in concerned_folders(state, service, options) {
+            if options.path.is_some() {
+                self.ensure_restorable(state, service, options, &place).await?;
                 all.push(place);
             } else if was_lost {
-                let why = if plan.paths.iter().all(|(volume, _)| *volume != place.volume) {
+                let reason = if plan.paths.iter().all(|(volume, _)| *volume != place.volume) {
                     Some(Skipped::NotInBackup)
                 } else if is_taken_by_other(state, service, &place) {
                     Some(Skipped::OtherRestore)
                 } else {
-                    place.run(why_skipped).await?
+                    place.run(skip_reason).await?
                 };
-                match why {
-                    Some(why) => skipped.push((place, why)),
+                match reason {
+                    Some(reason) => skipped.push((place, reason)),
                     None => all.push(place),
                 }
             }
@@ -107,10 +115,10 @@ impl Restores {
         &self,
         state: &State,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
     ) -> anyhow::Result<Vec<Place>> {
         let mut all = places(&self.paths, state, service);
-        for place in concerned_folders(state, service, wish) {
+        for place in concerned_folders(state, service, options) {
             if !is_taken_by_other(state, service, &place) && place.run(restore::has_restore_entries).await? {
                 all.push(place);
             }
@@ -118,8 +126,8 @@ impl Restores {
         Ok(all)
     }
 
-    /// The same for a stage that puts files in use. A named folder may have been unmounted since it was filled, or the
-    /// app may have moved away from it.
+    /// Returns the places in use, for a stage that puts files in use. It fails if a named folder has been unmounted
+    /// since it was filled, or if the app has moved away from it.
     pub(super) async fn filled_places(
         &self,
         state: &State,
@@ -128,7 +136,9 @@ impl Restores {
     ) -> anyhow::Result<Vec<Place>> {
         let all = self.places_in_use(state, service, &restore.wish).await?;
         let named = restore.wish.path.as_deref().and_then(path_on_radiator);
-        if let Some(path) = named.filter(|_| !all.iter().any(|place| place.is_meant_by(&restore.wish))) {
+        if let Some(path) = named
+            && !all.iter().any(|place| place.is_meant_by(&restore.wish))
+        {
             anyhow::bail!(
                 "the restored files of {path} are not on this radiator: mount the disk that has them"
             );
@@ -140,29 +150,30 @@ impl Restores {
         &self,
         state: &State,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
         place: &Place,
     ) -> anyhow::Result<()> {
         let folder = place.root.display().to_string();
         let known = state.least_in_host_folders(service, self.node.id()).remove(&folder).flatten();
-        // Its files may be what is missing.
+        // The folder may be empty, because its files may be what is missing.
         let least = FolderLook { has_files: false, ..known.unwrap_or_default() };
         if let Some(lack) = place.run(look_at).await?.lack(&least, &folder) {
             anyhow::bail!("{}. {}", lack_words(&[lack]), accept_hint(service));
         }
 
         // Restored files get to their places by being renamed.
-        let named = wish.path.as_deref().map(clean).unwrap_or_default();
+        let named = options.path.as_deref().map(clean).unwrap_or_default();
         let target = path_on_radiator(&named).unwrap_or_else(|| folder.clone());
         let inner_mounts = place.run(mounts_below).await?;
         let own_folders = own_folders_inside(state, service, &self.paths.data);
+
         let obstacle = if is_taken_by_other(state, service, place) {
             FolderObstacle::OtherRestore
         } else if !place.run(|root| Ok(root.is_dir())).await? {
             FolderObstacle::SingleFile
         } else if inner_mounts.iter().any(|point| overlap(point, &target)) {
             FolderObstacle::InnerMount
-        } else if wish.replace && own_folders.iter().any(|own| overlap(&clean(own), &named)) {
+        } else if options.replace && own_folders.iter().any(|own| overlap(&clean(own), &named)) {
             FolderObstacle::OwnData
         } else {
             return Ok(());

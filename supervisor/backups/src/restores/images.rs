@@ -1,7 +1,7 @@
 //! Gets the images that belong to a backup, before a whole restore fetches its files.
 
 use super::find_snapshot::{ChoiceNeeded, SnapshotOffer};
-use super::{AGREE_MAX, Restores};
+use super::{PROPOSE_TIMEOUT, Restores};
 use anyhow::Context as _;
 use std::time::Duration;
 use thermidor_api::format::listed;
@@ -22,18 +22,18 @@ const LOST_IMAGES_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) fn other_images(
     state: &State,
     service: &ServiceName,
-    wish: &RestoreOptions,
+    options: &RestoreOptions,
     offer: &SnapshotOffer,
 ) -> Vec<PartImage> {
-    if wish.path.is_some() || wish.keep_images {
+    if options.path.is_some() || options.keep_images {
         return Vec::new();
     }
     state.images_to_bring_back(service, &offer.snapshot.images())
 }
 
-/// "nextcloud:30 and postgres:16"
+/// Lists the images for a person, as in "nextcloud:30 and postgres:16".
 pub(super) fn names(images: &[PartImage]) -> String {
-    let mut names = Vec::from_iter(images.iter().map(|it| it.image.as_str()));
+    let mut names: Vec<_> = images.iter().map(|it| it.image.as_str()).collect();
     names.sort_unstable();
     names.dedup();
     listed(&names)
@@ -61,11 +61,12 @@ impl Restores {
         for old in images.iter().filter(|old| declared.iter().all(|now| now.image != old.image)) {
             remarks.push(Remark::OlderImage { image: old.image.clone() });
         }
+
         if images != restore.images {
             let order = RestoreOrder::Images { number: restore.number, images };
             let command = Command::Restore { service: service.clone(), order };
             self.node
-                .propose(command, within(AGREE_MAX))
+                .propose(command, within(PROPOSE_TIMEOUT))
                 .await
                 .context("can't record the backup's images")?;
         }
@@ -111,7 +112,7 @@ impl Worker for LostImageReplacer {
             }
             if !images.is_empty() {
                 let order = RestoreOrder::ReplaceImages { number: restore.number, images };
-                self.restores.tell_restore(service, order).await;
+                self.restores.propose_order(service, order).await;
             }
         }
         Ok(())
@@ -131,10 +132,10 @@ async fn ensure_images(
     offer: &SnapshotOffer,
 ) -> Result<(), ChoiceNeeded> {
     for image in images {
-        fetch_other_image(containers, service, image.clone()).await.map_err(|why| {
+        fetch_other_image(containers, service, image.clone()).await.map_err(|reason| {
             let id = offer.source().snapshot;
             ChoiceNeeded::new(format!(
-                "that backup was made with {image}, which can't be had ({why:#}). `thermidor restore {service} --snapshot \
+                "that backup was made with {image}, which can't be had ({reason:#}). `thermidor restore {service} --snapshot \
                  {id}` tries again. With `--keep-images` the present version gets the restored files, and may migrate them"
             ))
         })?;
@@ -142,8 +143,8 @@ async fn ensure_images(
     Ok(())
 }
 
-/// A service that has no data can't wait for a person, so it takes its tag's newest version where the recorded one is gone.
-/// Only the registry can name that: what a radiator has under the tag may be older than the data.
+/// Takes the tag's newest version where the recorded one is gone, since a service without data can't wait for a
+/// person. Only the registry can name that version: what a radiator has under the tag may be older than the data.
 async fn replace_missing(
     containers: &Containers,
     state: &State,
@@ -156,14 +157,14 @@ async fn replace_missing(
         if wanted.version.is_none() {
             continue;
         }
-        let Err(why) = fetch_other_image(containers, service, wanted.clone()).await else { continue };
+        let Err(reason) = fetch_other_image(containers, service, wanted.clone()).await else { continue };
 
         match newer_version(containers, service, wanted.clone()).await {
             Ok(Some(newest)) => {
                 remarks.push(Remark::ImageGone {
                     wanted: wanted.to_string(),
                     image: wanted.image.clone(),
-                    error: format!("{why:#}"),
+                    error: format!("{reason:#}"),
                 });
                 images.retain(|it| it.part != wanted.part);
                 images.push(PartImage { version: Some(newest), ..wanted });

@@ -51,19 +51,19 @@ use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 /// How often a stage that waits is checked: volumes are attached and containers stopped meanwhile.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Longest pause before a failed stage is tried again; the `retry` of the backups may shorten it.
-const AGAIN: Duration = Duration::from_secs(30);
-/// The same when a person has to decide, or the backup is damaged. A decision begins a new restore at once.
-const AGAIN_UNSAID: Duration = Duration::from_secs(3600);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest delay before a failed stage is tried again. The `retry` of the backups may shorten it.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+/// The delay if a person has to decide, or the backup is damaged. A decision begins a new restore at once.
+const DECISION_RETRY_DELAY: Duration = Duration::from_secs(3600);
 /// Time limit for recording the progress in the home's state.
-const AGREE_MAX: Duration = Duration::from_secs(10);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A stage in progress.
-struct Task {
+struct StageTask {
     number: u64,
     stage: RestoreStage,
-    /// The friends' addresses when it began.
+    /// The friends' addresses when the stage began.
     addresses: Vec<Vec<String>>,
     handle: JoinHandle<()>,
 }
@@ -84,7 +84,7 @@ struct RestoreRunner {
     states: StateWatch,
     /// The state that the last round saw.
     last_state: Arc<State>,
-    tasks: BTreeMap<ServiceName, Task>,
+    tasks: BTreeMap<ServiceName, StageTask>,
 }
 
 impl RestoreRunner {
@@ -133,8 +133,9 @@ impl RestoreRunner {
             let name = service.clone();
             let restore = restore.clone();
             let handle =
-                thermidor_worker::spawn(async move { restores.work_on(&home, &name, &restore).await });
-            self.tasks.insert(service.clone(), Task { number, stage, addresses: addresses.to_vec(), handle });
+                thermidor_worker::spawn(async move { restores.run_stage(&home, &name, &restore).await });
+            self.tasks
+                .insert(service.clone(), StageTask { number, stage, addresses: addresses.to_vec(), handle });
         }
     }
 }
@@ -145,7 +146,7 @@ impl Worker for RestoreRunner {
     }
 
     fn interval(&self) -> Option<Duration> {
-        if self.last_state.restores.is_empty() { None } else { Some(LOOK_EVERY) }
+        if self.last_state.restores.is_empty() { None } else { Some(POLL_INTERVAL) }
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -183,15 +184,16 @@ fn restore_to_run<'a>(home: &'a State, service: &ServiceName, me: NodeId) -> Opt
 }
 
 impl Restores {
-    /// Does a stage and records the result. A stage that fails pauses, so that a friend that is away is not contacted
+    /// Does a stage and records the result. After a failure it waits, so that a friend that is away is not contacted
     /// all the time.
-    async fn work_on(&self, home: &State, service: &ServiceName, restore: &Restore) {
+    async fn run_stage(&self, home: &State, service: &ServiceName, restore: &Restore) {
         let number = restore.number;
         let stage = restore.stage;
-        let mut rest = AGAIN.min(Duration::from_millis(retry_ms(home)));
-        let done = self.do_stage(home, service, restore).await;
-        let is_done = done.is_ok();
-        let order = match done {
+        let mut retry_delay = RETRY_DELAY_MAX.min(Duration::from_millis(retry_ms(home)));
+        let result = self.do_stage(home, service, restore).await;
+        let is_done = result.is_ok();
+
+        let order = match result {
             Ok(order) => {
                 info!(%service, ?stage, "finished a stage of its restore");
                 order
@@ -201,35 +203,38 @@ impl Restores {
             }
             Err(ref e)
                 if !stage.holds()
-                    && let Some(MissingPath { why, .. }) = e.downcast_ref() =>
+                    && let Some(MissingPath { why: reason, .. }) = e.downcast_ref() =>
             {
                 info!(%service, "its restore ends: {e:#}");
-                RestoreOrder::Impossible { number, why: why.clone() }
+                RestoreOrder::Impossible { number, why: reason.clone() }
             }
             Err(e) => {
-                let why = format!("{e:#}");
-                warn!(%service, ?stage, "its restore can't continue: {why}");
+                let reason = format!("{e:#}");
+                warn!(%service, ?stage, "its restore can't continue: {reason}");
                 let never_kept =
                     e.downcast_ref::<ChoiceNeeded>().is_some_and(|choice| choice.never_backed_up);
                 let obstacle = obstacle_of(&e);
                 if matches!(obstacle, Some(Obstacle::Choice | Obstacle::Damage)) {
-                    rest = AGAIN_UNSAID;
+                    retry_delay = DECISION_RETRY_DELAY;
                 }
-                RestoreOrder::Trouble { number, why, never_kept, obstacle }
+                RestoreOrder::Trouble { number, why: reason, never_kept, obstacle }
             }
         };
-        // The attempt may have cleared the trouble that was recorded before it.
+
+        // The attempt may have cleared the error that was recorded before it.
         let recorded = self.node.state().borrow().restores.get(service).map(|now| now.trouble.clone());
-        let is_known = matches!(&order, RestoreOrder::Trouble { why, .. } if Some(why) == recorded.as_ref());
+        let is_known =
+            matches!(&order, RestoreOrder::Trouble { why: reason, .. } if Some(reason) == recorded.as_ref());
         if !is_known {
-            self.tell_restore(service, order).await;
+            self.propose_order(service, order).await;
         }
+
         if !is_done {
-            tokio::time::sleep(rest).await;
+            tokio::time::sleep(retry_delay).await;
         }
     }
 
-    /// On the leader: reports the waiting restores that have ended because their services have left home.yaml.
+    /// Reports the waiting restores that have ended because their services have left home.yaml. Only the leader does.
     async fn record_dropped(&self, earlier: &State, now: &State) {
         for (service, restore) in &earlier.restores {
             let has_left =
@@ -243,11 +248,11 @@ impl Restores {
         }
     }
 
-    async fn tell_restore(&self, service: &ServiceName, order: RestoreOrder) {
+    async fn propose_order(&self, service: &ServiceName, order: RestoreOrder) {
         let command = Command::Restore { service: service.clone(), order };
-        match self.node.propose(command, within(AGREE_MAX)).await {
-            Ok(Outcome::Refused(why)) => {
-                info!(%service, "the result of a stage of its restore is out of date: {why}")
+        match self.node.propose(command, within(PROPOSE_TIMEOUT)).await {
+            Ok(Outcome::Refused(reason)) => {
+                info!(%service, "the result of a stage of its restore is out of date: {reason}")
             }
             Ok(_) => {}
             // The stage is done again, and finds nothing left to do.

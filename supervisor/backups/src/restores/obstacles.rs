@@ -1,4 +1,4 @@
-//! The errors of a restore that are told apart by their type: by the loop that records them, and then by the web page.
+//! The errors of a restore that are told apart by their type, first when they are recorded and then by the web page.
 
 use super::find_snapshot::ChoiceNeeded;
 use thermidor_backup::restic::ResticError;
@@ -8,17 +8,17 @@ use thermidor_model::restore_result::SearchSummary;
 
 /// The wanted backup is, or may be, at places that can't be asked.
 #[derive(Debug, thiserror::Error)]
-#[error("{words}")]
+#[error("{message}")]
 pub(super) struct PlacesAway {
     pub places: Vec<HomeName>,
-    pub words: String,
+    pub message: String,
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct NoRoom(pub String);
 
-/// All backups were searched, and they have nothing that is missing here. That ends a restore well.
+/// All backups were searched, and they have nothing that is missing here. The restore then ends successfully.
 #[derive(Debug, thiserror::Error)]
 #[error("nothing was missing")]
 pub(super) struct NothingMissing(pub SearchSummary);

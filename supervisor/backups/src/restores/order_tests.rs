@@ -19,6 +19,7 @@ impl MailHome {
         let subject = Subject::Service(mail());
         let order = Some(state.next_backup_order(&subject));
         let id = self.back_up_in_order(friend, time_ms, order).await;
+
         let was = state.backups.get(&subject).and_then(|records| records.get(&friend.name));
         let was = Box::new(was.cloned().unwrap_or_default());
         let record = Box::new(BackupRecord { made: Some(time_ms), order, ..BackupRecord::default() });
@@ -43,7 +44,7 @@ async fn the_last_backup_of_all_friends_is_the_newest_whatever_the_clocks_showed
     let ahead = home.back_up_next(&alice, unix_ms() + YEAR_MS).await;
     assert_eq!(home.newest().await, ahead);
 
-    // After a recovery too, although it is dated after the loss.
+    // It is the newest after a recovery too, although it is dated after the loss.
     let mut recovered = (*home.state()).clone();
     recovered.generation += 1;
     recovered.backups.clear();
@@ -55,10 +56,11 @@ async fn the_last_backup_of_all_friends_is_the_newest_whatever_the_clocks_showed
     assert_eq!(home.newest().await, behind);
     let listed = home.restores.history(&home.state(), &Subject::Service(mail())).await.unwrap();
     assert!(listed.items[2].snapshot.starts_with(&behind), "{listed:?}");
+
     carol.task.abort();
     let restore = Restore::new(1, RestoreOptions::default(), false, unix_ms());
-    let asked = home.restores.do_stage(&home.state(), &mail(), &restore).await.unwrap_err().to_string();
-    assert!(asked.contains("carol has a newer backup"), "{asked}");
+    let question = home.restores.do_stage(&home.state(), &mail(), &restore).await.unwrap_err().to_string();
+    assert!(question.contains("carol has a newer backup"), "{question}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,6 +71,7 @@ async fn a_restore_does_not_take_a_backup_that_was_made_while_it_waited() {
     home.put("a", "intact");
     home.back_up_next(&alice, unix_ms()).await;
     home.put("a", "spoilt");
+
     carol.task.abort();
     let from = |friend: &Friend| RestoreOrder::Begin {
         wish: RestoreOptions { from: Some(friend.name.clone()), ..RestoreOptions::default() },
@@ -76,6 +79,7 @@ async fn a_restore_does_not_take_a_backup_that_was_made_while_it_waited() {
     home.order(from(&carol)).await;
     home.back_up_next(&alice, unix_ms() + 2000).await;
     home.order(from(&alice)).await;
+
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(home.read("a").as_deref(), Some("intact"));
 }
@@ -86,16 +90,18 @@ async fn a_backup_of_the_recovered_home_does_not_pass_for_the_lost_data_if_the_l
     let alice = home.add_friend("alice").await;
     home.put("a", "old");
     let old = home.back_up_next(&alice, unix_ms() - 60_000).await;
+
     let mut state = (*home.state()).clone();
     state.generation += 1;
     state.unrestored.insert(mail(), unix_ms() + 12 * 3_600_000);
     home.put("a", "new");
     let order = BackupOrder { generation: state.generation, number: 1, restore: 0 };
     let new = home.back_up_in_order(&alice, unix_ms(), Some(order)).await;
+
     let restore = Restore::new(1, RestoreOptions::default(), false, unix_ms());
-    let asked = home.restores.do_stage(&state, &mail(), &restore).await.unwrap_err().to_string();
-    assert!(asked.contains(&format!("--snapshot {old}` puts what it had before")), "{asked}");
-    assert!(asked.contains(&format!("--snapshot {}`", &new[..8])), "{asked}");
+    let question = home.restores.do_stage(&state, &mail(), &restore).await.unwrap_err().to_string();
+    assert!(question.contains(&format!("--snapshot {old}` puts what it had before")), "{question}");
+    assert!(question.contains(&format!("--snapshot {}`", &new[..8])), "{question}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,11 +115,13 @@ async fn a_restore_keeps_to_the_backup_that_it_has_named_although_an_earlier_upl
     for friend in [&alice, &carol] {
         home.back_up_next(friend, unix_ms() + 2000).await;
     }
+
     let source = RestoreSource { friend: alice.name.clone(), snapshot, made_ms: 0, remarks: Vec::new() };
     let restore =
         Restore { source: Some(source), ..Restore::new(1, RestoreOptions::default(), false, unix_ms()) };
     let mut state = (*home.state()).clone();
     state.restores.insert(mail(), restore.clone());
+
     home.restores.do_stage(&state, &mail(), &restore).await.unwrap();
     assert_eq!(home.read(&format!("{STAGING}/volumes/box/a")).as_deref(), Some("intact"));
 }
@@ -127,11 +135,13 @@ async fn a_recovered_service_goes_on_with_its_backup_when_another_friend_goes_aw
     home.back_up_next(&carol, unix_ms() - 60_000).await;
     home.put("a", "newest");
     let snapshot = home.back_up_next(&alice, unix_ms() - 30_000).await;
+
     carol.task.abort();
     let mut state = (*home.state()).clone();
     let mut restore = Restore::new(1, RestoreOptions::default(), true, unix_ms());
-    let asked = home.restores.do_stage(&state, &mail(), &restore).await.unwrap_err().to_string();
-    assert!(asked.contains("carol may have a newer backup"), "{asked}");
+    let question = home.restores.do_stage(&state, &mail(), &restore).await.unwrap_err().to_string();
+    assert!(question.contains("carol may have a newer backup"), "{question}");
+
     restore.source =
         Some(RestoreSource { friend: alice.name.clone(), snapshot, made_ms: 0, remarks: Vec::new() });
     state.restores.insert(mail(), restore.clone());

@@ -48,12 +48,10 @@ impl MailHome {
         let mut folders = vec![boxes.clone()];
         while let Some(folder) = folders.pop() {
             for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-                match path.is_dir() {
-                    true => folders.push(path),
-                    false if path.file_name().unwrap().to_str().unwrap().starts_with("dovecot-uid") => {}
-                    false => {
-                        all.push(path.strip_prefix(&boxes).unwrap().to_str().unwrap().replace("/Maildir", ""))
-                    }
+                if path.is_dir() {
+                    folders.push(path);
+                } else if !path.file_name().unwrap().to_str().unwrap().starts_with("dovecot-uid") {
+                    all.push(path.strip_prefix(&boxes).unwrap().to_str().unwrap().replace("/Maildir", ""));
                 }
             }
         }
@@ -65,8 +63,9 @@ impl MailHome {
         RestoreOptions { path: Some(self.state().path_of_part(&mail(), part).unwrap()), ..Default::default() }
     }
 
-    pub(super) async fn restore(&self, wish: RestoreOptions) -> String {
-        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish }).unwrap()).await;
+    pub(super) async fn restore(&self, options: RestoreOptions) -> String {
+        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish: options }).unwrap())
+            .await;
         self.until_stage(None).await;
         thermidor_api::events::Wording::of(self.state().last_restore_event(&mail()).unwrap()).to_string()
     }
@@ -78,6 +77,7 @@ impl MailHome {
         let vault = connection.vault.clone();
         let stream = tokio::net::TcpStream::connect(connection.local_address()).await.unwrap();
         let client = VaultClient::handshake(stream, home.clone(), vault.clone(), Duration::from_secs(60));
+
         let says = StatementBody::Delete(vec![(BlobKind::Snapshots, BlobName::read(id).unwrap())]);
         let list = Statement {
             scope: None,
@@ -92,8 +92,8 @@ impl MailHome {
         client.await.unwrap().announce(&connection.kit.signer().unwrap().sign(&list).unwrap()).await.unwrap();
     }
 
-    pub(super) async fn refusal(&self, wish: RestoreOptions) -> String {
-        self.restores.preview(&self.state(), &mail(), wish).await.unwrap_err().to_string()
+    pub(super) async fn refusal(&self, options: RestoreOptions) -> String {
+        self.restores.preview(&self.state(), &mail(), options).await.unwrap_err().to_string()
     }
 }
 
@@ -106,6 +106,7 @@ async fn a_mail_folder_comes_back_with_its_subfolders_and_a_wrong_one_is_refused
         ["luc/cur/9:2,S", "marie/.Archive.20245/cur/4:2,S", "marie/.Entw&APw-rfe/cur/5:2,", "marie/new/1"];
     archived.iter().chain(&others).for_each(|path| home.deliver(path));
     let id = home.back_up(&alice).await;
+
     others.iter().for_each(|path| home.delete(path));
     ["marie/.Archive.2024", "marie/.Archive.2024.Q1"].iter().for_each(|path| home.delete(path));
 
@@ -118,13 +119,14 @@ async fn a_mail_folder_comes_back_with_its_subfolders_and_a_wrong_one_is_refused
         home.refusal(RestoreOptions { snapshot: Some("0123abcd".into()), ..Default::default() }).await;
     assert!(refused.starts_with("there is no backup 0123abcd of mail at alice"), "{refused}");
 
-    let wish = home.part("marie/Archive/2024");
-    let found = home.restores.preview(&home.state(), &mail(), wish.clone()).await.unwrap().unwrap();
+    let options = home.part("marie/Archive/2024");
+    let found = home.restores.preview(&home.state(), &mail(), options.clone()).await.unwrap().unwrap();
     assert_eq!(
         (found.source.friend.as_str(), found.source.snapshot.as_str(), found.files),
         ("alice", &id[..8], 2)
     );
-    let last = home.restore(wish).await;
+
+    let last = home.restore(options).await;
     assert!(last.contains(&found.source.to_string()), "{last}");
     assert_eq!(home.messages(), [archived[0], archived[1], "marie/subscriptions"]);
     home.restore(home.part("marie/INBOX")).await;
@@ -143,16 +145,19 @@ async fn what_was_deleted_since_a_time_comes_back_from_all_backups_since_then_an
     let first = home.back_up(&alice).await;
     let after_first = next_second().await;
     next_second().await;
+
     home.delete("marie/cur/long-gone:2,S");
     home.deliver("marie/new/read");
     home.back_up(&alice).await;
     let yesterday = next_second().await;
+
     // One message arrives and is deleted again, one is read and then put into the trash, one is filed.
     ["marie/cur/old:2,S", "marie/new/read"].iter().for_each(|path| home.delete(path));
     ["marie/cur/short-lived:2,", "marie/cur/read:2,S", "luc/cur/luc:2,"]
         .iter()
         .for_each(|path| home.deliver(path));
     home.back_up(&alice).await;
+
     for path in ["marie/cur/short-lived:2,", "marie/cur/read:2,S", "marie/cur/filed:2,S", "luc/cur/luc:2,"] {
         home.delete(path);
     }
@@ -160,11 +165,11 @@ async fn what_was_deleted_since_a_time_comes_back_from_all_backups_since_then_an
     now.iter().for_each(|path| home.deliver(path));
     home.back_up(&alice).await;
 
-    let wish = RestoreOptions { deleted_since_s: Some(yesterday), ..home.part("marie") };
-    home.restore(wish.clone()).await;
+    let options = RestoreOptions { deleted_since_s: Some(yesterday), ..home.part("marie") };
+    home.restore(options.clone()).await;
     let back = ["marie/cur/old:2,S", "marie/cur/read:2,S", "marie/cur/short-lived:2,"];
     assert_eq!(home.messages(), [&now[..], &back].concat());
-    let again = home.restore(wish).await;
+    let again = home.restore(options).await;
     assert!(again.contains("no file is missing from marie, compared with alice's backups"), "{again}");
 
     let listed = home.restores.history(&home.state(), &Subject::Service(mail())).await.unwrap();
@@ -193,10 +198,12 @@ async fn a_backup_of_last_year_is_found_by_its_date_although_the_vault_has_no_vi
     let old = home.back_up_at(&alice, unix_ms() - 400 * 86_400_000).await;
     home.put("a", "of today");
     home.back_up(&alice).await;
+
     let as_of =
         |days: u64| RestoreOptions { as_of_s: Some(unix_ms() / 1000 - days * 86_400), ..Default::default() };
     let refused = home.refusal(as_of(500)).await;
     assert!(refused.contains("or earlier at alice. `thermidor backup ls mail`"), "{refused}");
+
     // The friend has another address meanwhile.
     let readdress =
         |address: String| Command::ReaddressFriend { home: alice.name.clone(), addresses: vec![address] };

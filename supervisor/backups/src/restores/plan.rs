@@ -1,4 +1,4 @@
-//! What a restore will fetch, or why it can't: the same for the restore itself and for the answer before it begins.
+//! Plans what a restore will fetch, or finds out why it can't. The restore and its preview use the same plan.
 
 use super::Restores;
 use super::commands::resolve_options;
@@ -16,7 +16,7 @@ use thermidor_model::restore::{RestoreOptions, RestoreStage};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
 /// How long a command waits to learn which backup is used. The restore itself has no such limit.
-const PREVIEW_MAX: Duration = Duration::from_secs(45);
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub(super) struct RestorePlan {
     pub offer: SnapshotOffer,
@@ -27,36 +27,39 @@ pub(super) struct RestorePlan {
 }
 
 /// The path in a snapshot that a restore is about.
-pub(super) fn wanted_path(wish: &RestoreOptions) -> String {
-    wish.path.as_ref().map_or(ALL_VOLUMES.to_owned(), |path| format!("{ALL_VOLUMES}/{path}"))
+pub(super) fn wanted_path(options: &RestoreOptions) -> String {
+    options.path.as_ref().map_or(ALL_VOLUMES.to_owned(), |path| format!("{ALL_VOLUMES}/{path}"))
 }
 
 impl Restores {
-    /// The backup that a restore would use; `None` if that can't be told now. Fails if what is wanted does not exist, or
-    /// if a person has to choose.
+    /// Returns the backup that a restore would use, or `None` if that is not known yet. Fails if what is wanted does
+    /// not exist, or if a person has to choose.
     pub async fn preview(
         &self,
         state: &State,
         service: &ServiceName,
-        wish: RestoreOptions,
+        options: RestoreOptions,
     ) -> Result<Option<FoundBackup>, CommandError> {
-        let wish = resolve_options(state, service, wish)?;
+        let options = resolve_options(state, service, options)?;
         let waits_since = match state.restores.get(service).map(|restore| (restore.stage, restore.begun_ms)) {
             None | Some((RestoreStage::Filling { held: false }, _)) => None,
-            Some((RestoreStage::Filling { held: true }, begun_ms)) if wish.path.is_none() => Some(begun_ms),
-            Some((RestoreStage::Swapped, _)) if wish.path.is_none() => None,
+            Some((RestoreStage::Filling { held: true }, begun_ms)) if options.path.is_none() => {
+                Some(begun_ms)
+            }
+            Some((RestoreStage::Swapped, _)) if options.path.is_none() => None,
             // The home refuses the restore, and says why.
             Some(_) => return Ok(None),
         };
         if state.volumes_of(service).next().is_none() || state.overrides.stopped.contains(service) {
             return Ok(None);
         }
+
         let find = async {
-            let plan = self.plan(state, service, &wish, waits_since, ReadPurpose::Answer).await?;
+            let plan = self.plan(state, service, &options, waits_since, ReadPurpose::Answer).await?;
             let offer = &plan.offer;
             let mut found =
                 FoundBackup { source: offer.source(), files: 0, bytes: 0, remark: offer.remark() };
-            let images = images::other_images(state, service, &wish, offer);
+            let images = images::other_images(state, service, &options, offer);
             if !images.is_empty() {
                 found.remark += &format!(". It gets {} as of that time too", images::names(&images));
             }
@@ -67,7 +70,8 @@ impl Restores {
             }
             anyhow::Ok(found)
         };
-        match tokio::time::timeout(PREVIEW_MAX, find).await {
+
+        match tokio::time::timeout(PREVIEW_TIMEOUT, find).await {
             Ok(Ok(found)) => Ok(Some(found)),
             Ok(Err(ref e)) if let Some(missing) = e.downcast_ref::<MissingPath>() => {
                 Err(missing.command_error())
@@ -84,67 +88,68 @@ impl Restores {
         }
     }
 
-    /// Chooses the backup and checks that it has what is wanted. `waits_since`: the service has had no data since its
-    /// home was lost at that time.
+    /// Chooses the backup and checks that it has what is wanted. `waits_since` is the time at which the home was lost,
+    /// if the service has had no data since.
     pub(super) async fn plan(
         &self,
         state: &State,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
         waits_since: Option<u64>,
         purpose: ReadPurpose,
     ) -> anyhow::Result<RestorePlan> {
         // Bringing deleted files back replaces nothing, so it needs no decision.
-        let began = state.unrestored_since(service).filter(|_| wish.deleted_since_s.is_none());
+        let began = if options.deleted_since_s.is_none() { state.unrestored_since(service) } else { None };
         let lost = waits_since.map(HomeLoss::Waits).or(began.map(HomeLoss::Began));
-        let offer = self.find_offer(state, service, wish, lost, purpose).await?;
+        let offer = self.find_offer(state, service, options, lost, purpose).await?;
+
         let mut trees = vec![tree_of(&offer.snapshot)?];
-        if let Some(since_s) = wish.deleted_since_s {
+        if let Some(since_s) = options.deleted_since_s {
             let is_complete = |snapshot: &Snapshot| offer.backups.is_complete(snapshot);
             let since = made_since(&offer.backups.snapshots, since_s, is_complete);
             trees = since.iter().rev().filter_map(|snapshot| snapshot.tree).collect();
             trees.dedup();
         }
-        let path_of = |volume: &str| match wish.path {
-            Some(_) => wanted_path(wish),
+
+        let path_of = |volume: &str| match options.path {
+            Some(_) => wanted_path(options),
             None => format!("{ALL_VOLUMES}/{volume}"),
         };
         let mut all = places(&self.paths, state, service);
-        let mut left_alone = concerned_folders(state, service, wish);
-        if wish.path.is_some() || waits_since.is_some() {
+        let mut left_alone = concerned_folders(state, service, options);
+        if options.path.is_some() || waits_since.is_some() {
             all.append(&mut left_alone);
         }
-        all.retain(|place| place.is_meant_by(wish));
-        let wanted = Vec::from_iter(all.iter().map(|place| (place.volume.clone(), path_of(&place.volume))));
-        if wish.snapshot.is_none() && wish.deleted_since_s.is_none() && !offer.is_before_deletion {
+        all.retain(|place| place.is_meant_by(options));
+
+        let wanted: Vec<_> = all.iter().map(|place| (place.volume.clone(), path_of(&place.volume))).collect();
+        if options.snapshot.is_none() && options.deleted_since_s.is_none() && !offer.is_before_deletion {
             // All volumes are compared together, because they may have had other names when they were backed up; and
             // each of several, because a small one may be the emptied one.
-            let has_several = wanted.len() > 1 || !left_alone.is_empty();
-            let each = wanted.iter().map(|(_, path)| path.clone()).filter(|_| has_several);
-            for path in [wanted_path(wish)].into_iter().chain(each).collect::<Vec<_>>() {
-                if let Some(question) = offer.check_emptied(service, wish, &path).await? {
+            let mut compared = vec![wanted_path(options)];
+            if wanted.len() > 1 || !left_alone.is_empty() {
+                compared.extend(wanted.iter().map(|(_, path)| path.clone()));
+            }
+            for path in compared {
+                if let Some(question) = offer.check_emptied(service, options, &path).await? {
                     return Err(question.into());
                 }
             }
         }
+
         let mut paths = Vec::new();
         for (volume, path) in wanted {
-            if offer
-                .backups
-                .contents()
-                .await?
-                .has(&trees, &path)
-                .await
-                .map_err(|e| offer.explain(service, e))?
-            {
+            let has_path = offer.backups.contents().await?.has(&trees, &path).await;
+            if has_path.map_err(|e| offer.explain(service, e))? {
                 paths.push((volume, path));
             }
         }
         if !paths.is_empty() {
-            self.ensure_databases_stay_whole(state, service, wish, &offer, &trees).await?;
+            self.ensure_databases_stay_whole(state, service, options, &offer, &trees).await?;
             return Ok(RestorePlan { offer, trees, paths });
         }
-        if let Some(path) = &wish.path {
+
+        if let Some(path) = &options.path {
             return Err(offer.missing_path(state, service, &trees, path).await?.into());
         }
         let id = short_id(&offer.snapshot);

@@ -1,7 +1,7 @@
 //! Progress of a restore, kept in memory by the radiator that does it: the home's state has only the stages.
 
 use super::Restores;
-use super::counters::{Counted, DownloadSpeed};
+use super::counters::{ByteProgress, DownloadSpeed};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,26 +12,27 @@ use thermidor_radiator::member_call::{MemberCall, call};
 use tokio::time::Instant;
 
 /// How often the progress is reported.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long another radiator may take to report its progress.
-const CALL_MAX: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Does some work that fetches `total` bytes, and meanwhile reports how far it is.
 pub(super) async fn report_progress_of<T>(
     work: impl Future<Output = T>,
     progress: &FetchProgress,
     total: u64,
-    mut tell: impl FnMut(Counted),
+    mut report: impl FnMut(ByteProgress),
 ) -> T {
     tokio::pin!(work);
     let begun = Instant::now();
     let mut speed = DownloadSpeed::default();
+
     loop {
         tokio::select! {
             done = &mut work => return done,
-            () = tokio::time::sleep(LOOK_EVERY) => {
+            () = tokio::time::sleep(REPORT_INTERVAL) => {
                 let done = progress.done().min(total);
-                tell((done, total, speed.seconds_left(begun.elapsed(), progress.fetched(), total - done)));
+                report((done, total, speed.seconds_left(begun.elapsed(), progress.fetched(), total - done)));
             }
         }
     }
@@ -47,15 +48,16 @@ impl MemberCall for ShowProgress {
 
 /// For each restore the bytes done, all bytes, and the seconds left.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct AllProgress(BTreeMap<ServiceName, Counted>);
+pub struct AllProgress(BTreeMap<ServiceName, ByteProgress>);
 
-/// Answers a request of another member: all restores on this radiator.
+/// Returns the progress of all restores on this radiator, for another member.
+#[deprecated = "answer=>all_progress"]
 pub fn answer(restores: &Restores) -> AllProgress {
     AllProgress(restores.progress.lock().clone())
 }
 
 impl Restores {
-    /// Adds its progress to each restore, as the radiator that does it reports it; without an answer it stays empty.
+    /// Adds to each line the progress that the restoring radiator reports. Without a response it stays empty.
     pub async fn add_progress(&self, state: &State, lines: &mut [RestoreLine]) {
         let own = self.progress.lock().clone();
         for line in lines.iter_mut().filter(|line| line.brings) {
@@ -63,11 +65,12 @@ impl Restores {
             let Some(active) = state.active_radiator(&service) else {
                 continue;
             };
+
             let counted = if active == self.node.id() {
                 own.get(&service).copied()
             } else {
-                let answer = call(&self.node, active, &ShowProgress, CALL_MAX).await;
-                answer.ok().and_then(|answer| answer.0.get(&service).copied())
+                let response = call(&self.node, active, &ShowProgress, CALL_TIMEOUT).await;
+                response.ok().and_then(|response| response.0.get(&service).copied())
             };
             line.progress = counted.map(|(done, total, _)| (done, total));
             line.left_s = counted.and_then(|(.., left)| left);

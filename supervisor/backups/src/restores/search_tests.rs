@@ -31,7 +31,7 @@ impl MailHome {
             .for_each(|(name, _)| std::fs::remove_file(self.root().join("notes").join(name)).unwrap());
     }
 
-    /// The friend should have backups, and can't be reached.
+    /// Records that the friend has backups, and makes it unreachable.
     async fn lose(&self, friend: &Friend) {
         let was = Box::new(BackupRecord::default());
         let record = Box::new(BackupRecord { made: Some(1), ..BackupRecord::default() });
@@ -40,14 +40,14 @@ impl MailHome {
         friend.task.abort();
     }
 
-    fn request(&self, wish: RestoreOptions) -> Result<RestoreOrder, String> {
-        resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish })
+    fn request(&self, options: RestoreOptions) -> Result<RestoreOrder, String> {
+        resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish: options })
             .map_err(|error| error.to_string())
     }
 
-    /// The last words of a restore that has succeeded or failed.
-    async fn outcome(&self, wish: RestoreOptions) -> Result<String, String> {
-        self.order(self.request(wish).unwrap()).await;
+    /// Runs a restore, and returns its last message, as an error if it has failed.
+    async fn outcome(&self, options: RestoreOptions) -> Result<String, String> {
+        self.order(self.request(options).unwrap()).await;
         self.until_stage(None).await;
         let state = self.state();
         let text = thermidor_api::events::Wording::of(state.last_restore_event(&mail()).unwrap()).to_string();
@@ -70,27 +70,34 @@ async fn deleted_files_come_from_all_places_and_nothing_is_missing_only_if_all_w
     home.back_up_notes(&bucket, 10, &[("list", "last"), ("in-bucket", "only here")]).await;
     home.back_up_notes(&disk, 1, &[]).await;
 
-    let said = home.outcome(deleted_since(24)).await.unwrap();
-    assert!(said.contains("3 files are back"), "{said}");
+    let message = home.outcome(deleted_since(24)).await.unwrap();
+    assert!(message.contains("3 files are back"), "{message}");
     let notes = ["list", "on-disk", "in-bucket", "long-gone"].map(|name| home.note(name).unwrap_or_default());
     assert_eq!(notes, ["last", "only there", "only here", ""]);
 
-    let said = home.outcome(deleted_since(24)).await.unwrap();
-    assert!(said.contains("nothing was missing") && said.contains("bucket's and disk's backups"), "{said}");
+    let message = home.outcome(deleted_since(24)).await.unwrap();
+    assert!(
+        message.contains("nothing was missing") && message.contains("bucket's and disk's backups"),
+        "{message}"
+    );
 
     // The disk alone can't tell when its oldest note was deleted.
     home.lose(&bucket).await;
-    let said = home.outcome(deleted_since(24)).await.unwrap();
-    assert!(said.contains("1 file is back") && said.contains("at bucket were not available"), "{said}");
+    let message = home.outcome(deleted_since(24)).await.unwrap();
+    assert!(
+        message.contains("1 file is back") && message.contains("at bucket were not available"),
+        "{message}"
+    );
 
     std::fs::remove_file(home.root().join("notes/in-bucket")).unwrap();
-    let said = home.outcome(deleted_since(24)).await.unwrap_err();
-    assert!(said.contains("at bucket were not available") && !said.contains("missing"), "{said}");
+    let message = home.outcome(deleted_since(24)).await.unwrap_err();
+    assert!(message.contains("at bucket were not available") && !message.contains("missing"), "{message}");
 
     let folder = tempfile::tempdir().unwrap();
     let all = RestoreOptions::default();
-    let said = home.restores.restore_into(&mail(), &all, folder.path(), &Default::default()).await.unwrap();
-    assert!(said.contains("at bucket were not available"), "{said}");
+    let message =
+        home.restores.restore_into(&mail(), &all, folder.path(), &Default::default()).await.unwrap();
+    assert!(message.contains("at bucket were not available"), "{message}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,18 +110,18 @@ async fn a_path_that_the_newest_backup_lacks_comes_from_the_last_one_of_any_plac
     home.back_up_notes(&bucket, 10, &[]).await;
     home.back_up_notes(&disk, 1, &[]).await;
 
-    let said = home.outcome(path("notes/list")).await.unwrap();
-    assert!(said.contains("from bucket's backup"), "{said}");
+    let message = home.outcome(path("notes/list")).await.unwrap();
+    assert!(message.contains("from bucket's backup"), "{message}");
     assert_eq!(home.note("list").as_deref(), Some("last"));
 
-    let said = home.outcome(path("notes/never")).await.unwrap_err();
-    assert!(said.contains("None of bucket's and disk's backups has it"), "{said}");
+    let message = home.outcome(path("notes/never")).await.unwrap_err();
+    assert!(message.contains("None of bucket's and disk's backups has it"), "{message}");
 
     home.lose(&bucket).await;
-    let said = home.outcome(path("notes/in-bucket")).await.unwrap_err();
+    let message = home.outcome(path("notes/in-bucket")).await.unwrap_err();
     assert!(
-        said.contains("None of disk's backups has it. The backups at bucket were not available"),
-        "{said}"
+        message.contains("None of disk's backups has it. The backups at bucket were not available"),
+        "{message}"
     );
 }
 
@@ -138,8 +145,8 @@ async fn a_waiting_restore_says_for_what_and_gives_way_only_to_another_backup_of
     let mut without_mail = home_spec(1);
     without_mail.services.clear();
     home.apply(declare(&home.state(), without_mail)).await;
-    let is_told = |state: &State| {
+    let is_reported = |state: &State| {
         state.events.iter().any(|event| matches!(event.fact, Fact::Restore(RestoreEvent::Dropped { .. })))
     };
-    home.until("a word about its end", is_told).await;
+    home.until("a word about its end", is_reported).await;
 }

@@ -25,13 +25,13 @@ use thermidor_radiator::apps::app_files::{jobs_with_inputs, repeat_restored_jobs
 use thermidor_radiator::command_support::record_event;
 
 /// How long a service must have been stopped before its files are exchanged.
-pub(super) const SETTLED: Duration = Duration::from_millis(700);
+pub(super) const SETTLE_DELAY: Duration = Duration::from_millis(700);
 /// How long a service may take to stop before its restore reports that.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A volume and the folder where it is mounted here, or a `host:` folder.
 pub(super) struct Place {
-    /// Its name in a snapshot.
+    /// The name of the volume or folder in a snapshot.
     pub volume: String,
     pub root: PathBuf,
 }
@@ -42,8 +42,8 @@ impl Place {
     }
 
     /// Whether a request is about all files, or about a path in this one.
-    pub fn is_meant_by(&self, wish: &RestoreOptions) -> bool {
-        wish.path.as_ref().is_none_or(|path| path.split('/').next() == Some(self.volume.as_str()))
+    pub fn is_meant_by(&self, options: &RestoreOptions) -> bool {
+        options.path.as_ref().is_none_or(|path| path.split('/').next() == Some(self.volume.as_str()))
     }
 
     /// Folder of its files in a snapshot, and below a staging folder.
@@ -57,7 +57,7 @@ impl Place {
         (volume.as_str() == self.volume).then(|| folder.into())
     }
 
-    /// Does something that blocks in its root folder.
+    /// Runs blocking work on the root folder, in a thread where that is allowed.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Path) -> std::io::Result<T> + Send + 'static,
@@ -81,8 +81,8 @@ impl Restores {
         let attached = state
             .volumes_of(service)
             .all(|(name, volume)| found.devices.get(name) == Some(&Device::Attached(volume.epoch)));
-        let runs = found.is_in_use(service);
-        attached && !(stage.holds() && runs)
+        let is_running = found.is_in_use(service);
+        attached && !(stage.holds() && is_running)
     }
 
     async fn repeat_jobs(
@@ -98,9 +98,10 @@ impl Restores {
         let jobs = jobs_with_inputs(state, service);
         let restore = restore.clone();
         // An app has one volume.
-        let Some(place) = places(&self.paths, state, service).pop().filter(|_| !jobs.is_empty()) else {
+        let Some(place) = places(&self.paths, state, service).pop() else { return Ok(()) };
+        if jobs.is_empty() {
             return Ok(());
-        };
+        }
         place
             .run(move |root| repeat_restored_jobs(root, &jobs, &restore).map_err(std::io::Error::other))
             .await
@@ -114,8 +115,8 @@ impl Restores {
         restore: &Restore,
     ) -> anyhow::Result<RestoreOrder> {
         let Restore { number, stage, .. } = *restore;
-        // Whether earlier files are kept. For `Filling`: whether the restored snapshot was made after the service
-        // started without its earlier data.
+        // `earlier` says whether earlier files are kept. For `Filling` it says whether the restored snapshot was made
+        // after the service started without its earlier data.
         let earlier = match stage {
             RestoreStage::Filling { held } => {
                 self.despite_starts(state, service, || self.fill(state, service, restore, held)).await?
@@ -150,7 +151,7 @@ impl Restores {
     ) -> anyhow::Result<NoStart> {
         let began = Instant::now();
         loop {
-            tokio::time::sleep(SETTLED).await;
+            tokio::time::sleep(SETTLE_DELAY).await;
             let no_start = self.no_start(state, service).await?;
             if self.is_ready(state, service, stage) {
                 return Ok(no_start);
@@ -159,12 +160,14 @@ impl Restores {
         }
     }
 
+    /// Exchanges the restored files with the present ones, and returns whether earlier files are kept.
     async fn swap(&self, state: &State, service: &ServiceName, wanted: &Restore) -> anyhow::Result<bool> {
         let number = wanted.number;
         let turn = wanted.turn;
         let mut earlier = false;
         let exclusions =
             state.declared_service(service).map(|spec| spec.backup_exclusions()).unwrap_or_default();
+
         let mut left_aside = Vec::new();
         for place in self.filled_places(state, service, wanted).await? {
             let restored = place.in_snapshot();
@@ -189,6 +192,7 @@ impl Restores {
                     };
                     restore::prepare_mailboxes(&next, &boxes, present, now_s())?;
                 }
+
                 if let Some(part) = part {
                     return Ok(restore::exchange_part(root, number, turn, &restored, &part)?.earlier);
                 }
@@ -220,7 +224,7 @@ impl Restores {
         Ok(earlier)
     }
 
-    /// Returns what has come back.
+    /// Merges the restored files into the present ones, and returns what has come back.
     pub(super) async fn merge(
         &self,
         state: &State,
@@ -232,12 +236,14 @@ impl Restores {
         for place in self.filled_places(state, service, wanted).await? {
             let restored = place.in_snapshot();
             let label = label.clone();
+
             // Under a cover there would seem to be nothing to merge. A folder that is open is not affected.
             let no_start = self.no_start(state, service).await?;
             let staging = place.run(|root| OpenFolder::open(root)?.folder(volume_files::STAGING)).await?;
             drop(no_start);
             // The restore concerns one of several volumes.
             let Some(staging) = staging else { continue };
+
             let boxes = place.mailboxes(state, service);
             let merge = move |root: &Path| {
                 let Some(from) = staging.folder(restored)? else { return Ok(Default::default()) };
@@ -249,6 +255,7 @@ impl Restores {
                 merged.left_alone.extend(restore::left_alone(&staging)?);
                 Ok(merged)
             };
+
             let merged = place.run(merge).await?;
             tracing::info!(%service, volume = %place.volume, ?merged, "merged the restored files into the volume");
             all += merged;
@@ -318,7 +325,7 @@ pub(super) async fn renew_rewound_mail(
     Ok(())
 }
 
-/// The path from its volume's root of a `VOLUME/PATH`; `None` for the root itself.
+/// Returns a `VOLUME/PATH` relative to its volume's root, or `None` for the root itself.
 pub(super) fn path_in_volume(path: &str) -> Option<PathBuf> {
     let below: PathBuf = Path::new(path).components().skip(1).collect();
     below.file_name().is_some().then_some(below)
@@ -326,7 +333,7 @@ pub(super) fn path_in_volume(path: &str) -> Option<PathBuf> {
 
 /// Whether a path is less than an account's whole Maildir. `boxes` is the folder of the accounts.
 fn is_inside_maildir(path: &Path, boxes: &Path) -> bool {
-    let below = Vec::from_iter(path.strip_prefix(boxes).into_iter().flatten());
+    let below: Vec<_> = path.strip_prefix(boxes).into_iter().flatten().collect();
     matches!(below[..], [_account, maildir, _, ..] if maildir == MAILDIR)
 }
 

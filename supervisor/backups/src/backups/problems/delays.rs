@@ -13,57 +13,60 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A home that was off has an hour to catch up.
 pub(super) const LATE: Delays = Delays { begin_ms: HOUR_MS, ..Delays::USUAL };
-/// For what `status` shows, but is worth no message unless it gets worse.
+/// The delays of a problem that `status` shows, but that is worth no message unless it gets worse.
 pub(super) const ONLY_SHOWN: Delays = Delays { begin_ms: 365 * DAY_MS, ..Delays::USUAL };
+
 /// How much later one friend may be while another has a backup in time: its machine may be off for a weekend.
 const ONE_OF_SEVERAL_MS: u64 = 3 * DAY_MS;
-/// After how long a friend of a spread backup should be replaced.
+/// How long a friend of a spread backup may be away before it should be replaced.
 pub(super) const REPLACE_AFTER_MS: u64 = 7 * DAY_MS;
 
 pub(super) type Records = BTreeMap<JobKey, BackupRecord>;
 
-/// The schedule by which a backup's age is judged. After a change the home itself is due at once, which does not make its
-/// last backup old.
-fn judged(wish: &BackupSchedule) -> BackupSchedule {
-    let every = if wish.subject == Subject::HomeItself { HOME_EVERY_MS } else { wish.every };
-    BackupSchedule { every, ..wish.clone() }
+/// Returns the schedule by which a backup's age is judged. After a change the home itself is due at once, which does
+/// not make its last backup old.
+fn schedule_for_age(schedule: &BackupSchedule) -> BackupSchedule {
+    let every = if schedule.subject == Subject::HomeItself { HOME_EVERY_MS } else { schedule.every };
+    BackupSchedule { every, ..schedule.clone() }
 }
 
-pub(super) fn only_at(wish: &BackupSchedule, place: &HomeName) -> BackupSchedule {
-    BackupSchedule { friends: vec![place.clone()], ..judged(wish) }
+pub(super) fn only_at(schedule: &BackupSchedule, place: &HomeName) -> BackupSchedule {
+    BackupSchedule { friends: vec![place.clone()], ..schedule_for_age(schedule) }
 }
 
-pub(super) fn is_late_everywhere(wish: &BackupSchedule, known: &Records, now: UnixMs) -> bool {
-    summarize(&judged(wish), known, now).late
+pub(super) fn is_late_everywhere(schedule: &BackupSchedule, known: &Records, now: UnixMs) -> bool {
+    summarize(&schedule_for_age(schedule), known, now).late
 }
 
-/// How old the backup at each of a subject's places may get before the household hears of it, ms.
-pub fn allowed_age(wish: &BackupSchedule, known: &Records, now: UnixMs) -> u64 {
-    let grace = if is_late_everywhere(wish, known, now) { 0 } else { ONE_OF_SEVERAL_MS };
-    age_max(&judged(wish)).saturating_add(grace)
+/// Returns how old a subject's backup at each place may get before the household is notified, in milliseconds.
+pub fn allowed_age(schedule: &BackupSchedule, known: &Records, now: UnixMs) -> u64 {
+    let grace = if is_late_everywhere(schedule, known, now) { 0 } else { ONE_OF_SEVERAL_MS };
+    age_max(&schedule_for_age(schedule)).saturating_add(grace)
 }
 
-pub(super) fn of_backup(wish: &BackupSchedule, place: &HomeName, known: &Records, now: UnixMs) -> Delays {
-    let record = known.get(&(wish.subject.clone(), place.clone()));
+pub(super) fn of_backup(schedule: &BackupSchedule, place: &HomeName, known: &Records, now: UnixMs) -> Delays {
+    let record = known.get(&(schedule.subject.clone(), place.clone()));
     let failure = record.and_then(|record| record.failure.as_ref());
     if failure.is_some_and(|failure| failure.passes == FailureEnds::ByAPerson) {
         return Delays::SHORT;
     }
 
-    let allowed = allowed_age(wish, known, now);
-    let is_overdue = match summarize(&only_at(wish, place), known, now).age {
+    let allowed = allowed_age(schedule, known, now);
+    let is_overdue = match summarize(&only_at(schedule, place), known, now).age {
         Some(age) => age > allowed,
-        None => failure
-            .is_some_and(|failure| now.saturating_sub(failure.since) > allowed && !gets_on(wish, failure)),
+        None => failure.is_some_and(|failure| {
+            now.saturating_sub(failure.since) > allowed && !makes_progress(schedule, failure)
+        }),
     };
     if is_overdue { LATE } else { ONLY_SHOWN }
 }
 
 /// Whether a first upload runs for long between its failures. restic is stopped when it makes no progress, so attempts
-/// that are further apart than their pauses explain have sent something.
-fn gets_on(wish: &BackupSchedule, failure: &BackupFailure) -> bool {
+/// that are further apart than the retry delays explain have sent something.
+fn makes_progress(schedule: &BackupSchedule, failure: &BackupFailure) -> bool {
     let mean_interval =
         failure.at.saturating_sub(failure.since) / u64::from(failure.count.saturating_sub(1).max(1));
-    let longest_pause = age_max(&BackupSchedule { every: RETRY_MAX_MS.max(wish.retry), ..wish.clone() });
-    failure.count == 1 || mean_interval > longest_pause
+    let longest_delay =
+        age_max(&BackupSchedule { every: RETRY_MAX_MS.max(schedule.retry), ..schedule.clone() });
+    failure.count == 1 || mean_interval > longest_delay
 }

@@ -18,13 +18,13 @@ use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::problem::{Delays, Problem, ProblemCode};
 use thermidor_model::state::State;
 
-/// The state of each wanted backup, and the problems with them.
+/// Returns the state of each wanted backup, and the problems with them.
 pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>) {
     let now = unix_ms();
     let known = turns::sharing_test_restores(state, complete_records(state));
-    let all_wishes = wanted_backups(state);
-    let wishes = turns::without_away_disks(state, all_wishes.clone());
-    let review = Review { state, known: &known, wishes: &wishes, now };
+    let all_schedules = wanted_backups(state);
+    let schedules = turns::without_away_disks(state, all_schedules.clone());
+    let review = Review { state, known: &known, wishes: &schedules, now };
 
     let mut problems = Vec::new();
     for name in state.friends_and_places() {
@@ -32,41 +32,45 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
         problems.extend(
             overdue
                 .or_else(|| review.failing_place(name))
-                .or_else(|| open_to_old_kit(state, &all_wishes, name)),
+                .or_else(|| open_to_old_kit(state, &all_schedules, name)),
         );
     }
 
     let mut statuses = Vec::new();
-    for wish in wishes.iter().filter(|wish| !wish.friends.is_empty()) {
-        let mut status = ServiceBackupStatus::of(wish, &known, now);
-        match &wish.subject {
+    for schedule in schedules.iter().filter(|schedule| !schedule.friends.is_empty()) {
+        let mut status = ServiceBackupStatus::of(schedule, &known, now);
+        match &schedule.subject {
             // The records of a recovered home may be older than its backups.
             Subject::Service(service) if state.blocked_by_restore(service).is_some() => {
                 status.text = format!("{service}: its backups go on once it is restored");
                 status.pending = true;
             }
-            _ => problems.extend(wish.friends.iter().flat_map(|place| review.problems_at(wish, place))),
+            _ => {
+                problems.extend(schedule.friends.iter().flat_map(|place| review.problems_at(schedule, place)))
+            }
         }
-        if let Subject::Service(service) = &wish.subject {
+
+        if let Subject::Service(service) = &schedule.subject {
             status.missing =
                 state.declared_service(service).map(|it| it.missing_from_backup()).unwrap_or_default();
         }
         if !status.missing.is_empty() {
             status.text += &format!("; without {}", status.missing.join(" and "));
         }
+
         statuses.push(status);
     }
 
     problems.extend(unusable_names(state));
-    problems.extend(wrong_clocks(state, &wishes));
-    problems.extend(super::changes::ways_to_room(state));
+    problems.extend(wrong_clocks(state, &schedules));
+    problems.extend(super::changes::unwanted_at_full_friends(state));
     let overlent = state.spec().into_iter().flat_map(|spec| spec.lending_warnings(state));
     problems.extend(overlent.map(|text| Problem::new(ProblemCode::Overlent, text)));
     problems.dedup();
     (statuses, problems)
 }
 
-/// A problem of one subject's backups. `aspect` begins with the name of the place or friend.
+/// Returns a problem of one subject's backups. `aspect` begins with the name of the place or friend.
 pub(super) fn at_risk(subject: &Subject, aspect: String, text: &str) -> Problem {
     let problem = Problem::new(ProblemCode::BackupAtRisk, format!("backup: {text}")).with_aspect(aspect);
     match subject {
@@ -79,32 +83,35 @@ pub(super) fn at_risk(subject: &Subject, aspect: String, text: &str) -> Problem 
 struct Review<'a> {
     state: &'a State,
     known: &'a Records,
-    /// Without the disks that are away in turn.
+    /// The wanted backups, without the disks that are away in turn.
     wishes: &'a [BackupSchedule],
     now: UnixMs,
 }
 
 impl Review<'_> {
-    /// The failure of a backup, if it is reported for the whole place. A friend's is if there is no room.
+    /// Returns a backup's failure if it is reported for the whole place. At a friend, only a lack of room is.
     fn shared_failure(&self, subject: &Subject, place: &HomeName) -> Option<BackupFailure> {
         let failure = self.state.backup_record(subject, place).failure?;
         (self.state.is_place(place) || failure.lacks_room()).then_some(failure)
     }
 
-    /// One problem for all backups that fail at a place.
+    /// Returns one problem for all backups that fail at a place.
     fn failing_place(&self, place: &HomeName) -> Option<Problem> {
-        let there = self.wishes.iter().filter(|wish| wish.friends.contains(place));
-        let there = there.filter(|wish| !turns::may_have_been_swapped(self.state, &wish.subject, place));
-        let failing =
-            Vec::from_iter(there.filter_map(|wish| Some((wish, self.shared_failure(&wish.subject, place)?))));
-        let (_, worst) = failing.iter().max_by_key(|(wish, failure)| {
-            (failure.passes == FailureEnds::ByAPerson, wish.subject != Subject::HomeItself, failure.at)
+        let there = self.wishes.iter().filter(|schedule| schedule.friends.contains(place));
+        let there =
+            there.filter(|schedule| !turns::may_have_been_swapped(self.state, &schedule.subject, place));
+        let failing: Vec<_> = there
+            .filter_map(|schedule| Some((schedule, self.shared_failure(&schedule.subject, place)?)))
+            .collect();
+        let (_, worst) = failing.iter().max_by_key(|(schedule, failure)| {
+            (failure.passes == FailureEnds::ByAPerson, schedule.subject != Subject::HomeItself, failure.at)
         })?;
 
-        let names = listed(&Vec::from_iter(failing.iter().map(|(wish, _)| wish.subject.as_str())));
+        let names = listed(&Vec::from_iter(failing.iter().map(|(schedule, _)| schedule.subject.as_str())));
         let text = format!("{names} can't be backed up to {place}: {}", last_cause(worst, self.now));
         let run = format!("`thermidor backup run --to {place}`");
         let problem = Problem::new(ProblemCode::BackupAtRisk, text).about(place);
+
         let problem = match worst.place_fault.zip(self.state.backup_place(place)) {
             Some((fault, spec)) => problem.advise("; ", fault.remedy(place, spec)),
             None if worst.names_command => {
@@ -118,26 +125,27 @@ impl Review<'_> {
             }
         };
 
-        let delays = failing.iter().map(|(wish, _)| self.delays(wish, place));
+        let delays = failing.iter().map(|(schedule, _)| self.delays(schedule, place));
         Some(problem.notified_after(delays.min_by_key(|delays| delays.begin_ms)?))
     }
 
     /// The problems of one subject's backups at one place or friend.
-    fn problems_at(&self, wish: &BackupSchedule, place: &HomeName) -> Vec<Problem> {
-        let subject = &wish.subject;
+    fn problems_at(&self, schedule: &BackupSchedule, place: &HomeName) -> Vec<Problem> {
+        let subject = &schedule.subject;
         let record = self.state.backup_record(subject, place);
-        let there = summarize(&delays::only_at(wish, place), self.known, self.now);
+        let summary = summarize(&delays::only_at(schedule, place), self.known, self.now);
         let is_shared = self.shared_failure(subject, place).is_some();
         let mut problems = Vec::new();
 
-        // A first backup that is under way needs nobody, and neither does a friend that is away while another one has a
-        // backup in time.
-        let delays = self.delays(wish, place);
+        // A first backup that is under way needs nobody, and neither does a friend that is away while another one has
+        // a backup in time.
+        let delays = self.delays(schedule, place);
         let is_shown = delays != ONLY_SHOWN
-            || delays::is_late_everywhere(wish, self.known, self.now)
+            || delays::is_late_everywhere(schedule, self.known, self.now)
             // A backup that succeeds elsewhere does not end a problem here of which the household has heard.
             || self.state.is_reported(&at_risk(subject, place.to_string(), "").id());
-        let text = there.failure.or_else(|| there.too_old.map(|text| text + self.pause_remark(subject)));
+        let text = summary.failure.or_else(|| summary.too_old.map(|text| text + self.pause_remark(subject)));
+
         if is_shown
             && !is_shared
             && let Some(text) = text
@@ -152,7 +160,7 @@ impl Review<'_> {
         }
 
         let has_failed_test = record.drill.as_ref().is_some_and(|test| test.failure.is_some());
-        if let Some(text) = there.untested
+        if let Some(text) = summary.untested
             && (has_failed_test || (problems.is_empty() && !is_shared))
         {
             let hint = format!("`thermidor backup check {subject} --from {place} --drill` tries again");
@@ -163,7 +171,7 @@ impl Review<'_> {
         if self.state.is_spread(place) {
             problems.extend(self.missing_holders(subject));
         }
-        if there.fragile
+        if summary.fragile
             && problems.is_empty()
             && let Some(spread) = &record.spread
         {
@@ -202,11 +210,11 @@ impl Review<'_> {
         problems
     }
 
-    fn delays(&self, wish: &BackupSchedule, place: &HomeName) -> Delays {
-        match &wish.subject {
-            // It has nothing to back up yet.
+    fn delays(&self, schedule: &BackupSchedule, place: &HomeName) -> Delays {
+        match &schedule.subject {
+            // The service has nothing to back up yet.
             Subject::Service(service) if self.state.waits_for_restore(service) => ONLY_SHOWN,
-            _ => delays::of_backup(wish, place, self.known, self.now),
+            _ => delays::of_backup(schedule, place, self.known, self.now),
         }
     }
 
@@ -229,41 +237,45 @@ fn unusable_names(state: &State) -> Vec<Problem> {
     for (service, spec) in declared(state) {
         let has_begun = state.recorded_spread(&Subject::Service(service.clone())).is_some();
         for name in spec.names() {
-            let Some((why, hint)) = state.why_no_backups(name) else { continue };
+            let Some((reason, hint)) = state.why_no_backups(name) else { continue };
             let result =
                 if spec.spread.contains(name) && !has_begun { ", so no friend gets shares" } else { "" };
-            let text = format!("{service} can't be backed up to {name}: {why}{result}");
+            let text = format!("{service} can't be backed up to {name}: {reason}{result}");
             problems.push(Problem::new(ProblemCode::FriendUnusable, text).about(name).advise(": ", hint));
         }
     }
     problems
 }
 
-/// One for each friend or place. The record of a backup that is no longer made would keep its problem for ever.
-fn wrong_clocks(state: &State, wishes: &[BackupSchedule]) -> Vec<Problem> {
-    let spread = Some(HomeName::spread()).filter(|name| state.is_spread(name));
+/// Returns at most one clock problem for each friend or place. Only wanted backups count, because the record of one
+/// that is no longer made would keep its problem for ever.
+fn wrong_clocks(state: &State, schedules: &[BackupSchedule]) -> Vec<Problem> {
+    let spread_name = HomeName::spread();
+    let spread = state.is_spread(&spread_name).then_some(spread_name);
     let problem = |friend: &HomeName| {
-        let there = wishes.iter().filter(|wish| wish.friends.contains(friend));
-        let mut records = there.filter_map(|wish| state.backups.get(&wish.subject)?.get(friend));
+        let there = schedules.iter().filter(|schedule| schedule.friends.contains(friend));
+        let mut records = there.filter_map(|schedule| state.backups.get(&schedule.subject)?.get(friend));
         records.find_map(|record| record.clock_problem(friend))
     };
     state.friends_and_places().chain(&spread).filter_map(problem).collect()
 }
 
-/// Keys of a replaced recovery kit that no coming backup will delete.
-fn open_to_old_kit(state: &State, wishes: &[BackupSchedule], place: &HomeName) -> Option<Problem> {
+/// Returns a problem if a place has keys of a replaced recovery kit that no coming backup will delete.
+fn open_to_old_kit(state: &State, schedules: &[BackupSchedule], place: &HomeName) -> Option<Problem> {
     // A backup that began sooner after the export may not have known of it.
     const MARGIN_MS: u64 = 600_000;
+
     if !state.is_place(place) || state.accepts_only_old_kit(place) {
         return None;
     }
 
     let export = state.backup_record(&Subject::HomeItself, place);
-    let deletable_since = export.made.filter(|_| export.old_keys.is_empty()).map(|made| made + MARGIN_MS);
+    let deletable_since =
+        if export.old_keys.is_empty() { export.made.map(|made| made + MARGIN_MS) } else { None };
     state.backups.iter().find_map(|(subject, records)| {
         let record = records.get(place).filter(|it| !it.old_keys.is_empty())?;
         let is_exported = *subject == Subject::HomeItself && record.content == Some(content_hash(state));
-        let hint = if !super::due::is_wanted(wishes, &(subject.clone(), place.clone())) {
+        let hint = if !super::due::is_wanted(schedules, &(subject.clone(), place.clone())) {
             format!("if you no longer need them, run `thermidor backup forget {subject} --at {place}`")
         } else if is_exported || deletable_since.is_some_and(|since| record.made > Some(since)) {
             format!("if it is append-only, allow deletions there while you run `thermidor backup run --to {place}` twice")

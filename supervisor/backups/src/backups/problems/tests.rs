@@ -14,13 +14,13 @@ fn record<'a>(state: &'a mut State, subject: Subject, place: &str) -> &'a mut Ba
     state.backups.entry(subject).or_default().entry(home(place)).or_default()
 }
 
-fn of_mail<'a>(state: &'a mut State, place: &str) -> &'a mut BackupRecord {
+fn mail_record<'a>(state: &'a mut State, place: &str) -> &'a mut BackupRecord {
     record(state, Subject::Service(mail()), place)
 }
 
 fn verified(state: &mut State, place: &str, hours_ago: u64) {
     let at = Some(unix_ms() - hours_ago * HOUR);
-    *of_mail(state, place) = BackupRecord { made: at, proven: at, ..BackupRecord::default() };
+    *mail_record(state, place) = BackupRecord { made: at, proven: at, ..BackupRecord::default() };
 }
 
 /// The home itself and mail were backed up to alice five hours and one hour ago.
@@ -44,25 +44,27 @@ fn notified(state: &State) -> Vec<(String, Delays)> {
     all.filter(|(_, delays)| *delays != ONLY_SHOWN).collect()
 }
 
-fn one(id: &str, delays: Delays) -> [(String, Delays); 1] {
+fn only_notification(id: &str, delays: Delays) -> [(String, Delays); 1] {
     [(format!("backup-at-risk/{id}"), delays)]
 }
 
 #[test]
 fn a_failure_is_notified_at_once_only_if_it_needs_a_person() {
     let mut state = backed_up_home();
-    of_mail(&mut state, "alice").failure = Some(failure(0, FailureEnds::ByItself));
+    mail_record(&mut state, "alice").failure = Some(failure(0, FailureEnds::ByItself));
     assert_eq!(at_risk(&state), []);
-    of_mail(&mut state, "alice").failure = Some(failure(0, FailureEnds::ByAPerson));
-    assert_eq!(notified(&state), one("service/mail#alice", Delays::SHORT));
+
+    mail_record(&mut state, "alice").failure = Some(failure(0, FailureEnds::ByAPerson));
+    assert_eq!(notified(&state), only_notification("service/mail#alice", Delays::SHORT));
 }
 
 #[test]
 fn a_late_backup_is_notified_after_an_hour() {
     let mut state = backed_up_home();
     assert_eq!(at_risk(&state), []);
+
     verified(&mut state, "alice", 9);
-    assert_eq!(notified(&state), one("service/mail#alice", LATE));
+    assert_eq!(notified(&state), only_notification("service/mail#alice", LATE));
     assert!(at_risk(&state)[0].text.contains("is 9 h old, at alice"));
 }
 
@@ -72,8 +74,9 @@ fn one_of_several_friends_may_be_away_for_days_but_not_for_good() {
     state.friends.insert(home("carol"), state.friends[&home("alice")].clone());
     verified(&mut state, "carol", 48);
     assert_eq!(at_risk(&state), []);
+
     verified(&mut state, "carol", 100);
-    assert_eq!(notified(&state), one("service/mail#carol", LATE));
+    assert_eq!(notified(&state), only_notification("service/mail#carol", LATE));
 }
 
 #[test]
@@ -81,11 +84,13 @@ fn a_first_upload_that_fails_is_late_only_if_it_does_not_get_on() {
     let mut state = backed_up_home();
     let mut after = |count| {
         let failure = BackupFailure { at: unix_ms(), count, ..failure(5 * DAY, FailureEnds::ByItself) };
-        *of_mail(&mut state, "alice") = BackupRecord { failure: Some(failure), ..BackupRecord::default() };
+        *mail_record(&mut state, "alice") =
+            BackupRecord { failure: Some(failure), ..BackupRecord::default() };
         notified(&state)
     };
+
     assert_eq!(after(5), []);
-    assert_eq!(after(60), one("service/mail#alice", LATE));
+    assert_eq!(after(60), only_notification("service/mail#alice", LATE));
 }
 
 #[test]
@@ -95,11 +100,11 @@ fn a_place_is_one_problem_until_the_last_subject_works_again() {
     let needs_person = Some(failure(0, FailureEnds::ByAPerson));
     record(&mut state, Subject::Service("removed".parse().unwrap()), "usb").failure = needs_person.clone();
     record(&mut state, Subject::HomeItself, "usb").failure = needs_person.clone();
-    of_mail(&mut state, "usb").failure = needs_person;
-    assert_eq!(notified(&state), one("friend/usb", Delays::SHORT));
+    mail_record(&mut state, "usb").failure = needs_person;
+    assert_eq!(notified(&state), only_notification("friend/usb", Delays::SHORT));
 
-    of_mail(&mut state, "usb").failure = None;
-    assert_eq!(notified(&state), one("friend/usb", Delays::SHORT));
+    mail_record(&mut state, "usb").failure = None;
+    assert_eq!(notified(&state), only_notification("friend/usb", Delays::SHORT));
     record(&mut state, Subject::HomeItself, "usb").failure = None;
     assert_eq!(at_risk(&state), []);
 }
@@ -119,8 +124,8 @@ fn a_friends_full_disk_is_one_problem_for_all_subjects() {
     let mut state = backed_up_home();
     let full = BackupFailure { place_fault: Some(PlaceFault::Full), ..failure(0, FailureEnds::ByAPerson) };
     record(&mut state, Subject::HomeItself, "alice").failure = Some(full.clone());
-    of_mail(&mut state, "alice").failure = Some(full);
-    assert_eq!(notified(&state), one("friend/alice", Delays::SHORT));
+    mail_record(&mut state, "alice").failure = Some(full);
+    assert_eq!(notified(&state), only_notification("friend/alice", Delays::SHORT));
 }
 
 #[test]
@@ -132,8 +137,9 @@ fn a_disk_that_takes_turns_is_notified_only_after_30_days() {
         failed(&mut state, "blue", unix_ms(), &unplugged());
         notified(&state)
     };
+
     assert_eq!(after(29), []);
-    assert_eq!(after(30), one("friend/blue", LATE));
+    assert_eq!(after(30), only_notification("friend/blue", LATE));
 }
 
 #[test]
@@ -141,16 +147,18 @@ fn a_holder_is_notified_after_a_week_or_when_it_needs_a_person() {
     let mut state = backed_up_home();
     let service = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
     service.backup.as_mut().unwrap().spread = ["a", "b", "c", "d"].map(home).into();
+
     let mut after = |days: u64, passes| {
         let mut spread = state.spread_of(&Subject::Service(mail())).unwrap();
         spread.holders.get_mut("c").unwrap().trouble = Some(failure(days * DAY, passes));
         verified(&mut state, "spread", 1);
-        of_mail(&mut state, "spread").spread = Some(Box::new(spread));
+        mail_record(&mut state, "spread").spread = Some(Box::new(spread));
         notified(&state)
     };
+
     assert_eq!(after(6, FailureEnds::ByItself), []);
-    assert_eq!(after(7, FailureEnds::ByItself), one("service/mail#c/shares", LATE));
-    assert_eq!(after(0, FailureEnds::ByAPerson), one("service/mail#c/shares", Delays::SHORT));
+    assert_eq!(after(7, FailureEnds::ByItself), only_notification("service/mail#c/shares", LATE));
+    assert_eq!(after(0, FailureEnds::ByAPerson), only_notification("service/mail#c/shares", Delays::SHORT));
 }
 
 #[test]
@@ -172,7 +180,7 @@ fn a_backup_that_waits_for_a_mistyped_friend_is_a_problem() {
 fn a_failed_test_restore_is_notified_until_one_passes() {
     let mut state = backed_up_home();
     let mut after = |passes: Option<FailureEnds>| {
-        let record = of_mail(&mut state, "alice");
+        let record = mail_record(&mut state, "alice");
         *record = record.after_test_restore(
             TestRestore::default(),
             passes.map(|it| (it, "3 of 57".into())),
@@ -180,7 +188,8 @@ fn a_failed_test_restore_is_notified_until_one_passes() {
         );
         notified(&state)
     };
-    let bad = one("service/mail#alice/test", Delays::SHORT);
+
+    let bad = only_notification("service/mail#alice/test", Delays::SHORT);
     assert_eq!(after(Some(FailureEnds::ByItself)), []);
     assert_eq!(after(Some(FailureEnds::ByAPerson)), bad);
     assert_eq!(after(Some(FailureEnds::ByItself)), bad, "that has disproved nothing");

@@ -10,64 +10,68 @@ use thermidor_model::telemetry::Readiness;
 use thermidor_radiator::observed::{seen_parts, uptime_ms};
 use thermidor_services::docker::{AppPlan, Engine, EngineError};
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long all parts must keep working.
-const STEADY: Duration = Duration::from_secs(10);
+const STEADY_PERIOD: Duration = Duration::from_secs(10);
 /// How long an app may take: it gets little processor time, and its database may have to recover.
-const PATIENCE: Duration = Duration::from_secs(900);
+const START_TIMEOUT: Duration = Duration::from_secs(900);
+
 /// A test holds no lease, so any epoch does.
 const EPOCH: u64 = 1;
 
 /// Whether a second copy can run beside the app. Declared subnets are taken by the first.
 pub fn may_start(app: &AppSpec) -> bool {
-    // It may need the apps on a shared network, and a shared folder has nothing to start.
+    // An app may need the other apps on a shared network, and a shared folder has nothing to start.
     let is_whole = !app.is_folder && app.shared_networks().next().is_none();
     is_whole && !reaches_host(app) && app.networks.values().all(|network| network.subnets.is_empty())
 }
 
-/// Returns how long the app took until it worked. `engine` and `plan` are those for tests.
+/// Starts the app, and returns how long it took until it worked. `engine` and `plan` are those for test restores.
 pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Duration, TestRestoreError> {
     let service = &plan.service;
-    let unable = |why: String| {
-        TestRestoreError::inconclusive(format!("the restored {service} can't be started: {why}"))
+    let start_error = |reason: String| {
+        TestRestoreError::inconclusive(format!("the restored {service} can't be started: {reason}"))
     };
+
     let began = Instant::now();
-    std::fs::create_dir_all(&plan.folder).map_err(|e| unable(format!("{}: {e}", plan.folder.display())))?;
+    std::fs::create_dir_all(&plan.folder)
+        .map_err(|e| start_error(format!("{}: {e}", plan.folder.display())))?;
     let obstacle = match engine.prepare_app(plan).await {
         Readiness::Ready => None,
-        Readiness::Preparing(why) => Some(why),
+        Readiness::Preparing(reason) => Some(reason),
         Readiness::Failed(failure) => Some(failure.text),
     };
-    if let Some(why) = obstacle {
-        return Err(unable(why));
+    if let Some(reason) = obstacle {
+        return Err(start_error(reason));
     }
+
     let run = AppRun::begin(EPOCH, &BTreeMap::new());
     let mut tested = TestedApp { engine, plan, app, run, without_test: BTreeSet::new() };
     let mut works_since = None;
     loop {
-        let decided = tested.advance().await.map_err(|e| unable(e.to_string()))?;
-        let untested = tested.untested(&decided);
-        if decided.healthy() == Some(true) && untested.is_empty() {
+        let decision = tested.advance().await.map_err(|e| start_error(e.to_string()))?;
+        let untested = tested.untested(&decision);
+        if decision.healthy() == Some(true) && untested.is_empty() {
             let since: Instant = *works_since.get_or_insert_with(Instant::now);
-            if since.elapsed() >= STEADY {
+            if since.elapsed() >= STEADY_PERIOD {
                 return Ok(since - began);
             }
-        } else if has_failed(&decided) || began.elapsed() > PATIENCE {
-            let why = match decided.healthy() {
+        } else if has_failed(&decision) || began.elapsed() > START_TIMEOUT {
+            let reason = match decision.healthy() {
                 Some(true) => format!("the health test of {} does not pass", untested.join(" and ")),
-                _ => decided.detail(),
+                _ => decision.detail(),
             };
-            return Err(TestRestoreError::not_up(service, began.elapsed(), &why));
+            return Err(TestRestoreError::not_up(service, began.elapsed(), &reason));
         } else {
             works_since = None;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// With little processor time a health test may fail for long before it passes.
-fn has_failed(decided: &AppDecision) -> bool {
-    decided
+fn has_failed(decision: &AppDecision) -> bool {
+    decision
         .parts
         .values()
         .any(|part| matches!(part.state, PartState::Blocked | PartState::Crashing | PartState::Failed))
@@ -83,25 +87,28 @@ struct TestedApp<'a> {
 
 impl TestedApp<'_> {
     /// The parts that run, and may have a health test that has not passed.
-    fn untested(&self, decided: &AppDecision) -> Vec<PartName> {
-        let running = decided
+    fn untested(&self, decision: &AppDecision) -> Vec<PartName> {
+        let running = decision
             .parts
             .iter()
             .filter(|(_, part)| matches!(part.state, PartState::Runs | PartState::Unhealthy));
         running.map(|(name, _)| name.clone()).filter(|name| !self.without_test.contains(name)).collect()
     }
 
-    /// Looks at the parts and does what is due. Fails if the engine does not answer, or refuses to start one.
+    /// Inspects the parts and does what is due. Fails if the engine does not respond, or refuses to start a part.
     async fn advance(&mut self) -> Result<AppDecision, EngineError> {
-        let (engine, plan, service) = (self.engine, self.plan, &self.plan.service);
+        let engine = self.engine;
+        let plan = self.plan;
+        let service = &plan.service;
         let found = engine.find(service).await?;
         self.run.observe(self.app, &seen_parts(found.as_ref()), false, uptime_ms());
-        let decided = decide_parts(self.app, &self.run, uptime_ms());
-        for part in &decided.stop {
+        let decision = decide_parts(self.app, &self.run, uptime_ms());
+
+        for part in &decision.stop {
             self.run.note_part_stop(part);
             engine.stop_part(service, part, Some(self.app)).await?;
         }
-        for part in &decided.start {
+        for part in &decision.start {
             match engine.start_part(plan, part, EPOCH).await {
                 Ok(_) => {}
                 Err(e) if matches!(e.without_output(), EngineError::Hook { .. }) => {
@@ -110,7 +117,8 @@ impl TestedApp<'_> {
                 Err(e) => return Err(e),
             }
         }
-        for part in self.untested(&decided) {
+
+        for part in self.untested(&decision) {
             let Some(started_at) = self.run.running_since(&part).map(str::to_owned) else { continue };
             match engine.is_part_healthy(service, &part).await {
                 Ok(Some(true)) => self.run.note_health(&part, &started_at, HealthAnswer::Passed),
@@ -118,11 +126,11 @@ impl TestedApp<'_> {
                     self.run.note_health(&part, &started_at, HealthAnswer::NoTest);
                     self.without_test.insert(part);
                 }
-                // It may have ended just now, which the next look shows.
+                // The part may have ended just now, which the next poll shows.
                 failed => tracing::debug!(%service, "the restored {part} is not healthy yet: {failed:?}"),
             }
         }
-        Ok(decided)
+        Ok(decision)
     }
 }
 
@@ -140,10 +148,11 @@ mod tests {
             let started_at = Some("08:00".to_owned());
             let exit_code = (!running).then_some(1);
             let seen = SeenPart { started_at, running, exit_code, oom: false, healthy: Some(false) };
+
             let mut run = AppRun::begin(EPOCH, &BTreeMap::new());
             run.observe(&app, &[("db".to_owned(), seen)].into(), false, 0);
-            let decided = decide_parts(&app, &run, 0);
-            assert_eq!((decided.healthy(), has_failed(&decided)), (Some(false), !running));
+            let decision = decide_parts(&app, &run, 0);
+            assert_eq!((decision.healthy(), has_failed(&decision)), (Some(false), !running));
         }
     }
 }

@@ -6,10 +6,10 @@ use thermidor_model::ServiceName;
 use thermidor_radiator::observed::seen_parts;
 use thermidor_services::docker::{Engine, EngineError};
 
-/// So many lines at the end of a container's output may say why it has failed. A stack trace can follow the cause.
+/// How many lines at the end of a container's output are searched for the cause. A stack trace can follow it.
 const LAST_LINES: usize = 100;
 /// The exit code after SIGKILL. The kernel kills the containers of a test first when memory is short.
-const KILLED: i64 = 137;
+const KILLED_EXIT_CODE: i64 = 137;
 
 /// How the C library and the usual runtimes word these errors, in lower case.
 const NO_MEMORY: [&str; 3] = ["cannot allocate memory", "out of memory", "outofmemoryerror"];
@@ -60,29 +60,30 @@ impl TestedContainer {
         Ok(vec![Self { oom: found.oom, exit_code: found.exit_code, last_lines }])
     }
 
-    /// The parts of an app, without those that are well. `engine` is the one for tests.
+    /// Returns the parts of an app that are not well. `engine` is the one for test restores.
     pub async fn of_app(engine: &Engine, service: &ServiceName) -> Result<Vec<Self>, EngineError> {
         let mut all = Vec::new();
-        for (part, seen) in seen_parts(engine.find(service).await?.as_ref()) {
-            let is_well = if seen.running { seen.healthy == Some(true) } else { seen.exit_code == Some(0) };
-            if seen.started_at.is_some() && !is_well {
+        for (part, observed) in seen_parts(engine.find(service).await?.as_ref()) {
+            let is_well =
+                if observed.running { observed.healthy == Some(true) } else { observed.exit_code == Some(0) };
+            if observed.started_at.is_some() && !is_well {
                 let lines = engine.part_logs(service, &part, LAST_LINES).await?;
                 let last_lines = lines.map_ok(|line| line.text).try_collect().await?;
-                all.push(Self { oom: seen.oom, exit_code: seen.exit_code, last_lines });
+                all.push(Self { oom: observed.oom, exit_code: observed.exit_code, last_lines });
             }
         }
         Ok(all)
     }
 
-    /// What the test has denied it. Our own recipes work without a network, although they complain of that.
+    /// Returns what the test has denied the container. Our own recipes work without a network, although they complain.
     pub fn shortage(&self, is_recipe: bool) -> Option<Shortage> {
         let output = self.last_lines.join("\n").to_lowercase();
-        let says = |phrases: &[&str]| phrases.iter().any(|phrase| output.contains(phrase));
-        if self.oom || self.exit_code == Some(KILLED) || says(&NO_MEMORY) {
+        let mentions = |phrases: &[&str]| phrases.iter().any(|phrase| output.contains(phrase));
+        if self.oom || self.exit_code == Some(KILLED_EXIT_CODE) || mentions(&NO_MEMORY) {
             Some(Shortage::Memory)
-        } else if says(&NO_SPACE) {
+        } else if mentions(&NO_SPACE) {
             Some(Shortage::Space)
-        } else if says(&NO_NETWORK) && !is_recipe {
+        } else if mentions(&NO_NETWORK) && !is_recipe {
             Some(Shortage::Network)
         } else {
             None
@@ -106,7 +107,7 @@ mod tests {
             (ended(1, "PANIC: could not locate a valid checkpoint record"), None),
             (ended(1, "FATAL: could not write to file: No space left on device"), Some(Shortage::Space)),
             (ended(1, "FATAL: could not map shared memory: Cannot allocate memory"), Some(Shortage::Memory)),
-            (ended(KILLED, ""), Some(Shortage::Memory)),
+            (ended(KILLED_EXIT_CODE, ""), Some(Shortage::Memory)),
             (TestedContainer { oom: true, ..Default::default() }, Some(Shortage::Memory)),
             (ended(6, offline), Some(Shortage::Network)),
             (ended(1, "socket.gaierror: [Errno -3] Try again"), Some(Shortage::Network)),

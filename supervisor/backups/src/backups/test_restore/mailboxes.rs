@@ -12,8 +12,8 @@ use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_services::probe::mailboxes::count_in_maildir;
 use thermidor_services::recipe::mail::{self, Account, MailConfig};
 
-/// Length of the password of one test restore, bytes.
-const PASSWORD: usize = 24;
+/// The number of random bytes in the password of a test restore.
+const PASSWORD_BYTES: usize = 24;
 
 /// Number of messages in each restored mailbox, without the probe's own.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -27,8 +27,8 @@ pub struct MessagesMissing(Vec<String>);
 impl RestoredMailboxes {
     /// Prepares the mailboxes of a restored volume as a recovery does, and counts their messages. Blocks on the disk.
     ///
-    /// That drops Dovecot's indexes. With them it would finish a move or a deletion that the backup has caught half way,
-    /// and so show fewer messages than there are files.
+    /// That drops Dovecot's indexes. With them it would finish a move or a deletion that the backup has caught half
+    /// way, and so show fewer messages than there are files.
     pub fn prepare(volume: &Path) -> io::Result<Self> {
         let root = OpenFolder::open(volume)?;
         prepare_mailboxes(&root, mail::BOXES.as_ref(), PresentMail::Lost, unix_ms() / 1000)?;
@@ -52,21 +52,23 @@ impl RestoredMailboxes {
         self.0.values().sum()
     }
 
-    /// The configuration of the tested service: that of the real one, but every account gets the same random password,
-    /// which never leaves this radiator, because the home does not know the passwords of accounts made by the CLI. A
-    /// mailbox whose account was removed gets a login again.
+    /// Returns the configuration of the tested service and its password. It is the real configuration, but every
+    /// account gets the same random password, because the home does not know the passwords of accounts made by the
+    /// CLI. That password never leaves this radiator. A mailbox whose account was removed gets a login again.
     pub fn with_test_password(
         &self,
         mut config: MailConfig,
     ) -> Result<(MailConfig, String), mail::ConfigError> {
-        let mut drawn = [0; PASSWORD];
-        rand::rng().fill_bytes(&mut drawn);
-        let password = hex::encode(drawn);
+        let mut random_bytes = [0; PASSWORD_BYTES];
+        rand::rng().fill_bytes(&mut random_bytes);
+        let password = hex::encode(random_bytes);
         let hash = mail::hash_password(&password)?;
+
         for name in self.0.keys().filter(|name| mail::is_account(name)) {
-            let nobody = || Account { password_hash: String::new(), aliases: Default::default() };
-            config.accounts.entry(name.clone()).or_insert_with(nobody);
+            let empty_account = || Account { password_hash: String::new(), aliases: Default::default() };
+            config.accounts.entry(name.clone()).or_insert_with(empty_account);
         }
+
         for account in config.accounts.values_mut() {
             account.password_hash = hash.clone();
             // This alias has a mailbox of its own.
@@ -79,14 +81,14 @@ impl RestoredMailboxes {
     /// Checks that IMAP shows every message on disk. It may show more: mail that waited in the queue is delivered
     /// meanwhile.
     pub fn check_shown(&self, shown: &BTreeMap<String, u64>) -> Result<(), MessagesMissing> {
-        let short = self.0.iter().filter_map(|(name, lie)| match shown.get(name) {
-            Some(shown) if shown >= lie => None,
-            Some(shown) => Some(format!("{name}: IMAP shows {shown} messages of {lie}")),
-            None if *lie == 0 => None,
-            None => Some(format!("{name}: {lie} messages in a mailbox that no account can open")),
+        let shortfalls = self.0.iter().filter_map(|(name, on_disk)| match shown.get(name) {
+            Some(shown) if shown >= on_disk => None,
+            Some(shown) => Some(format!("{name}: IMAP shows {shown} messages of {on_disk}")),
+            None if *on_disk == 0 => None,
+            None => Some(format!("{name}: {on_disk} messages in a mailbox that no account can open")),
         });
-        let short: Vec<String> = short.collect();
-        if short.is_empty() { Ok(()) } else { Err(MessagesMissing(short)) }
+        let shortfalls: Vec<String> = shortfalls.collect();
+        if shortfalls.is_empty() { Ok(()) } else { Err(MessagesMissing(shortfalls)) }
     }
 }
 
@@ -95,7 +97,7 @@ mod tests {
     use super::*;
 
     fn boxes(all: &[(&str, u64)]) -> RestoredMailboxes {
-        RestoredMailboxes(all.iter().map(|(name, lie)| ((*name).to_owned(), *lie)).collect())
+        RestoredMailboxes(all.iter().map(|(name, on_disk)| ((*name).to_owned(), *on_disk)).collect())
     }
 
     #[test]
@@ -107,9 +109,11 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, "").unwrap();
         }
+
         let found = RestoredMailboxes::find(dir.path()).unwrap();
         assert_eq!(found, boxes(&[("marie", 2), ("paul", 0)]));
         assert_eq!(found.message_count(), 2);
+
         assert_eq!(
             RestoredMailboxes::find(&dir.path().join("nowhere")).unwrap(),
             RestoredMailboxes::default()
@@ -138,6 +142,7 @@ mod tests {
             .unwrap();
         std::fs::set_permissions(dir.path(), std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
         std::os::unix::fs::chown(&account, Some(65534), Some(65534)).unwrap();
+
         let as_marie = |script: &str| {
             let mut shell = std::process::Command::new("setpriv");
             shell.args(["--reuid=65534", "--regid=65534", "--clear-groups", "sh", "-ec", script]);
@@ -159,8 +164,9 @@ mod tests {
         let shown = |all: &[(&str, u64)]| found.check_shown(&boxes(all).0);
         assert_eq!(shown(&[("marie", 57), ("paul", 0)]), Ok(()));
         assert_eq!(shown(&[("marie", 58), ("new", 0)]), Ok(()), "what waited in the queue came");
-        let short = shown(&[("marie", 3), ("paul", 9)]).unwrap_err().to_string();
-        assert_eq!(short, "marie: IMAP shows 3 messages of 57", "others' do not make up for it");
+
+        let shortfalls = shown(&[("marie", 3), ("paul", 9)]).unwrap_err().to_string();
+        assert_eq!(shortfalls, "marie: IMAP shows 3 messages of 57", "others' do not make up for it");
         let shut = boxes(&[("Marie", 2)]).check_shown(&BTreeMap::new()).unwrap_err().to_string();
         assert_eq!(shut, "Marie: 2 messages in a mailbox that no account can open");
     }
@@ -181,6 +187,7 @@ mod tests {
             key_pem: "key".into(),
             files: [].into(),
         };
+
         let (opened, password) =
             boxes(&[("paul", 1), ("Strange", 1)]).with_test_password(config.clone()).unwrap();
         assert_eq!(opened.accounts.keys().collect::<Vec<_>>(), ["marie", "paul"]);
@@ -189,6 +196,7 @@ mod tests {
         assert!(opened.accounts.values().all(|account| account.password_hash == hash));
         assert_eq!(opened.accounts["marie"].aliases, ["contact".to_owned()].into(), "paul has a mailbox");
         assert_eq!((&opened.hostname, &opened.key_pem), (&config.hostname, &config.key_pem));
+
         let (_, other) = boxes(&[]).with_test_password(config).unwrap();
         assert_ne!(password, other);
         let dir = tempfile::tempdir().unwrap();

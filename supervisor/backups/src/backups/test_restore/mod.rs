@@ -1,5 +1,5 @@
-//! Test restores: restores the newest snapshot into a temporary folder and starts its service there, beside the running
-//! one and without any network, to check that it works and shows what was backed up.
+//! Test restores: restores the newest snapshot into a temporary folder and starts its service there, beside the
+//! running one and without any network, to check that it works and shows what was backed up.
 
 mod app;
 mod circumstances;
@@ -36,7 +36,7 @@ use thermidor_services::recipe::mail::mail_authority;
 use thermidor_services::recipe::{VolumePlace, mail};
 
 /// The most that a scheduled test restore fetches, in bytes: an hour at 5 Mbit/s. Backups to that friend wait for it.
-const BUDGET: u64 = 2 << 30;
+const BUDGET_BYTES: u64 = 2 << 30;
 
 /// Why a test restore failed.
 #[derive(Debug, PartialEq, Eq)]
@@ -47,48 +47,57 @@ struct TestRestoreError {
 
 impl TestRestoreError {
     /// The test could not be carried out. That says nothing about the backup, and may pass by itself.
-    fn inconclusive(why: impl ToString) -> Self {
-        Self { passes: FailureEnds::ByItself, why: why.to_string() }
+    fn inconclusive(reason: impl ToString) -> Self {
+        Self { passes: FailureEnds::ByItself, why: reason.to_string() }
     }
 
     /// The backup itself is at fault, so a person has to look into it.
-    fn bad_backup(why: impl ToString) -> Self {
-        Self { passes: FailureEnds::ByAPerson, why: why.to_string() }
+    fn bad_backup(reason: impl ToString) -> Self {
+        Self { passes: FailureEnds::ByAPerson, why: reason.to_string() }
     }
 
-    fn not_up(service: &ServiceName, waited: Duration, why: &str) -> Self {
-        Self::bad_backup(format!("the restored {service} is not up after {} s: {why}", waited.as_secs()))
+    fn not_up(service: &ServiceName, waited: Duration, reason: &str) -> Self {
+        Self::bad_backup(format!("the restored {service} is not up after {} s: {reason}", waited.as_secs()))
     }
 }
 
-/// Tests a restore, records the result and deletes everything again. One that a person has requested has no budget.
+/// Tests a restore, records the result and deletes everything again. A test that a person has requested has no budget.
 pub async fn run(
     backups: &Backups,
     state: &State,
-    round: &VaultJob<'_>,
+    vault_job: &VaultJob<'_>,
     connection: &VaultConnection,
     was: &BackupRecord,
     is_requested: bool,
 ) -> BackupRecord {
-    let scheduled =
-        super::metered::test_restore_budget(state, &round.subject, &round.vault).unwrap_or(BUDGET);
+    let scheduled = super::metered::test_restore_budget(state, &vault_job.subject, &vault_job.vault)
+        .unwrap_or(BUDGET_BYTES);
     let budget = if is_requested { u64::MAX } else { scheduled };
+
     let mut test_restore = TestRestore::default();
-    let done = match Sandbox::make(backups, &round.subject, &round.vault).await {
-        Ok(scratch) => {
-            let trial = RunningTestRestore { backups, state, round, connection, scratch: &scratch, budget };
-            let done = trial.carry_out(was, &mut test_restore).await;
-            scratch.clear(&backups.queue).await;
+    let done = match Sandbox::make(backups, &vault_job.subject, &vault_job.vault).await {
+        Ok(sandbox) => {
+            let test = RunningTestRestore {
+                backups,
+                state,
+                round: vault_job,
+                connection,
+                sandbox: &sandbox,
+                budget,
+            };
+            let done = test.carry_out(was, &mut test_restore).await;
+            sandbox.clear(&backups.queue).await;
             done
         }
         Err(failed) => Err(failed),
     };
+
     let record =
         was.after_test_restore(test_restore, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
     if let Some(result) = record.drill.clone() {
         let event = BackupEvent::RestoreTested {
-            subject: round.subject.clone(),
-            place: round.vault.clone(),
+            subject: vault_job.subject.clone(),
+            place: vault_job.vault.clone(),
             result: Box::new(result),
         };
         record_event(&backups.node, event).await;
@@ -96,7 +105,7 @@ pub async fn run(
     record
 }
 
-/// Whether restic has found the backup itself missing or damaged, and not merely a trouble here or on the way.
+/// Whether restic has found the backup itself missing or damaged, as opposed to a problem here or on the way.
 fn speaks_against_backup(error: &JobError) -> bool {
     use ResticError::{Damaged, Missing, NoSnapshot, WrongPassword};
     matches!(error, JobError::Restic(Damaged(_) | Missing | NoSnapshot | WrongPassword))
@@ -110,20 +119,21 @@ async fn unless_caused_by_test<T>(
     is_recipe: bool,
     test_restore: &mut TestRestore,
 ) -> Result<T, TestRestoreError> {
-    let Err(TestRestoreError { passes: FailureEnds::ByAPerson, why }) = &ran else { return ran };
+    let Err(TestRestoreError { passes: FailureEnds::ByAPerson, why: reason }) = &ran else { return ran };
+
     let cause = match containers.await {
         Ok(all) => all.iter().find_map(|container| container.shortage(is_recipe)).map(|it| it.to_string()),
         Err(e) => Some(e.to_string()),
     };
     match cause {
-        Some(cause) => Err(TestRestoreError::inconclusive(format!("{cause}: {why}"))),
+        Some(cause) => Err(TestRestoreError::inconclusive(format!("{cause}: {reason}"))),
         None if is_recipe => ran,
         None => {
             test_restore.did_not_start = true;
-            let why = format!(
-                "every file came back as it was backed up, but {why}. A test has no network, which may be the cause"
+            let reason = format!(
+                "every file came back as it was backed up, but {reason}. A test has no network, which may be the cause"
             );
-            Err(TestRestoreError { passes: FailureEnds::ByAPerson, why })
+            Err(TestRestoreError { passes: FailureEnds::ByAPerson, why: reason })
         }
     }
 }
@@ -134,8 +144,8 @@ struct RunningTestRestore<'a> {
     state: &'a State,
     round: &'a VaultJob<'a>,
     connection: &'a VaultConnection,
-    scratch: &'a Sandbox,
-    /// In bytes.
+    sandbox: &'a Sandbox,
+    /// The most that the test may fetch, in bytes.
     budget: u64,
 }
 
@@ -150,6 +160,7 @@ impl RunningTestRestore<'_> {
                 "no backup was made there since the home was recovered",
             ));
         }
+
         let Subject::Service(service) = &self.round.subject else {
             return self.restore(was, test_restore).await;
         };
@@ -160,13 +171,16 @@ impl RunningTestRestore<'_> {
         if let Some(app) = &spec.app {
             return self.carry_out_for_app(service, spec, app, was, test_restore).await;
         }
-        // Before the restore: without the image it would be for nothing.
+
+        // The image comes first, because without it the restore would be for nothing.
         let plan = self.plan(service, spec)?;
         self.backups.engine.ensure_image(&plan.image).await.map_err(|e| self.no_image(service, &e))?;
+
         self.restore(was, test_restore).await?;
         if test_restore.part_of.is_some() {
             return Ok(());
         }
+
         let ran = match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => {
                 self.run_mail(service, spec, settings, &plan, test_restore).await
@@ -185,7 +199,7 @@ impl RunningTestRestore<'_> {
         test_restore: &mut TestRestore,
     ) -> Result<(), TestRestoreError> {
         if let Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)) = &spec.recipe {
-            let written = self.backups.specs.write_files(self.state, service, recipe, &self.scratch.config());
+            let written = self.backups.specs.write_files(self.state, service, recipe, &self.sandbox.config());
             written.map_err(|e| TestRestoreError::inconclusive(format!("{e:#}")))?;
         }
         let started = self.start(service, plan, &ServiceCheck::of(spec), test_restore).await.map(drop);
@@ -211,20 +225,20 @@ impl RunningTestRestore<'_> {
         plan: &ContainerSpec,
         test_restore: &mut TestRestore,
     ) -> Result<(), TestRestoreError> {
-        let boxes = self.boxes(spec).await?;
+        let boxes = self.prepare_mailboxes(spec).await?;
         test_restore.message_files = Some(boxes.message_count());
 
         // The configuration comes from the home, and not from the backup.
         let config = (self.backups.mail_config)(self.state, service, settings);
         let config = config.map_err(|e| TestRestoreError::inconclusive(format!("{e:#}")))?;
         let (config, password) = boxes.with_test_password(config).map_err(TestRestoreError::inconclusive)?;
-        mail::write_config(&self.scratch.config(), &config).map_err(TestRestoreError::inconclusive)?;
+        mail::write_config(&self.sandbox.config(), &config).map_err(TestRestoreError::inconclusive)?;
         let authority = mail_authority(self.state, settings);
-        let knock =
+        let check =
             ServiceCheck::imap(&settings.hostname, &authority).map_err(TestRestoreError::inconclusive)?;
 
-        let watch = self.start(service, plan, &knock, test_restore).await?;
-        let shown = watch.count(&knock, config.accounts.keys(), &password).await?;
+        let tested = self.start(service, plan, &check, test_restore).await?;
+        let shown = tested.count(&check, config.accounts.keys(), &password).await?;
         test_restore.by_imap = Some(shown.values().sum());
         boxes.check_shown(&shown).map_err(TestRestoreError::bad_backup)
     }
@@ -241,8 +255,9 @@ impl RunningTestRestore<'_> {
         if !app::may_start(app) {
             return self.restore(was, test_restore).await;
         }
-        let config = self.scratch.config();
-        let run = self.scratch.run();
+
+        let config = self.sandbox.config();
+        let run = self.sandbox.run();
         let plan =
             self.backups.specs.app_plan_on(self.state, service, spec, &self.places(spec), [&config, &run]);
         let plan =
@@ -251,6 +266,7 @@ impl RunningTestRestore<'_> {
             let image = &part.container.image;
             self.backups.engine.ensure_image(image).await.map_err(|e| self.no_image(service, &e))?;
         }
+
         self.restore(was, test_restore).await?;
         if test_restore.part_of.is_none() {
             let opened = self.backups.specs.sealed.app(self.state, service);
@@ -264,19 +280,19 @@ impl RunningTestRestore<'_> {
         Ok(())
     }
 
-    /// Where a service's volumes are restored.
+    /// Returns where each of a service's volumes is restored.
     fn places(&self, spec: &ServiceSpec) -> BTreeMap<VolumeName, VolumePlace> {
         let place = |volume: &VolumeName| {
-            let folder = self.scratch.volume(volume);
+            let folder = self.sandbox.volume(volume);
             (volume.clone(), VolumePlace { folder, mountpoint: None })
         };
         spec.volumes.iter().map(|mount| place(&mount.volume)).collect()
     }
 
-    /// The service's usual container, but on the restored volumes and with configuration files of its own.
+    /// Returns the service's usual container, but on the restored volumes and with configuration files of its own.
     fn plan(&self, service: &ServiceName, spec: &ServiceSpec) -> Result<ContainerSpec, TestRestoreError> {
         let volumes = self.places(spec);
-        let folders = [self.scratch.config(), self.scratch.run()];
+        let folders = [self.sandbox.config(), self.sandbox.run()];
         let planned =
             self.backups.specs.plan_on(self.state, service, spec, &volumes, [&folders[0], &folders[1]]);
         planned.map_err(|e| {
@@ -294,16 +310,19 @@ impl RunningTestRestore<'_> {
         was: &BackupRecord,
         test_restore: &mut TestRestore,
     ) -> Result<(), TestRestoreError> {
-        let target = self.scratch.restored();
-        let free = free_for_test_restore(self.scratch.dir())
-            .map_err(|e| TestRestoreError::inconclusive(format!("{}: {e}", self.scratch.dir().display())))?;
+        let target = self.sandbox.restored();
+        let free = free_for_test_restore(self.sandbox.dir())
+            .map_err(|e| TestRestoreError::inconclusive(format!("{}: {e}", self.sandbox.dir().display())))?;
         let mut restored = self.round.test_restore(&target, free, self.budget, was).await;
+
         // A test of what fits is better than none, unless a person has asked for all of it.
         if matches!(restored, Err(JobError::NoRoom(_))) && self.budget != u64::MAX {
             restored = self.round.test_restore(&target, free, self.budget.min(free.free / 2), was).await;
         }
+
         let restored = restored.map_err(|e| self.blame(&e))?;
-        (test_restore.files, test_restore.bytes) = (restored.files, restored.bytes);
+        test_restore.files = restored.files;
+        test_restore.bytes = restored.bytes;
         test_restore.part_of = restored.part_of;
         Ok(())
     }
@@ -313,24 +332,25 @@ impl RunningTestRestore<'_> {
             return TestRestoreError::bad_backup(error);
         }
         // restic reports only that the vault is unreachable; the connection knows why.
-        let trouble =
+        let connection_error =
             if error.passes() == FailureEnds::ByItself { self.connection.last_error() } else { None };
-        TestRestoreError::inconclusive(trouble.unwrap_or_else(|| error.to_string()))
+        TestRestoreError::inconclusive(connection_error.unwrap_or_else(|| error.to_string()))
     }
 
     /// Prepares the restored mailboxes, and counts their messages.
-    async fn boxes(&self, spec: &ServiceSpec) -> Result<RestoredMailboxes, TestRestoreError> {
+    async fn prepare_mailboxes(&self, spec: &ServiceSpec) -> Result<RestoredMailboxes, TestRestoreError> {
         let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == mail::DATA);
         let mount = mount.ok_or_else(|| {
             TestRestoreError::inconclusive(format!("no volume is mounted at {}", mail::DATA))
         })?;
-        let root = self.scratch.volume(&mount.volume);
+
+        let root = self.sandbox.volume(&mount.volume);
         let found = blocking(move || RestoredMailboxes::prepare(&root)).await;
         found.map_err(|e| {
-            let why = format!("can't open the mailboxes in {}: {e}", mount.volume);
+            let reason = format!("can't open the mailboxes in {}: {e}", mount.volume);
             match e.kind() {
-                ErrorKind::NotADirectory | ErrorKind::IsADirectory => TestRestoreError::bad_backup(why),
-                _ => TestRestoreError::inconclusive(why),
+                ErrorKind::NotADirectory | ErrorKind::IsADirectory => TestRestoreError::bad_backup(reason),
+                _ => TestRestoreError::inconclusive(reason),
             }
         })
     }
@@ -340,23 +360,25 @@ impl RunningTestRestore<'_> {
         &'a self,
         service: &'a ServiceName,
         plan: &ContainerSpec,
-        knock: &ServiceCheck,
+        check: &ServiceCheck,
         test_restore: &mut TestRestore,
     ) -> Result<TestedService<'a>, TestRestoreError> {
-        let restored = self.scratch.restored();
+        let restored = self.sandbox.restored();
         for mount in plan.mounts.iter().filter(|mount| mount.host.starts_with(&restored)) {
             // A volume that was declared after the backup is not in it, and starts empty.
             std::fs::create_dir_all(&mount.host)
                 .map_err(|e| TestRestoreError::inconclusive(format!("{}: {e}", mount.host.display())))?;
         }
+
         let began = Instant::now();
         let engine = &self.backups.engine;
         let started = engine.start_test_restore(plan).await;
         let started = started.map_err(|e| {
             TestRestoreError::inconclusive(format!("the restored {service} can't be started: {e}"))
         })?;
+
         let watch = TestedService::watch(engine, service, &started, began).await?;
-        let took = watch.wait(knock).await?;
+        let took = watch.wait(check).await?;
         test_restore.started_ms = Some(u64::try_from(took.as_millis()).unwrap_or(u64::MAX));
         Ok(watch)
     }

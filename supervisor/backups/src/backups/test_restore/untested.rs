@@ -9,8 +9,8 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::problem::{Problem, ProblemCode};
 use thermidor_model::state::State;
 
-/// One problem for all services that don't start in their tests, or whose tests have been impossible for a whole
-/// interval. A shorter trouble, such as a full disk, has a problem of its own.
+/// Returns one problem for all services that don't start in their tests, or whose tests have been impossible for a
+/// whole interval. A shorter obstacle, such as a full disk, has a problem of its own.
 pub fn untested_problem(state: &State, now: UnixMs) -> Option<Problem> {
     let mut overdue = Vec::new();
     for (service, spec) in declared(state).filter(|(_, spec)| spec.drill_ms > 0) {
@@ -24,9 +24,9 @@ pub fn untested_problem(state: &State, now: UnixMs) -> Option<Problem> {
     }
 
     let (service, last) = overdue.iter().max_by_key(|(_, failure)| failure.at)?;
-    let names = BTreeSet::from_iter(overdue.iter().map(|(service, _)| *service));
-    let text =
-        format!("no restore of {} can be tested: {}", listed(&Vec::from_iter(names)), last_cause(last, now));
+    let names: BTreeSet<_> = overdue.iter().map(|(service, _)| *service).collect();
+    let names: Vec<_> = names.into_iter().collect();
+    let text = format!("no restore of {} can be tested: {}", listed(&names), last_cause(last, now));
     let hint = format!(
         "`thermidor backup check {service} --drill` tries again. For a service that can never be tested, set `drill: never`"
     );
@@ -56,6 +56,7 @@ mod tests {
         };
         let is_at_risk =
             |state| backup_statuses(state).1.iter().any(|it| it.code == ProblemCode::BackupAtRisk);
+
         let inconclusive = after_test(FailureEnds::ByItself, false);
         let failed = after_test(FailureEnds::ByAPerson, false);
         let not_started = after_test(FailureEnds::ByAPerson, true);

@@ -11,59 +11,62 @@ use thermidor_model::backup::BackupSize;
 use thermidor_model::restore::RestoreOptions;
 
 /// How far back snapshots are compared.
-const LOOKED_BACK: SignedDuration = SignedDuration::from_hours(30 * 24);
+const COMPARISON_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// Why a person has to choose a snapshot.
 #[derive(Debug, thiserror::Error)]
-#[error("{words}")]
+#[error("{message}")]
 pub struct ChoiceNeeded {
-    words: String,
+    message: String,
     /// Whether all friends answer and none has ever had a backup: there is nothing to choose from.
     pub never_backed_up: bool,
 }
 
 impl ChoiceNeeded {
     /// A question, with the commands that answer it.
-    pub(in crate::restores) fn new(words: String) -> Self {
-        Self { words, never_backed_up: false }
+    pub(in crate::restores) fn new(message: String) -> Self {
+        Self { message, never_backed_up: false }
     }
 
     /// The statement that there never was a backup.
-    pub(super) fn never_backed_up(words: String) -> Self {
-        Self { words, never_backed_up: true }
+    pub(super) fn never_backed_up(message: String) -> Self {
+        Self { message, never_backed_up: true }
     }
 }
 
 /// The next step of the search for the newest snapshot that contained far more.
 #[derive(Debug, PartialEq, Eq)]
 enum SearchStep {
+    /// The snapshot at this index has to be measured next.
     At(usize),
-    /// It is that one.
+    /// The snapshot at this index is the newest one that contained far more.
     Found(usize),
-    /// None did.
+    /// No snapshot contained far more.
     Nowhere,
 }
 
 impl SnapshotOffer {
-    /// The question for a person if a path of this snapshot contains far less than it did some time in the last weeks.
+    /// Returns a question for a person if a path of this snapshot contains far less than at some time in the last
+    /// weeks.
     pub async fn check_emptied(
         &self,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
         path: &str,
     ) -> anyhow::Result<Option<ChoiceNeeded>> {
         let now = &self.size(path).await?;
         let age = |s: &Snapshot| self.snapshot.time.duration_since(s.time);
         let earlier = self.backups.snapshots.iter().rev().skip_while(|s| s.id != self.snapshot.id).skip(1);
-        // The one before counts however old it looks: a clock may have been ahead.
-        let earlier = earlier.enumerate().filter(|(back, s)| *back == 0 || age(s) <= LOOKED_BACK);
+        // The previous snapshot counts however old it looks: a clock may have been ahead.
+        let earlier = earlier.enumerate().filter(|(back, s)| *back == 0 || age(s) <= COMPARISON_WINDOW);
         let earlier: Vec<&Snapshot> = earlier.map(|(_, snapshot)| snapshot).collect();
+
         let mut measured: BTreeMap<usize, ListedSize> = BTreeMap::new();
         loop {
-            match look(earlier.len(), |at| measured.get(&at).map(|was| is_far_less(now, was))) {
+            match next_search_step(earlier.len(), |at| measured.get(&at).map(|was| is_far_less(now, was))) {
                 SearchStep::Nowhere => return Ok(None),
                 SearchStep::Found(at) => {
-                    return Ok(Some(self.question(service, wish, now, earlier[at], &measured[&at])));
+                    return Ok(Some(self.question(service, options, now, earlier[at], &measured[&at])));
                 }
                 SearchStep::At(at) => {
                     measured.insert(at, self.size_in(earlier[at], path).await?);
@@ -75,26 +78,27 @@ impl SnapshotOffer {
     fn question(
         &self,
         service: &ServiceName,
-        wish: &RestoreOptions,
+        options: &RestoreOptions,
         now: &ListedSize,
         fuller: &Snapshot,
         was: &ListedSize,
     ) -> ChoiceNeeded {
-        let what = |m: &ListedSize| {
+        let describe_size = |m: &ListedSize| {
             format!("{} files and folders, {}", m.entries, thermidor_api::format::bytes(m.bytes))
         };
-        let when = |s: &Snapshot| s.time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string();
+        let describe_time = |s: &Snapshot| s.time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string();
+
         // Without the path the command would replace all files of the service.
-        let path = path_options(wish);
+        let path = path_options(options);
         ChoiceNeeded::new(format!(
             "{}'s newest backup of {service}, of {}, contains far less ({}) than the one of {} ({}). \
              Choose one: `thermidor restore {service}{path} --snapshot {}` restores the fuller one, \
              `--snapshot {}` the newest",
             self.vault,
-            when(&self.snapshot),
-            what(now),
-            when(fuller),
-            what(was),
+            describe_time(&self.snapshot),
+            describe_size(now),
+            describe_time(fuller),
+            describe_size(was),
             short_id(fuller),
             short_id(&self.snapshot)
         ))
@@ -106,10 +110,11 @@ fn is_far_less(now: &ListedSize, was: &ListedSize) -> bool {
     size(now).is_far_less_than(size(was))
 }
 
-/// The next snapshot to measure, of `count` snapshots with the newest first; `is_fuller` returns what is known of one.
-/// Measuring takes a while, so it looks at few: one a little back, one farther back, the oldest, then between them.
-fn look(count: usize, is_fuller: impl Fn(usize) -> Option<bool>) -> SearchStep {
+/// Chooses which of `count` snapshots, the newest first, to measure next. `is_fuller` returns what is known of one.
+/// Measuring takes a while, so few are measured: one a little back, one farther back, the oldest, then between them.
+fn next_search_step(count: usize, is_fuller: impl Fn(usize) -> Option<bool>) -> SearchStep {
     let Some(last) = count.checked_sub(1) else { return SearchStep::Nowhere };
+
     let mut from = 0_usize;
     let mut at = 0_usize;
     loop {
@@ -117,9 +122,13 @@ fn look(count: usize, is_fuller: impl Fn(usize) -> Option<bool>) -> SearchStep {
             None => return SearchStep::At(at),
             Some(true) => break,
             Some(false) if at == last => return SearchStep::Nowhere,
-            Some(false) => (from, at) = (at + 1, (4 * at + 3).min(last)),
+            Some(false) => {
+                from = at + 1;
+                at = (4 * at + 3).min(last);
+            }
         }
     }
+
     while from < at {
         let middle = from.midpoint(at);
         match is_fuller(middle) {
@@ -138,11 +147,11 @@ mod tests {
     #[test]
     fn the_last_fuller_one_is_found_with_few_looks() {
         for count in 0..80 {
-            // Emptied after that many of them, or never.
+            // The volume was emptied after that many snapshots, or never.
             for fuller in 0..=count {
                 let mut known = BTreeMap::new();
                 let found = loop {
-                    match look(count, |at| known.get(&at).copied()) {
+                    match next_search_step(count, |at| known.get(&at).copied()) {
                         SearchStep::At(at) => {
                             assert_eq!(known.insert(at, at >= fuller), None, "looked twice")
                         }

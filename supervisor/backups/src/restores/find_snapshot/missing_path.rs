@@ -1,4 +1,4 @@
-//! The answer if the backups have nothing at the path or time that a person asked for: what there is instead.
+//! The error if the backups have nothing at the path or time that a person asked for. It lists what there is instead.
 
 use super::{ALL_VOLUMES, SnapshotOffer};
 use thermidor_api::CommandError;
@@ -10,7 +10,7 @@ use thermidor_model::restore_result::Names;
 use thermidor_model::spec::PROBE_ACCOUNT;
 use thermidor_model::{ServiceName, State};
 
-/// Most names of a folder that are listed.
+/// How many names of a folder are listed at most.
 const NAMES_MAX: usize = 30;
 
 /// There is nothing at the path or time that a person asked for. Another attempt would find the same.
@@ -22,8 +22,8 @@ pub struct MissingPath {
 }
 
 impl MissingPath {
-    pub fn new(service: &ServiceName, why: Impossible) -> Self {
-        Self { service: service.clone(), why }
+    pub fn new(service: &ServiceName, reason: Impossible) -> Self {
+        Self { service: service.clone(), why: reason }
     }
 
     pub fn command_error(&self) -> CommandError {
@@ -54,10 +54,11 @@ impl SnapshotOffer {
                 break names;
             }
         };
+
         let missing = PathNotFound {
             source: self.source(),
             path: state.part_at(service, path),
-            nearest: (!names.is_empty()).then(|| what_there_is(state, service, folder, names)),
+            nearest: (!names.is_empty()).then(|| list_folder(state, service, folder, names)),
             searched: self.searched.clone(),
             is_since: self.is_joined,
             absent: self.absences(),
@@ -66,8 +67,8 @@ impl SnapshotOffer {
     }
 }
 
-/// The content of a folder of a snapshot as a person would type it. The empty path has the volumes.
-fn what_there_is(
+/// Lists a folder of a snapshot as a person would type its entries. The empty path has the volumes.
+fn list_folder(
     state: &State,
     service: &ServiceName,
     folder: &str,
@@ -99,7 +100,7 @@ mod tests {
     fn what_there_is_is_named_from_the_volumes_down() {
         let state = serving_home(3, 1);
         let listed = |folder, count| {
-            what_there_is(&state, &mail(), folder, (0..count).map(|n| format!("{n}")).collect())
+            list_folder(&state, &mail(), folder, (0..count).map(|n| format!("{n}")).collect())
         };
         let both = Names { first: vec!["0".into(), "1".into()], more: 0 };
         assert_eq!(listed("box/boxes", 2), (Listed::Files { folder: "/srv/boxes".into() }, both.clone()));

@@ -1,5 +1,5 @@
-//! Looks beyond the newest backup. Places are no copies of one history: each has the backups of the times at which it was
-//! there.
+//! Searches beyond the newest backup. Places are not copies of one history: each has the backups of the times at which
+//! it was available.
 
 use super::{ALL_VOLUMES, SnapshotOffer};
 use crate::restores::friend_backups::tree_of;
@@ -14,18 +14,20 @@ impl SnapshotOffer {
         self.backups.join(others.into_iter().map(|other| other.backups).collect());
     }
 
-    /// The newest complete backup of all places that has something at a `VOLUME/PATH`; this one if none has.
+    /// Returns the newest complete backup of all places that has something at a `VOLUME/PATH`, or this one if none
+    /// has.
     pub(super) async fn newest_with(mut self, others: Vec<Self>, path: &str) -> anyhow::Result<Self> {
         let path = format!("{ALL_VOLUMES}/{path}");
         // Damage that hides the path is reported by the restore, and is no reason to take an older file.
-        if !matches!(self.backups.contents().await?.has(&[tree_of(&self.snapshot)?], &path).await, Ok(false))
-        {
+        let has_path = self.backups.contents().await?.has(&[tree_of(&self.snapshot)?], &path).await;
+        if !matches!(has_path, Ok(false)) {
             return Ok(self);
         }
 
         self.searched = self.places_with(&others);
         let mut all = vec![self];
         all.extend(others);
+
         let mut candidates = Vec::new();
         for (index, offer) in all.iter().enumerate() {
             let complete = offer.backups.snapshots.iter().filter(|it| offer.backups.is_complete(it));
@@ -47,7 +49,7 @@ impl SnapshotOffer {
     }
 
     fn places_with(&self, others: &[Self]) -> Vec<HomeName> {
-        let mut places = Vec::from_iter([self].into_iter().chain(others).map(|offer| offer.vault.clone()));
+        let mut places: Vec<_> = [self].into_iter().chain(others).map(|offer| offer.vault.clone()).collect();
         places.sort();
         places
     }
