@@ -1,6 +1,6 @@
 //! The notices that this radiator's `air.mail` asks for: stale or damp air, a window left open, somebody in the room.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use thermidor_model::heat::{Air, Mode};
 use thermidor_model::problem::{Delays, ProblemId};
 use thermidor_model::spec::AirMailSpec;
@@ -8,7 +8,8 @@ use thermidor_model::telemetry::Report;
 use thermidor_model::{NodeId, Problem, ProblemCode, ProblemSubject, State};
 use thermidor_radiator::leader::now;
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 
 const CODES: [ProblemCode; 4] =
@@ -34,36 +35,62 @@ const END_DELAY_S: u64 = 10;
 const PRESENCE_HOLD_MAX_S: u64 = 600;
 const PRESENCE_HOLD_MIN_S: u64 = 15;
 
-/// Runs for as long as the daemon lives. Without `air.mail` it only waits for a change of the state.
-pub async fn run(node: Node, shared: SharedObserved, mut reports: watch::Receiver<Option<Report>>) {
-    let mut states = node.state();
-    let began = Instant::now();
-    let mut watch = AirWatch::default();
-    loop {
-        let state = states.borrow();
-        let Some((name, spec)) = asked_for(&state, node.id()) else {
-            drop(state);
-            watch = AirWatch::default();
-            publish(&shared, &[]);
-            if states.wait_for(|state| asked_for(state, node.id()).is_some()).await.is_err() {
-                return;
-            }
-            continue;
+/// Derives the notices from each report. Without `air.mail` it only waits for a change of the state.
+pub struct AirMonitor {
+    node: Node,
+    shared: SharedObserved,
+    states: StateWatch,
+    reports: watch::Receiver<Option<Report>>,
+    began: Instant,
+    /// `None` while home.yaml has no `air.mail` for this radiator.
+    watch: Option<AirWatch>,
+}
+
+impl AirMonitor {
+    pub fn new(node: Node, shared: SharedObserved, reports: watch::Receiver<Option<Report>>) -> Self {
+        Self { states: node.state(), node, shared, reports, began: Instant::now(), watch: None }
+    }
+}
+
+impl Worker for AirMonitor {
+    fn name(&self) -> &'static str {
+        "air-mail"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow();
+        let Some((name, spec)) = asked_for(&state, self.node.id()) else {
+            self.watch = None;
+            publish(&self.shared, &[]);
+            return Ok(());
         };
 
-        let air = reports.borrow().as_ref().and_then(|report| Some(report.heat.as_ref()?.air));
+        let air = self.reports.borrow().as_ref().and_then(|report| Some(report.heat.as_ref()?.air));
         let clock = now();
         let moment = AirMoment {
             air: air.unwrap_or_default(),
             mode: state.mode_at(clock.unix_ms).mode,
             minute_of_day: clock.minute_of_day,
-            at_s: began.elapsed().as_secs(),
+            at_s: self.began.elapsed().as_secs(),
         };
-        publish(&shared, &watch.problems(Room { state: &state, name }, spec, moment));
+        let problems =
+            self.watch.get_or_insert_default().problems(Room { state: &state, name }, spec, moment);
+        publish(&self.shared, &problems);
+        Ok(())
+    }
 
-        if reports.changed().await.is_err() {
-            return;
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.watch.is_some() {
+            self.reports.changed().await?;
+        } else {
+            let me = self.node.id();
+            self.states.wait_for(|state| asked_for(state, me).is_some()).await?;
         }
+        Ok(())
     }
 }
 

@@ -86,7 +86,7 @@ impl EnergyRecorder {
                 .as_ref()
                 .is_none_or(|noted| news.counted_s - noted.ledger.counted_s >= NOTE_EVERY_S);
             let home = (is_due || goes_off).then(|| self.node.clone());
-            tokio::spawn(keep(self.file.clone(), news, home));
+            thermidor_worker::spawn(keep(self.file.clone(), news, home));
         }
     }
 

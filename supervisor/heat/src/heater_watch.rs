@@ -11,7 +11,7 @@ use std::time::Duration;
 use thermidor_api::events::Wording;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::within;
 use thermidor_model::event::{Fact, SilentHeater, SilentRadiator, Weight};
 use thermidor_model::problem::heater_aspect::{ABSENT, MAY_BE_ON};
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, ProblemSubject, State};
@@ -19,8 +19,9 @@ use thermidor_radiator::home_keys::open_named;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::notify::notifier;
 use thermidor_radiator::sealed_declaration::SealedDeclaration;
-use thermidor_raft::{CallError, Node};
+use thermidor_raft::{CallError, Node, StateWatch};
 use thermidor_regulator::{DrawRound, HeaterMessage, HeaterNews, HeaterNotice, HeaterWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
@@ -83,53 +84,108 @@ fn problem(silent: &SilentRadiator) -> Problem {
     }
 }
 
-/// Runs for as long as the daemon lives. While no other radiator heats, it only waits for a change of the state.
-pub async fn run(node: Node, declaration: SealedDeclaration, shared: SharedHeat) {
-    let mut states = node.state();
-    let me = node.id();
-    while states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await.is_ok() {
-        let mut switching: BTreeMap<NodeId, Errand> = BTreeMap::new();
-        let mut announcing: BTreeMap<(NodeId, HeaterNotice), Errand> = BTreeMap::new();
-        loop {
-            let state = states.borrow();
-            let others = HeaterWatch::to_ask(&state, me);
-            let asked_ms = now_ms();
-            if others.is_empty() {
-                break;
-            }
-            let answers = join_all(others.into_iter().map(|other| ask(&node, other))).await;
-            let draws = answers.iter().flatten().filter_map(|(id, news)| {
-                Some((state.members.get(id)?.name.clone(), news.as_ref().and_then(|news| news.draw)))
-            });
-            shared.lock().draws = DrawRound { asked_s: asked_ms as f64 / 1e3, others: draws.collect() };
-            let duties = {
-                let watch = &mut shared.lock().heaters;
-                watch.hear(&state, asked_ms, answers.into_iter().flatten().collect());
-                switching.retain(|id, errand| watch.is_silent(&state, *id) && !errand.0.is_finished());
-                watch.duties(&state, me)
-            };
-            for id in duties.switch_off {
-                let begin = || {
-                    Errand(tokio::spawn(switch_off(node.clone(), declaration.clone(), shared.clone(), id)))
-                };
-                switching.entry(id).or_insert_with(begin);
-            }
-            announcing.retain(|(id, notice), errand| {
-                duties.announce.get(id).is_some_and(|due| due.notice == *notice) && !errand.0.is_finished()
-            });
-            for (id, message) in duties.announce {
-                announcing.entry((id, message.notice)).or_insert_with(|| {
-                    let node = node.clone();
-                    let declaration = declaration.clone();
-                    let shared = shared.clone();
-                    Errand(tokio::spawn(async move {
-                        let is_direct = announce(&node, &declaration, id, &message).await;
-                        shared.lock().heaters.note_announced(id, asked_ms, message.notice, is_direct);
-                    }))
-                });
-            }
-            tick(ASK_EVERY).await;
+/// Polls the other radiators, and carries out the duties that [`HeaterWatch`] derives from their silence. While no
+/// other radiator heats, it only waits for a change of the state.
+pub struct HeaterMonitor {
+    node: Node,
+    declaration: SealedDeclaration,
+    shared: SharedHeat,
+    states: StateWatch,
+    /// Whether the last round had any radiator to poll.
+    is_polling: bool,
+    switching: BTreeMap<NodeId, Errand>,
+    announcing: BTreeMap<(NodeId, HeaterNotice), Errand>,
+}
+
+impl HeaterMonitor {
+    pub fn new(node: Node, declaration: SealedDeclaration, shared: SharedHeat) -> Self {
+        Self {
+            states: node.state(),
+            node,
+            declaration,
+            shared,
+            is_polling: false,
+            switching: BTreeMap::new(),
+            announcing: BTreeMap::new(),
         }
+    }
+
+    /// Starts to switch off a radiator's heater, unless that is under way.
+    fn start_switching_off(&mut self, id: NodeId) {
+        self.switching.entry(id).or_insert_with(|| {
+            let task = switch_off(self.node.clone(), self.declaration.clone(), self.shared.clone(), id);
+            Errand(thermidor_worker::spawn(task))
+        });
+    }
+
+    /// Starts to announce a message about a radiator, unless that is under way.
+    fn start_announcing(&mut self, id: NodeId, message: HeaterMessage, asked_ms: i64) {
+        self.announcing.entry((id, message.notice)).or_insert_with(|| {
+            let node = self.node.clone();
+            let declaration = self.declaration.clone();
+            let shared = self.shared.clone();
+            Errand(thermidor_worker::spawn(async move {
+                let is_direct = announce(&node, &declaration, id, &message).await;
+                shared.lock().heaters.note_announced(id, asked_ms, message.notice, is_direct);
+            }))
+        });
+    }
+}
+
+impl Worker for HeaterMonitor {
+    fn name(&self) -> &'static str {
+        "heater-watch"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.is_polling.then_some(ASK_EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let me = self.node.id();
+        let state = self.states.borrow();
+        let others = HeaterWatch::to_ask(&state, me);
+        let asked_ms = now_ms();
+        self.is_polling = !others.is_empty();
+        if !self.is_polling {
+            self.announcing.clear();
+            self.switching.clear();
+            return Ok(());
+        }
+
+        // The thermostat needs the others' draws for `energy.limit`.
+        let answers = join_all(others.into_iter().map(|other| ask(&self.node, other))).await;
+        let draws = answers.iter().flatten().filter_map(|(id, news)| {
+            Some((state.members.get(id)?.name.clone(), news.as_ref().and_then(|news| news.draw)))
+        });
+        self.shared.lock().draws = DrawRound { asked_s: asked_ms as f64 / 1e3, others: draws.collect() };
+
+        let duties = {
+            let watch = &mut self.shared.lock().heaters;
+            watch.hear(&state, asked_ms, answers.into_iter().flatten().collect());
+            self.switching.retain(|id, errand| watch.is_silent(&state, *id) && !errand.0.is_finished());
+            watch.duties(&state, me)
+        };
+        for id in duties.switch_off {
+            self.start_switching_off(id);
+        }
+
+        self.announcing.retain(|(id, notice), errand| {
+            duties.announce.get(id).is_some_and(|due| due.notice == *notice) && !errand.0.is_finished()
+        });
+        for (id, message) in duties.announce {
+            self.start_announcing(id, message, asked_ms);
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.is_polling {
+            return std::future::pending().await;
+        }
+        let me = self.node.id();
+        self.states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await?;
+        Ok(())
     }
 }
 

@@ -122,7 +122,7 @@ impl Element {
         let (tell, state) = watch::channel(ElementState::default());
         let previous = self.task.take();
         let own = switch.clone();
-        self.task = Some(tokio::spawn(async move {
+        self.task = Some(thermidor_worker::spawn(async move {
             // The old one's `off` does not follow the new one's `on`.
             finished(previous).await;
             drive(Plug::new(own), wished, tell).await;
@@ -248,7 +248,7 @@ async fn drive(
             Some(format!("can't switch off the element that was declared before, which may be on: {why:#}"));
         tell.send_replace(ElementState { on: false, maybe_on: true, trouble });
         // The next switch does not wait for this: it may be the same plug at a new address.
-        tokio::spawn(async move {
+        thermidor_worker::spawn(async move {
             if let Err(why) = plug.insist_on_off().await {
                 tracing::error!("an element may still be on: switch it off by hand: {why:#}");
             }

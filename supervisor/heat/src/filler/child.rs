@@ -163,7 +163,7 @@ impl FillerChild {
         let (orders, mut output) = child.stdin.take().zip(child.stdout.take()).context("it has no pipes")?;
         let answers = Arc::new(Mutex::new(ChildAnswers::default()));
         let noted = answers.clone();
-        tokio::spawn(async move {
+        thermidor_worker::spawn(async move {
             while output.read_u8().await.is_ok() {
                 *noted.lock() = ChildAnswers { has_answered: true, awaited_since: None };
             }

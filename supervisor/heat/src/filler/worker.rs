@@ -247,7 +247,7 @@ impl Worker {
         job: impl Future<Output = anyhow::Result<WorkerJob>> + Send + 'static,
         now: Instant,
     ) {
-        self.job = Some((tokio::spawn(job), now));
+        self.job = Some((thermidor_worker::spawn(job), now));
     }
 
     async fn finish_job(&mut self, now: Instant) {

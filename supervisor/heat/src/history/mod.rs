@@ -19,11 +19,11 @@ use thermidor_api::CommandError;
 use thermidor_api::history::{HistoryPiece, HistoryPoint, KEPT_MS, PIECE_MS, PointMean, STEP_MS};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
-use thermidor_host::ticks::tick;
 use thermidor_model::name::UnixMs;
 use thermidor_model::{NodeId, RadiatorName, State};
 use thermidor_radiator::member_call::{MemberCall, MemberError, RawBytes, call};
 use thermidor_raft::Node;
+use thermidor_worker::Worker;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
@@ -189,26 +189,56 @@ pub async fn curve(
 }
 
 /// Fetches the others' new points every five minutes, and saves all once an hour.
-pub async fn run(node: Node, data: PathBuf, heat: SharedHeat) {
-    let started_ms = unix_ms();
-    let mut has_own_from = BTreeSet::new();
-    tokio::time::sleep(FIRST_AFTER).await;
-    for round in 1..=u32::MAX {
-        let state = node.state().borrow();
-        for (id, name) in radiators(&state).filter(|(id, _)| *id != node.id()) {
-            if let Err(why) = fetch(&node, &data, &heat, (id, name)).await {
+pub struct HistoryFetcher {
+    node: Node,
+    data: PathBuf,
+    heat: SharedHeat,
+    started_ms: UnixMs,
+    /// The radiators from which this one has got back its own history.
+    has_own_from: BTreeSet<NodeId>,
+    rounds: u32,
+}
+
+impl HistoryFetcher {
+    pub fn new(node: Node, data: PathBuf, heat: SharedHeat) -> Self {
+        Self { node, data, heat, started_ms: unix_ms(), has_own_from: BTreeSet::new(), rounds: 0 }
+    }
+}
+
+impl Worker for HistoryFetcher {
+    fn name(&self) -> &'static str {
+        "heat-history"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(Duration::from_millis(STEP_MS))
+    }
+
+    async fn start(&mut self) {
+        tokio::time::sleep(FIRST_AFTER).await;
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let me = self.node.id();
+        let state = self.node.state().borrow();
+        for (id, name) in radiators(&state).filter(|(id, _)| *id != me) {
+            if let Err(why) = fetch(&self.node, &self.data, &self.heat, (id, name)).await {
                 debug!("can't fetch the history of {name} now: {why:#}");
-            } else if let Some(own) = state.members.get(&node.id()).filter(|_| !has_own_from.contains(&id)) {
-                match fetch_own(&node, &data, (id, &own.name), started_ms).await {
-                    Ok(()) => has_own_from.extend([id]),
+            } else if let Some(own) = state.members.get(&me)
+                && !self.has_own_from.contains(&id)
+            {
+                match fetch_own(&self.node, &self.data, (id, &own.name), self.started_ms).await {
+                    Ok(()) => self.has_own_from.extend([id]),
                     Err(why) => debug!("can't fetch this radiator's history from {name} now: {why:#}"),
                 }
             }
         }
-        if round % SAVE_EVERY == 0 {
-            save(&data, &heat).await;
+
+        self.rounds += 1;
+        if self.rounds.is_multiple_of(SAVE_EVERY) {
+            save(&self.data, &self.heat).await;
         }
-        tick(Duration::from_millis(STEP_MS)).await;
+        Ok(())
     }
 }
 

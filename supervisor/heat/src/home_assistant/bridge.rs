@@ -5,9 +5,10 @@ use super::orders::{Knob, KnobOrder};
 use super::states::{self, ShownFigures};
 use super::topics::{DeviceTopics, OFFLINE, ONLINE, RetainedPayloads};
 use crate::mode::set_mode;
-use crate::mqtt::{Broker, Login, Message, PublishError, Will};
+use crate::mqtt::{Broker, Link, Login, Message, PublishError, Will};
 use crate::shared::SharedHeat;
 use crate::target::{boost, dial, set_target};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::CommandError;
@@ -23,7 +24,8 @@ use thermidor_model::{Command, NodeId, Outcome, RadiatorName, State};
 use thermidor_radiator::command_support::{propose_command, record_event};
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use tokio::sync::mpsc;
 use tokio::sync::watch::{self, error::RecvError};
 use tracing::{debug, warn};
 
@@ -70,6 +72,45 @@ impl AssistantSettings {
 /// Whether home.yaml no longer wants the entities. They stay when only one radiator stops speaking, as when it leaves.
 pub fn is_withdrawn(state: &State) -> bool {
     state.assistant_prefix().is_none()
+}
+
+/// The channels on which a bridge gets its events.
+pub struct BridgeInputs {
+    reports: watch::Receiver<Option<Report>>,
+    states: StateWatch,
+    link: watch::Receiver<Link>,
+    lists: mpsc::Receiver<Message>,
+    births: mpsc::Receiver<Message>,
+    availability: mpsc::Receiver<Message>,
+    own_commands: mpsc::Receiver<Message>,
+    home_commands: mpsc::Receiver<Message>,
+}
+
+pub enum BridgeEvent {
+    ReportChanged,
+    StateChanged,
+    LinkChanged,
+    Birth(Message),
+    Availability(Message),
+    TopicList(Message),
+    OwnCommand(Message),
+    HomeCommand(Message),
+}
+
+impl BridgeInputs {
+    /// Waits for the next event. It fails when the daemon ends.
+    pub async fn next_event(&mut self) -> Result<BridgeEvent, RecvError> {
+        tokio::select! {
+            changed = self.reports.changed() => changed.and(Ok(BridgeEvent::ReportChanged)),
+            changed = self.states.changed() => changed.and(Ok(BridgeEvent::StateChanged)),
+            Ok(()) = self.link.changed() => Ok(BridgeEvent::LinkChanged),
+            Some(birth) = self.births.recv() => Ok(BridgeEvent::Birth(birth)),
+            Some(message) = self.availability.recv() => Ok(BridgeEvent::Availability(message)),
+            Some(list) = self.lists.recv() => Ok(BridgeEvent::TopicList(list)),
+            Some(command) = self.own_commands.recv() => Ok(BridgeEvent::OwnCommand(command)),
+            Some(command) = self.home_commands.recv() => Ok(BridgeEvent::HomeCommand(command)),
+        }
+    }
 }
 
 pub struct AssistantBridge {
@@ -126,58 +167,63 @@ impl AssistantBridge {
         }
     }
 
-    /// Returns when the settings have changed; with an error when the daemon ends.
-    pub async fn serve(mut self, mut reports: watch::Receiver<Option<Report>>) -> Result<(), RecvError> {
+    /// Subscribes to all that the bridge reacts to. The present state counts as a change.
+    pub fn subscribe(&self, reports: watch::Receiver<Option<Report>>) -> BridgeInputs {
         let mut states = self.node.state();
-        let mut link = self.broker.link();
-        let mut lists = self.broker.subscribe(&self.inventory.topic());
-        let mut births = self.broker.subscribe(BIRTH_TOPIC);
-        let mut availability = self.broker.subscribe(&self.own.state("availability"));
-        let mut own_commands = self.broker.subscribe(&self.own.command("+"));
-        let mut home_commands = self.broker.subscribe(&self.home.command("+"));
         states.mark_changed();
-        loop {
-            tokio::select! {
-                changed = reports.changed() => changed?,
-                changed = states.changed() => {
-                    changed?;
-                    let state = states.borrow();
-                    if AssistantSettings::of(&state, self.node.id()).as_ref() != Some(&self.settings) {
-                        if is_withdrawn(&state) {
-                            self.withdraw();
-                        }
-                        return Ok(());
-                    }
-                }
-                Ok(()) = link.changed() => {
-                    let trouble = link.borrow().trouble().cloned();
-                    let problem = trouble.map(|it| it.context("Home Assistant").problem(ProblemCode::HomeAssistant));
-                    self.shared.lock().set_problems(ProblemCode::HomeAssistant, Vec::from_iter(problem));
-                    self.forget_sent();
-                }
-                Some(birth) = births.recv() => if birth.payload == ONLINE {
-                    self.forget_sent();
-                },
-                // The will of an earlier connection may come long after this one began.
-                Some(said) = availability.recv() => if said.payload != ONLINE {
-                    self.sent_own.clear();
-                },
-                Some(list) = lists.recv() => {
-                    self.inventory.hear(&list.payload);
-                    self.announced = None;
-                }
-                Some(command) = own_commands.recv() => self.obey(command).await,
-                // During an election all obey: a mode that is set twice is set once.
-                Some(command) = home_commands.recv() => if self.speaks_for_home() != Some(false) {
-                    self.obey(command).await;
-                },
-            }
-            if link.borrow().is_up() {
-                self.show(reports.borrow().as_ref());
-                self.show_silent().await;
-            }
-            self.store_heat().await;
+        BridgeInputs {
+            reports,
+            states,
+            link: self.broker.link(),
+            lists: self.broker.subscribe(&self.inventory.topic()),
+            births: self.broker.subscribe(BIRTH_TOPIC),
+            availability: self.broker.subscribe(&self.own.state("availability")),
+            own_commands: self.broker.subscribe(&self.own.command("+")),
+            home_commands: self.broker.subscribe(&self.home.command("+")),
         }
+    }
+
+    /// Reacts to an event, and publishes what has changed. Returns `Break` if the settings have changed.
+    pub async fn handle(&mut self, event: BridgeEvent, inputs: &BridgeInputs) -> ControlFlow<()> {
+        match event {
+            BridgeEvent::ReportChanged => {}
+            BridgeEvent::StateChanged => {
+                let state = inputs.states.borrow();
+                if AssistantSettings::of(&state, self.node.id()).as_ref() != Some(&self.settings) {
+                    if is_withdrawn(&state) {
+                        self.withdraw();
+                    }
+                    return ControlFlow::Break(());
+                }
+            }
+            BridgeEvent::LinkChanged => {
+                let trouble = inputs.link.borrow().trouble().cloned();
+                let problem =
+                    trouble.map(|it| it.context("Home Assistant").problem(ProblemCode::HomeAssistant));
+                self.shared.lock().set_problems(ProblemCode::HomeAssistant, Vec::from_iter(problem));
+                self.forget_sent();
+            }
+            BridgeEvent::Birth(birth) if birth.payload == ONLINE => self.forget_sent(),
+            // The will of an earlier connection may come long after this one began.
+            BridgeEvent::Availability(message) if message.payload != ONLINE => self.sent_own.clear(),
+            BridgeEvent::TopicList(list) => {
+                self.inventory.hear(&list.payload);
+                self.announced = None;
+            }
+            BridgeEvent::OwnCommand(command) => self.obey(command).await,
+            // During an election all obey: a mode that is set twice is set once.
+            BridgeEvent::HomeCommand(command) if self.speaks_for_home() != Some(false) => {
+                self.obey(command).await
+            }
+            BridgeEvent::Birth(_) | BridgeEvent::Availability(_) | BridgeEvent::HomeCommand(_) => {}
+        }
+
+        if inputs.link.borrow().is_up() {
+            self.show(inputs.reports.borrow().as_ref());
+            self.show_silent().await;
+        }
+        self.store_heat().await;
+        ControlFlow::Continue(())
     }
 
     /// `None` without a leader. A witness has no password, so all radiators speak while one leads.

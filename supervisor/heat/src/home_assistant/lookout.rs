@@ -4,11 +4,14 @@
 use super::AGAIN;
 use super::bridge::BIRTH_TOPIC;
 use crate::mqtt::{Broker, Login};
+use anyhow::Context as _;
+use std::time::Duration;
 use thermidor_model::spec::MqttSpec;
 use thermidor_model::{Command, State};
 use thermidor_radiator::command_support::record;
 use thermidor_radiator::home_keys::open_named;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 
 /// Home Assistant's own message is not retained by default, but those by which devices announce themselves to it are.
 const DISCOVERY_TOPICS: [&str; 2] = ["homeassistant/+/+/config", "homeassistant/+/+/+/config"];
@@ -17,23 +20,69 @@ fn watched_broker(state: &State) -> Option<MqttSpec> {
     if state.may_tell_of_assistant() { state.spec()?.heating.mqtt.clone() } else { None }
 }
 
-pub(super) async fn run(node: Node) {
-    let mut states = node.state();
-    loop {
-        let watched = watched_broker(&states.borrow_and_update());
-        let looking = async {
-            if let Some(mqtt) = &watched {
-                while let Err(e) = tell_once_found(&node, mqtt).await {
-                    tracing::debug!("can't tell of Home Assistant yet: {e:#}");
-                    tokio::time::sleep(AGAIN).await;
-                }
-            }
-            std::future::pending().await
+/// Listens on the declared broker for a sign of Home Assistant, and then has the home record that.
+///
+/// An attempt may last for ever and must end when the broker changes, so it is a part of the wait.
+pub(super) struct AssistantLookout {
+    node: Node,
+    states: StateWatch,
+    watched: Option<MqttSpec>,
+    next_attempt: NextAttempt,
+    /// The result of the attempt that has ended the last wait. `None` if a change of the broker has ended it.
+    outcome: Option<anyhow::Result<()>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextAttempt {
+    Now,
+    AfterDelay,
+    Never,
+}
+
+impl AssistantLookout {
+    pub(super) fn new(node: Node) -> Self {
+        Self { states: node.state(), node, watched: None, next_attempt: NextAttempt::Now, outcome: None }
+    }
+}
+
+impl Worker for AssistantLookout {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "home-assistant-lookout"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(outcome) = self.outcome.take() else {
+            self.watched = watched_broker(&self.states.borrow_and_update());
+            self.next_attempt = NextAttempt::Now;
+            return Ok(());
         };
+        self.next_attempt = if outcome.is_ok() { NextAttempt::Never } else { NextAttempt::AfterDelay };
+        outcome.context("can't tell of Home Assistant yet")
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let attempt = async {
+            let (Some(mqtt), NextAttempt::Now | NextAttempt::AfterDelay) = (&self.watched, self.next_attempt)
+            else {
+                return std::future::pending().await;
+            };
+            if self.next_attempt == NextAttempt::AfterDelay {
+                tokio::time::sleep(AGAIN).await;
+            }
+            tell_once_found(&self.node, mqtt).await
+        };
+
         tokio::select! {
-            changed = states.wait_for(|state| watched_broker(state) != watched) => if changed.is_err() { return },
-            () = looking => {}
+            changed = self.states.wait_for(|state| watched_broker(state) != self.watched) => drop(changed?),
+            outcome = attempt => self.outcome = Some(outcome),
         }
+        Ok(())
     }
 }
 

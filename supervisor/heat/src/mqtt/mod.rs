@@ -51,7 +51,7 @@ impl Broker {
         let (tell, link) = watch::channel(Link::Connecting);
         let id = format!("{name}-{:08x}", rand::random::<u32>());
         let is_will_revoked = Arc::new(AtomicBool::new(false));
-        tokio::spawn(
+        thermidor_worker::spawn(
             Session::new(new_subscribers, queue, tell, is_will_revoked.clone()).run(login, id, will),
         );
         Self { subscribers, outgoing, link, is_will_revoked }

@@ -36,7 +36,7 @@ pub(super) struct MachineWatch {
 impl MachineWatch {
     pub(super) fn start(sysfs: PathBuf) -> Self {
         let (tell, latest) = watch::channel(None);
-        let task = tokio::spawn(async move {
+        let task = thermidor_worker::spawn(async move {
             let mut state = MachineState::default();
             loop {
                 let sysfs = sysfs.clone();

@@ -95,8 +95,8 @@ impl RunningSensor {
         let task = SensorTask { reader, setup: setup.clone(), from, stale, tell };
         let link = broker.as_ref().map(Broker::link);
         let task = match broker {
-            Some(broker) => tokio::spawn(task.listen(broker)),
-            None => tokio::spawn(task.poll(pause, sysfs)),
+            Some(broker) => thermidor_worker::spawn(task.listen(broker)),
+            None => thermidor_worker::spawn(task.poll(pause, sysfs)),
         };
         Self { setup, latest, link, started: since_boot(), task }
     }

@@ -25,7 +25,6 @@ use thermidor_api::history::HistoryPoint;
 use thermidor_api::status::has_filler;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::tick;
 use thermidor_model::energy::EnergySample;
 use thermidor_model::heat::{Activity, Decision, HeatReport};
 use thermidor_model::spec::{HomeHeating, RadiatorHeating, SecretName};
@@ -39,6 +38,7 @@ use thermidor_radiator::thermostat_dial::{Measurements, ThermostatDial, declared
 use thermidor_raft::Node;
 use thermidor_regulator::{Draw, DrawRound, HouseShare};
 use thermidor_services::docker::Engine;
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::{Notify, watch};
 
 /// The longest pause between two steps.
@@ -62,8 +62,11 @@ impl ThermostatStop {
     }
 }
 
+/// Reads the sensors, lets the regulator decide, and sets filler and element, at the ticks of the reports.
 pub struct Thermostat {
     node: Node,
+    declaration: SealedDeclaration,
+    interval: Duration,
     heat: SharedHeat,
     data: PathBuf,
     sensors: Sensors,
@@ -85,6 +88,7 @@ pub struct Thermostat {
 impl Thermostat {
     pub fn new(
         node: Node,
+        declaration: SealedDeclaration,
         engine: Engine,
         paths: &Paths,
         shared: SharedObserved,
@@ -94,7 +98,10 @@ impl Thermostat {
         let off_marker = OffMarker::open(&paths.data);
         heat.lock().unstored_heat_off = off_marker.is_off().then_some(true);
 
+        let report_interval = Duration::from_millis(node.state().borrow().timing.report_ms);
         Self {
+            declaration,
+            interval: report_interval.min(STEP_MAX),
             off_marker,
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
@@ -119,23 +126,6 @@ impl Thermostat {
 
     pub fn dial(&self) -> ThermostatDial {
         ThermostatDial::new(self.node.id(), self.latest.subscribe(), self.step_now.clone())
-    }
-
-    /// Runs until it is stopped, at the ticks of the reports.
-    pub async fn run(mut self, declaration: SealedDeclaration) {
-        let every = Duration::from_millis(self.node.state().borrow().timing.report_ms).min(STEP_MAX);
-        loop {
-            let state = declaration.state_with_settings();
-            let measurements = self.step(&state).await;
-            self.latest.send_replace(Some(measurements));
-            tokio::select! {
-                () = tick(every) => {}
-                () = self.step_now.notified() => {}
-                _ = self.stop.changed() => break,
-            }
-        }
-        // A plug that hangs may take all the time that is left.
-        tokio::join!(self.sources.close(), history::close(&self.data, &self.heat));
     }
 
     async fn step(&mut self, state: &State) -> Measurements {
@@ -288,6 +278,35 @@ impl Thermostat {
             capacity_kj_per_k,
             air: readings.air,
         }
+    }
+}
+
+impl Worker for Thermostat {
+    fn name(&self) -> &'static str {
+        "thermostat"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(self.interval)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.declaration.state_with_settings();
+        let measurements = self.step(&state).await;
+        self.latest.send_replace(Some(measurements));
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        tokio::select! {
+            () = self.step_now.notified() => Ok(()),
+            _ = self.stop.changed() => Err(Stopped),
+        }
+    }
+
+    async fn stop(&mut self) {
+        // Both run at once, because a plug that hangs may take all the time that is left.
+        tokio::join!(self.sources.close(), history::close(&self.data, &self.heat));
     }
 }
 
