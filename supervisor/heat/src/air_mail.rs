@@ -15,23 +15,23 @@ use tokio::sync::watch;
 const CODES: [ProblemCode; 4] =
     [ProblemCode::StaleAir, ProblemCode::DampAir, ProblemCode::WindowOpen, ProblemCode::Presence];
 
-/// How long the air must be bad before it is mailed, s: a breath at the sensor or a kettle is not worth a mail.
+/// How long the air must be bad before it is mailed. A breath at the sensor or a kettle is not worth a mail.
 const BAD_AIR_S: u64 = 600;
 
 /// The share of its limit below which bad air counts as good again.
 const GOOD_AGAIN: f64 = 0.9;
 
-/// How long a room must be empty before the next person in it is mailed, s.
+/// How long a room must be empty before the next person in it is mailed.
 const EMPTY_S: u64 = 1800;
 
-/// How long people may take to leave after they have set the mode, s.
+/// How long people may take to leave after they have set the mode.
 const LEAVING_S: u64 = 600;
 
-/// How long a notice must stay away, s. The first report after a restart may lack it.
+/// How long a notice must stay away before it ends. The first report after a restart may lack it.
 const END_DELAY_S: u64 = 10;
 
-/// How long a presence is still reported after the person has gone, s: until the household has heard of it, and in any
-/// case for long enough that the leader sees it.
+/// How long a presence is still reported after the person has gone: until the household has been notified, and in
+/// any case for long enough that the leader sees it.
 const PRESENCE_HOLD_MAX_S: u64 = 600;
 const PRESENCE_HOLD_MIN_S: u64 = 15;
 
@@ -41,14 +41,14 @@ pub struct AirMonitor {
     shared: SharedObserved,
     states: StateWatch,
     reports: watch::Receiver<Option<Report>>,
-    began: Instant,
+    started_at: Instant,
     /// `None` while home.yaml has no `air.mail` for this radiator.
     watch: Option<AirWatch>,
 }
 
 impl AirMonitor {
     pub fn new(node: Node, shared: SharedObserved, reports: watch::Receiver<Option<Report>>) -> Self {
-        Self { states: node.state(), node, shared, reports, began: Instant::now(), watch: None }
+        Self { states: node.state(), node, shared, reports, started_at: Instant::now(), watch: None }
     }
 }
 
@@ -63,7 +63,7 @@ impl Worker for AirMonitor {
 
     async fn work(&mut self) -> anyhow::Result<()> {
         let state = self.states.borrow();
-        let Some((name, spec)) = asked_for(&state, self.node.id()) else {
+        let Some((name, spec)) = declared_mail(&state, self.node.id()) else {
             self.watch = None;
             publish(&self.shared, &[]);
             return Ok(());
@@ -75,7 +75,7 @@ impl Worker for AirMonitor {
             air: air.unwrap_or_default(),
             mode: state.mode_at(clock.unix_ms).mode,
             minute_of_day: clock.minute_of_day,
-            at_s: self.began.elapsed().as_secs(),
+            at_s: self.started_at.elapsed().as_secs(),
         };
         let problems =
             self.watch.get_or_insert_default().problems(Room { state: &state, name }, spec, moment);
@@ -88,7 +88,7 @@ impl Worker for AirMonitor {
             self.reports.changed().await?;
         } else {
             let me = self.node.id();
-            self.states.wait_for(|state| asked_for(state, me).is_some()).await?;
+            self.states.wait_for(|state| declared_mail(state, me).is_some()).await?;
         }
         Ok(())
     }
@@ -102,7 +102,7 @@ fn publish(shared: &SharedObserved, problems: &[Problem]) {
     }
 }
 
-fn asked_for(state: &State, node: NodeId) -> Option<(&str, &AirMailSpec)> {
+fn declared_mail(state: &State, node: NodeId) -> Option<(&str, &AirMailSpec)> {
     let name = state.members.get(&node)?.name.as_str();
     let spec = &state.spec()?.radiators.get(name)?.heating.air.mail;
     (*spec != AirMailSpec::default()).then_some((name, spec))
@@ -113,7 +113,7 @@ struct AirMoment {
     air: Air,
     mode: Mode,
     minute_of_day: u16,
-    /// By a clock that never jumps, s.
+    /// The time by a clock that never jumps.
     at_s: u64,
 }
 
@@ -173,7 +173,7 @@ impl Room<'_> {
     }
 }
 
-/// Its times are those of [`AirMoment::at_s`].
+/// What the notices remember between reports. Its times are those of [`AirMoment::at_s`].
 #[derive(Default)]
 struct AirWatch {
     window_opened_s: Option<u64>,
@@ -246,12 +246,13 @@ mod tests {
     use thermidor_model::backup::Window;
     use thermidor_model::testing::{home_of, report_problem};
 
-    /// Lives through spans of so many minutes from midnight on, and returns the minute and the text of each mail. It
-    /// plays the leader, which follows the delays of the notices.
+    /// Simulates spans of minutes from midnight on, and returns the minute and the text of each mail. It plays the
+    /// leader, which follows the delays of the notices.
     fn mails(state: &mut State, spec: &AirMailSpec, spans: &[(u16, Mode, Air)]) -> Vec<String> {
         let mut watch = AirWatch::default();
         let mut since_ms = BTreeMap::<ProblemId, u64>::new();
         let mut mails = Vec::new();
+
         let minutes = spans.iter().flat_map(|&(minutes, mode, air)| (0..minutes).map(move |_| (mode, air)));
         for ((mode, air), minute_of_day) in minutes.zip(0_u16..) {
             let moment = AirMoment { air, mode, minute_of_day, at_s: u64::from(minute_of_day) * 60 };
@@ -287,6 +288,7 @@ mod tests {
         let unknown = (20, Mode::Home, Air::default());
         let day = [co2(5, 3000.0), co2(5, 600.0), co2(20, 1450.0), co2(20, 1350.0), unknown, co2(20, 1500.0)];
         assert_eq!(mails(&mut state, &spec, &day), ["20: the air in salon has 1450 ppm of CO2"]);
+
         let restarted = [co2(30, 1500.0), co2(10, 800.0), co2(30, 1600.0)];
         assert_eq!(mails(&mut state, &spec, &restarted), ["50: the air in salon has 1600 ppm of CO2"]);
     }
@@ -300,7 +302,7 @@ mod tests {
             present: Some(true),
         };
         let spans = [(60, Mode::Away, bad)];
-        assert!(asked_for(&home_of(1), 1).is_none());
+        assert!(declared_mail(&home_of(1), 1).is_none());
         assert!(mails(&mut home_of(1), &AirMailSpec::default(), &spans).is_empty());
         let spec = AirMailSpec { humidity_percent: Some(70.0), ..Default::default() };
         assert_eq!(mails(&mut home_of(1), &spec, &spans), ["10: the humidity in salon is 85 %"]);

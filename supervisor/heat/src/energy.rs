@@ -1,5 +1,5 @@
-//! Counts this radiator's energy. The ledger is in memory; what the home's state lacks of it goes to a file once an hour,
-//! and into that state four times a day.
+//! Counts this radiator's energy. The ledger is in memory. The part of it that the home's state lacks goes to a
+//! file once an hour, and into that state four times a day.
 
 use crate::shared::SharedHeat;
 use anyhow::Context as _;
@@ -24,97 +24,113 @@ use tracing::warn;
 const FILE: &str = "energy.json";
 const FILE_VERSION: u32 = 1;
 
-/// The first save comes sooner, so that a machine that never runs for an hour counts too; s.
-const SAVE_FIRST_S: f64 = 600.0;
-const SAVE_EVERY_S: f64 = 3600.0;
+/// The first save comes sooner, so that a machine that never runs for an hour counts too.
+const FIRST_SAVE_DELAY_S: f64 = 600.0;
+const SAVE_INTERVAL_S: f64 = 3600.0;
 
-/// How far the home's state may be behind before a save goes there too, s.
-const NOTE_EVERY_S: f64 = 6.0 * 3600.0;
-const NOTE_MAX: Duration = Duration::from_secs(30);
-/// How long a radiator may take to answer.
-const LEDGER_MAX: Duration = Duration::from_secs(2);
+/// How far the home's state may be behind before a save goes there too.
+const PROPOSE_INTERVAL_S: f64 = 6.0 * 3600.0;
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// There is one in a daemon. Its ledger is in [`SharedHeat`], where other members ask for it. It is saved when this is dropped.
+/// How long a radiator may take to respond.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Keeps the ledger in [`SharedHeat`], where other members can request it. A daemon has one recorder, which saves
+/// the ledger when it is dropped.
 pub(crate) struct EnergyRecorder {
     node: Node,
     shared: SharedHeat,
     file: Arc<LedgerFile>,
     /// The copy in the home's state, as it was last merged.
-    noted: Option<Arc<RadiatorLedger>>,
+    home_copy: Option<Arc<RadiatorLedger>>,
     save_in_s: f64,
     was_off: bool,
     has_counted: bool,
 }
 
 impl EnergyRecorder {
-    /// Goes on from the file in the folder `data`, and from the home's state.
+    /// Continues from the file in the folder `data`, and from the home's state.
     pub fn new(node: Node, data: PathBuf, shared: SharedHeat) -> Self {
         let path = data.join(FILE);
         let ledger = read(&path, node.id()).unwrap_or_else(|e| {
             warn!("can't read {}: {e:#}; the count of energy goes on from what the home has", path.display());
             Ledger::default()
         });
+
         let saved_kwh = Mutex::new(ledger.total_kwh);
         let file = Arc::new(LedgerFile { path, node: node.id(), written_s: Mutex::new(0.0), saved_kwh });
         shared.lock().energy = ledger;
+
         let state = node.state().borrow();
         let was_off = is_off(&state, node.id());
-        let mut recorder =
-            Self { node, shared, file, noted: None, save_in_s: SAVE_FIRST_S, was_off, has_counted: false };
-        recorder.follow(&state);
+        let mut recorder = Self {
+            node,
+            shared,
+            file,
+            home_copy: None,
+            save_in_s: FIRST_SAVE_DELAY_S,
+            was_off,
+            has_counted: false,
+        };
+        recorder.merge_home_copy(&state);
         recorder
     }
 
-    /// Counts what the radiator did since the last sample, in real time also in a simulated room. Waits for neither disk nor
-    /// home.
+    /// Counts what the radiator did since the last sample, in real time even in a simulated room. It waits for
+    /// neither the disk nor the home.
     pub fn record(&mut self, sample: &EnergySample, service_w: &BTreeMap<ServiceName, f64>) {
         let state = self.node.state().borrow();
-        self.follow(&state);
+        self.merge_home_copy(&state);
+
         let month = CalendarMonth::of(thermidor_host::time_zone::now().date());
         self.shared.lock().energy.record(month, sample, service_w);
         self.has_counted = true;
         self.save_in_s -= sample.seconds.max(0.0);
-        // Its power may be cut next, for a whole summer.
+
+        // A radiator that goes off saves at once, because its power may be cut next, for a whole summer.
         let off = is_off(&state, self.node.id());
         let goes_off = off && !self.was_off;
         self.was_off = off;
         if self.save_in_s <= 0.0 || goes_off {
-            self.save_in_s = SAVE_EVERY_S;
-            let news = self.news();
-            let is_due = self
-                .noted
-                .as_ref()
-                .is_none_or(|noted| news.counted_s - noted.ledger.counted_s >= NOTE_EVERY_S);
+            self.save_in_s = SAVE_INTERVAL_S;
+            let new_entries = self.new_entries();
+            let is_due = self.home_copy.as_ref().is_none_or(|home_copy| {
+                new_entries.counted_s - home_copy.ledger.counted_s >= PROPOSE_INTERVAL_S
+            });
             let home = (is_due || goes_off).then(|| self.node.clone());
-            thermidor_worker::spawn(keep(self.file.clone(), news, home));
+            thermidor_worker::spawn(save_and_propose(self.file.clone(), new_entries, home));
         }
     }
 
-    /// All heat since this member began to count. Only what is on a disk is in it, so no crash makes it smaller.
+    /// Returns all heat since this member began to count. Only saved energy counts, so no crash lowers the total.
     pub fn total_kwh(&self) -> f64 {
-        let noted_kwh = self.noted.as_ref().map_or(0.0, |noted| noted.ledger.total_kwh);
-        noted_kwh.max(*self.file.saved_kwh.lock())
+        let home_kwh = self.home_copy.as_ref().map_or(0.0, |home_copy| home_copy.ledger.total_kwh);
+        home_kwh.max(*self.file.saved_kwh.lock())
     }
 
-    /// The state has the earlier months, and is ahead of a disk that was put back.
-    fn follow(&mut self, state: &State) {
-        let Some(noted) = state.energy.get(&self.node.id()) else { return };
-        if !self.noted.as_ref().is_some_and(|merged| Arc::ptr_eq(merged, noted)) {
-            self.shared.lock().energy.merge(&noted.ledger);
-            self.noted = Some(noted.clone());
+    /// Merges the home's copy of the ledger, which has the earlier months, and is ahead of a disk that was put back.
+    fn merge_home_copy(&mut self, state: &State) {
+        let Some(home_copy) = state.energy.get(&self.node.id()) else { return };
+        if !self.home_copy.as_ref().is_some_and(|merged| Arc::ptr_eq(merged, home_copy)) {
+            self.shared.lock().energy.merge(&home_copy.ledger);
+            self.home_copy = Some(home_copy.clone());
         }
     }
 
-    fn news(&self) -> Ledger {
+    /// Returns the part of the ledger that the home's state lacks.
+    fn new_entries(&self) -> Ledger {
         let facts = self.shared.lock();
-        self.noted.as_ref().map_or_else(|| facts.energy.clone(), |noted| facts.energy.beyond(&noted.ledger))
+        match &self.home_copy {
+            Some(home_copy) => facts.energy.beyond(&home_copy.ledger),
+            None => facts.energy.clone(),
+        }
     }
 }
 
 impl Drop for EnergyRecorder {
     fn drop(&mut self) {
         if self.has_counted {
-            self.file.save(self.news());
+            self.file.save(self.new_entries());
         }
     }
 }
@@ -123,15 +139,16 @@ fn is_off(state: &State, node: NodeId) -> bool {
     state.members.get(&node).is_some_and(|member| member.off.is_some())
 }
 
-/// Saves, and tells `home`. What fails is done with the next save.
-async fn keep(file: Arc<LedgerFile>, ledger: Ledger, home: Option<Node>) {
+/// Saves a ledger, and proposes it to `home` if that is given. The next save makes up for a failure.
+async fn save_and_propose(file: Arc<LedgerFile>, ledger: Ledger, home: Option<Node>) {
     let saved = ledger.clone();
     if let Err(e) = tokio::task::spawn_blocking(move || file.save(saved)).await {
         warn!("can't save the count of energy: {e}");
     }
+
     let Some(node) = home else { return };
-    match node.propose(Command::NoteEnergy { node: node.id(), ledger }, within(NOTE_MAX)).await {
-        Ok(Outcome::Refused(why)) => warn!("the home refuses this radiator's count of energy: {why}"),
+    match node.propose(Command::NoteEnergy { node: node.id(), ledger }, within(PROPOSE_TIMEOUT)).await {
+        Ok(Outcome::Refused(error)) => warn!("the home refuses this radiator's count of energy: {error}"),
         Ok(_) => {}
         Err(e) => warn!("can't give the home this radiator's count of energy: {e}"),
     }
@@ -155,7 +172,7 @@ fn read(path: &Path, node: NodeId) -> anyhow::Result<Ledger> {
 struct LedgerFile {
     path: PathBuf,
     node: NodeId,
-    /// How long the ledger that was written last has counted; locked during a write.
+    /// The counted time of the ledger that was written last. It is locked during a write.
     written_s: Mutex<f64>,
     saved_kwh: Mutex<f64>,
 }
@@ -169,11 +186,12 @@ impl LedgerFile {
         if counted_s <= *written_s {
             return;
         }
+
         let bytes = serde_json::to_vec(&SavedLedger { version: FILE_VERSION, node: self.node, ledger });
-        match bytes
+        let written = bytes
             .map_err(std::io::Error::from)
-            .and_then(|bytes| durable_file::write_atomic(&self.path, &bytes))
-        {
+            .and_then(|bytes| durable_file::write_atomic(&self.path, &bytes));
+        match written {
             Ok(()) => {
                 *written_s = counted_s;
                 *self.saved_kwh.lock() = total_kwh;
@@ -183,7 +201,7 @@ impl LedgerFile {
     }
 }
 
-/// Asks a radiator for its ledger.
+/// Requests a radiator's ledger.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ShowLedger;
 
@@ -192,29 +210,33 @@ impl MemberCall for ShowLedger {
     type Answer = Ledger;
 }
 
-/// `thermidor energy`: the ledgers in the home's state, and what the radiators have counted since. Needs no leader.
+/// Merges the ledgers in the home's state with what the radiators have counted since, for `thermidor energy`. It
+/// needs no leader.
 pub async fn report(node: &Node, state: &State, month: Option<CalendarMonth>) -> EnergyReport {
     let mut ledgers: BTreeMap<NodeId, RadiatorLedger> =
-        state.energy.iter().map(|(id, noted)| (*id, RadiatorLedger::clone(noted))).collect();
-    let mut asked = Vec::new();
+        state.energy.iter().map(|(id, home_copy)| (*id, RadiatorLedger::clone(home_copy))).collect();
+
+    let mut requests = Vec::new();
     for (id, member) in &state.members {
         if member.role == Role::Radiator {
-            let answer = call(node, *id, &ShowLedger, slowness::stretched(LEDGER_MAX));
-            asked.push(async move { (*id, member.name.clone(), answer.await) });
+            let response = call(node, *id, &ShowLedger, slowness::stretched(REQUEST_TIMEOUT));
+            requests.push(async move { (*id, member.name.clone(), response.await) });
         }
     }
+
     let mut not_answering = BTreeMap::new();
-    for (id, radiator, answer) in join_all(asked).await {
-        match answer {
+    for (id, radiator, response) in join_all(requests).await {
+        match response {
             Ok(present) => {
                 let first = RadiatorLedger { radiator, ledger: Ledger::default() };
                 ledgers.entry(id).or_insert(first).ledger.merge(&present);
             }
-            Err(why) => {
-                not_answering.insert(radiator.to_string(), why.to_string());
+            Err(error) => {
+                not_answering.insert(radiator.to_string(), error.to_string());
             }
         }
     }
+
     let counts_co2 = state.spec().is_some_and(|spec| spec.heating.energy.co2_g_per_kwh.is_some());
     EnergyReport { not_answering, ..EnergyReport::of(ledgers.values(), month, counts_co2) }
 }
@@ -230,23 +252,23 @@ mod tests {
         EnergyRecorder::new(home.node.clone(), home.paths.data.clone(), SharedHeat::default())
     }
 
-    /// Each hour is a kWh.
+    /// Records some hours of heat, at one kWh each.
     fn heat(recorder: &mut EnergyRecorder, hours: f64) {
         let given = ByClass { services: 1000.0, ..ByClass::default() };
         let sample = EnergySample { seconds: hours * 3600.0, given, ..EnergySample::default() };
         recorder.record(&sample, &BTreeMap::new());
     }
 
-    async fn until(is_so: impl Fn() -> bool) {
+    async fn wait_until(condition: impl Fn() -> bool) {
         let wait = async {
-            while !is_so() {
+            while !condition() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
         tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
     }
 
-    fn noted_kwh(home: &SmallHome) -> Option<f64> {
+    fn home_kwh(home: &SmallHome) -> Option<f64> {
         Some(home.state().energy.get(&home.node.id())?.ledger.total_kwh)
     }
 
@@ -263,9 +285,9 @@ mod tests {
         let mut recorder = start(&home);
         assert_eq!(recorder.total_kwh(), 0.125);
         heat(&mut recorder, 0.875);
-        until(|| noted_kwh(&home) == Some(1.0)).await;
+        wait_until(|| home_kwh(&home) == Some(1.0)).await;
         heat(&mut recorder, 1.0);
-        until(|| recorder.total_kwh() == 2.0).await;
+        wait_until(|| recorder.total_kwh() == 2.0).await;
         heat(&mut recorder, 0.5);
         assert_eq!(recorder.total_kwh(), 2.0);
         std::mem::forget(recorder);
@@ -284,22 +306,25 @@ mod tests {
         let home = SmallHome::new().await;
         let mut recorder = start(&home);
         heat(&mut recorder, 1.0);
-        until(|| noted_kwh(&home) == Some(1.0)).await;
+        wait_until(|| home_kwh(&home) == Some(1.0)).await;
+
         heat(&mut recorder, 5.0);
-        until(|| recorder.total_kwh() == 6.0).await;
-        assert_eq!(noted_kwh(&home), Some(1.0));
+        wait_until(|| recorder.total_kwh() == 6.0).await;
+        assert_eq!(home_kwh(&home), Some(1.0));
+
         heat(&mut recorder, 1.0);
-        until(|| noted_kwh(&home) == Some(7.0)).await;
+        wait_until(|| home_kwh(&home) == Some(7.0)).await;
+
         home.apply(Command::Off { node: home.node.id(), off: Off { until_ms: None, power_off: false } })
             .await;
-        until(|| is_off(&home.state(), home.node.id())).await;
+        wait_until(|| is_off(&home.state(), home.node.id())).await;
         heat(&mut recorder, 0.25);
-        until(|| noted_kwh(&home) == Some(7.25)).await;
+        wait_until(|| home_kwh(&home) == Some(7.25)).await;
     }
 
     #[tokio::test]
     async fn a_radiator_that_does_not_answer_is_named_and_keeps_its_months() {
-        // Its member has no handlers.
+        // This home's member has no handlers, so the request fails.
         let home = SmallHome::new().await;
         let given = ByClass { element: 1000.0, ..ByClass::default() };
         let sample = EnergySample { seconds: 3600.0, given, ..EnergySample::default() };
@@ -307,6 +332,7 @@ mod tests {
         ledger.record("2026-01".parse().unwrap(), &sample, &BTreeMap::new());
         let mut state = thermidor_model::testing::joined(1);
         state.energy.insert(1, Arc::new(RadiatorLedger { radiator: "salon".parse().unwrap(), ledger }));
+
         let report = report(&home.node, &state, None).await;
         assert_eq!(report.not_answering.keys().collect::<Vec<_>>(), ["salon"]);
         assert_eq!(report.total.given_kwh, 1.0);

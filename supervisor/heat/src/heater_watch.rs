@@ -1,5 +1,5 @@
-//! Asks the other radiators whether they are there, switches off the heater of one that is silent, and warns the
-//! household. [`HeaterWatch`] decides. Nothing here needs a leader.
+//! Polls the other radiators, switches off the heater of a silent one, and warns the household. [`HeaterWatch`]
+//! decides. Nothing here needs a leader.
 
 use crate::element::{ForeignPlug, Switch};
 use crate::shared::SharedHeat;
@@ -34,18 +34,18 @@ impl MemberCall for ShowHeaters {
     type Answer = HeaterNews;
 }
 
-const ASK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long a radiator may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// How long a radiator may take to respond.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause after a failure, and the time limit for recording an event.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The delay after a failure, and the time limit for recording an event.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// A task that ends when this is dropped.
-struct Errand(JoinHandle<()>);
+struct AbortingTask(JoinHandle<()>);
 
-impl Drop for Errand {
+impl Drop for AbortingTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -55,7 +55,8 @@ fn now_ms() -> i64 {
     (boottime_ns() / 1_000_000).cast_signed()
 }
 
-/// Answers another radiator with what this one knows.
+/// Responds to another radiator with what this one knows.
+#[deprecated = "answer=>handle"]
 pub fn answer(shared: &SharedHeat, _: ShowHeaters) -> HeaterNews {
     let facts = shared.lock();
     let mut news = facts.heaters.news(now_ms());
@@ -63,7 +64,7 @@ pub fn answer(shared: &SharedHeat, _: ShowHeaters) -> HeaterNews {
     news
 }
 
-/// The problem of each silent radiator that heats.
+/// Returns the problem of each silent radiator that heats.
 pub fn problems(shared: &SharedHeat, state: &State, me: NodeId) -> Vec<Problem> {
     shared.lock().heaters.silent_radiators(state, me).iter().map(problem).collect()
 }
@@ -74,6 +75,7 @@ fn problem(silent: &SilentRadiator) -> Problem {
         SilentHeater::SwitchedOff => "switched-off",
         SilentHeater::PlugUnreachable | SilentHeater::SwitchIsLocal => MAY_BE_ON,
     };
+
     let Wording { text, advice } = Wording::of_silent_radiator(silent);
     let problem = Problem::new(ProblemCode::HeaterUnwatched, text)
         .about(ProblemSubject::Radiator { name: silent.name.clone() })
@@ -93,8 +95,8 @@ pub struct HeaterMonitor {
     states: StateWatch,
     /// Whether the last round had any radiator to poll.
     is_polling: bool,
-    switching: BTreeMap<NodeId, Errand>,
-    announcing: BTreeMap<(NodeId, HeaterNotice), Errand>,
+    switching: BTreeMap<NodeId, AbortingTask>,
+    announcing: BTreeMap<(NodeId, HeaterNotice), AbortingTask>,
 }
 
 impl HeaterMonitor {
@@ -114,19 +116,19 @@ impl HeaterMonitor {
     fn start_switching_off(&mut self, id: NodeId) {
         self.switching.entry(id).or_insert_with(|| {
             let task = switch_off(self.node.clone(), self.declaration.clone(), self.shared.clone(), id);
-            Errand(thermidor_worker::spawn(task))
+            AbortingTask(thermidor_worker::spawn(task))
         });
     }
 
     /// Starts to announce a message about a radiator, unless that is under way.
-    fn start_announcing(&mut self, id: NodeId, message: HeaterMessage, asked_ms: i64) {
+    fn start_announcing(&mut self, id: NodeId, message: HeaterMessage, polled_ms: i64) {
         self.announcing.entry((id, message.notice)).or_insert_with(|| {
             let node = self.node.clone();
             let declaration = self.declaration.clone();
             let shared = self.shared.clone();
-            Errand(thermidor_worker::spawn(async move {
+            AbortingTask(thermidor_worker::spawn(async move {
                 let is_direct = announce(&node, &declaration, id, &message).await;
-                shared.lock().heaters.note_announced(id, asked_ms, message.notice, is_direct);
+                shared.lock().heaters.note_announced(id, polled_ms, message.notice, is_direct);
             }))
         });
     }
@@ -138,14 +140,14 @@ impl Worker for HeaterMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        self.is_polling.then_some(ASK_EVERY)
+        self.is_polling.then_some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
         let me = self.node.id();
         let state = self.states.borrow();
         let others = HeaterWatch::to_ask(&state, me);
-        let asked_ms = now_ms();
+        let polled_ms = now_ms();
         self.is_polling = !others.is_empty();
         if !self.is_polling {
             self.announcing.clear();
@@ -154,27 +156,27 @@ impl Worker for HeaterMonitor {
         }
 
         // The thermostat needs the others' draws for `energy.limit`.
-        let answers = join_all(others.into_iter().map(|other| ask(&self.node, other))).await;
-        let draws = answers.iter().flatten().filter_map(|(id, news)| {
+        let responses = join_all(others.into_iter().map(|other| poll_radiator(&self.node, other))).await;
+        let draws = responses.iter().flatten().filter_map(|(id, news)| {
             Some((state.members.get(id)?.name.clone(), news.as_ref().and_then(|news| news.draw)))
         });
-        self.shared.lock().draws = DrawRound { asked_s: asked_ms as f64 / 1e3, others: draws.collect() };
+        self.shared.lock().draws = DrawRound { asked_s: polled_ms as f64 / 1e3, others: draws.collect() };
 
         let duties = {
             let watch = &mut self.shared.lock().heaters;
-            watch.hear(&state, asked_ms, answers.into_iter().flatten().collect());
-            self.switching.retain(|id, errand| watch.is_silent(&state, *id) && !errand.0.is_finished());
+            watch.hear(&state, polled_ms, responses.into_iter().flatten().collect());
+            self.switching.retain(|id, task| watch.is_silent(&state, *id) && !task.0.is_finished());
             watch.duties(&state, me)
         };
         for id in duties.switch_off {
             self.start_switching_off(id);
         }
 
-        self.announcing.retain(|(id, notice), errand| {
-            duties.announce.get(id).is_some_and(|due| due.notice == *notice) && !errand.0.is_finished()
+        self.announcing.retain(|(id, notice), task| {
+            duties.announce.get(id).is_some_and(|due| due.notice == *notice) && !task.0.is_finished()
         });
         for (id, message) in duties.announce {
-            self.start_announcing(id, message, asked_ms);
+            self.start_announcing(id, message, polled_ms);
         }
         Ok(())
     }
@@ -189,9 +191,9 @@ impl Worker for HeaterMonitor {
     }
 }
 
-/// `None`: it is silent. A refusal is an answer too, without news.
-async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)> {
-    match call(node, other, &ShowHeaters, slowness::stretched(ANSWER_MAX)).await {
+/// Requests a radiator's news, and returns `None` if it is silent. A refusal is a response too, without news.
+async fn poll_radiator(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)> {
+    match call(node, other, &ShowHeaters, slowness::stretched(REQUEST_TIMEOUT)).await {
         Ok(news) => Some((other, Some(news))),
         Err(MemberError::Body(e)) => {
             debug!(other, "can't read the news of heaters: {e}");
@@ -202,7 +204,7 @@ async fn ask(node: &Node, other: NodeId) -> Option<(NodeId, Option<HeaterNews>)>
     }
 }
 
-/// Tries until this radiator or another one has succeeded.
+/// Switches off a silent radiator's heater, and retries until this radiator or another one has succeeded.
 async fn switch_off(node: Node, declaration: SealedDeclaration, shared: SharedHeat, radiator: NodeId) {
     let mut has_failed = false;
     loop {
@@ -210,6 +212,7 @@ async fn switch_off(node: Node, declaration: SealedDeclaration, shared: SharedHe
         if !shared.lock().heaters.duties(&state, node.id()).switch_off.contains(&radiator) {
             return;
         }
+
         let name = state.name_of(radiator);
         let sent_ms = now_ms();
         match async { ForeignPlug::switch_off(switch_of(&node, &state, radiator)?).await }.await {
@@ -218,11 +221,11 @@ async fn switch_off(node: Node, declaration: SealedDeclaration, shared: SharedHe
                 shared.lock().heaters.note_off(radiator, sent_ms);
                 return plug.repeat_if_unconfirmed().await;
             }
-            Err(why) if has_failed => debug!("still can't switch off the heater of {name}: {why:#}"),
-            Err(why) => warn!("{name} is silent, and its heater can't be switched off yet: {why:#}"),
+            Err(error) if has_failed => debug!("still can't switch off the heater of {name}: {error:#}"),
+            Err(error) => warn!("{name} is silent, and its heater can't be switched off yet: {error:#}"),
         }
         has_failed = true;
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -233,7 +236,7 @@ fn switch_of(node: &Node, state: &State, radiator: NodeId) -> anyhow::Result<Swi
     Switch::of(&element.switch, home.heating.mqtt.as_ref(), |name| open_named(node, state, name))
 }
 
-/// Returns once the home has the event, or it has been sent from here. Returns whether it has been sent from here.
+/// Retries until the home has the event or this radiator has sent it, and returns whether this radiator has.
 async fn announce(
     node: &Node,
     declaration: &SealedDeclaration,
@@ -269,20 +272,20 @@ async fn announce(
             retry_delay = notifier::BACKOFF.after(retry_delay);
         }
 
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
         // A network that has come back would carry a warning that is no longer true. The next round ends this task.
-        while is_warning && ask(node, radiator).await.is_some() {
-            sleep(AGAIN).await;
+        while is_warning && poll_radiator(node, radiator).await.is_some() {
+            sleep(RETRY_DELAY).await;
         }
     }
 }
 
-/// Returns whether the home has the event. It does not wait for a leader to be elected.
+/// Proposes an event, and returns whether the home has it. It does not wait for a leader to be elected.
 async fn record(node: &Node, fact: &Fact) -> bool {
     if node.leadership().borrow().leader.is_none() {
         return false;
     }
-    let recorded = node.propose(Command::Record { fact: Box::new(fact.clone()) }, within(AGAIN)).await;
+    let recorded = node.propose(Command::Record { fact: Box::new(fact.clone()) }, within(RETRY_DELAY)).await;
     recorded.inspect_err(|e| debug!("can't record an event about a silent radiator: {e}")).is_ok()
 }
 

@@ -13,14 +13,14 @@ pub async fn set_mode(node: &Node, mode: ModeOverride) -> Result<Done, CommandEr
     propose_command(node, Command::SetMode { mode }).await
 }
 
-/// `thermidor heat`
+/// Switches a radiator's heat on or off, for `thermidor heat`.
 pub async fn set_heat(node: &Node, radiator: RadiatorName, on: bool) -> Result<Done, CommandError> {
     let state = node.state().borrow();
     member(&state, &radiator)?;
     propose_command(node, Command::SetHeat { radiator, on }).await
 }
 
-/// `thermidor on`: the radiator takes services again, and its heat is on.
+/// Carries out `thermidor on`: the radiator takes services again, and its heat is on.
 pub async fn turn_on(node: &Node, radiator: RadiatorName) -> Result<Done, CommandError> {
     let state = node.state().borrow();
     let done = propose_command(node, Command::On { node: member(&state, &radiator)? }).await?;

@@ -20,7 +20,7 @@ pub async fn set_target(
 ) -> Result<Warned<Done>, CommandError> {
     let state = node.state().borrow();
     let warnings = match celsius {
-        Some(target_c) => check(&state, &radiator, target_c)?,
+        Some(target_c) => check_target(&state, &radiator, target_c)?,
         None => Vec::new(),
     };
     let done = propose_command(node, Command::Target { radiator, celsius }).await?;
@@ -39,13 +39,14 @@ pub async fn set_target_until(
             CommandError::new("that time has passed").with_hint("give a later one, such as `--until 2h`")
         );
     }
-    let warnings = check(&state, &radiator, celsius)?;
+
+    let warnings = check_target(&state, &radiator, celsius)?;
     ensure_clock_agrees(node, "--until").await?;
     let done = propose_command(node, Command::TargetUntil { radiator, celsius, until_ms }).await?;
     Ok(Warned { answer: done, warnings })
 }
 
-/// A target that ends at the schedule's next step. Without a schedule it stays.
+/// Sets a target that ends at the schedule's next step. Without a schedule the target stays.
 pub async fn dial(
     node: &Node,
     radiator: RadiatorName,
@@ -54,6 +55,7 @@ pub async fn dial(
     let state = node.state().borrow();
     let comfort = state.spec().and_then(|home| home.radiators.get(&radiator)?.comfort.as_ref());
     let until_ms = comfort.and_then(|comfort| next_step_ms(comfort, &thermidor_host::time_zone::now()));
+
     let Warned { warnings, .. } = match until_ms {
         Some(until_ms) => set_target_until(node, radiator, celsius, until_ms).await?,
         None => set_target(node, radiator, Some(celsius)).await?,
@@ -61,7 +63,7 @@ pub async fn dial(
     Ok(Warned { answer: SetTarget { celsius, until_ms }, warnings })
 }
 
-/// By the local clock, which may be set meanwhile for summer time.
+/// Returns the time of the schedule's next step by the local clock, which may change to summer time before then.
 fn next_step_ms(comfort: &ComfortSpec, now: &ZonedDateTime) -> Option<u64> {
     let minutes = comfort.next_step_in(minute_of_week(now.datetime()))?;
     let this_minute = now.date().at(now.hour(), now.minute(), 0, 0);
@@ -81,43 +83,45 @@ pub async fn boost(
     let state = node.state().borrow();
     let spec = state.spec().and_then(|home| home.radiators.get(&radiator));
     let spec = spec.ok_or_else(|| state.unknown_radiator(&radiator))?;
+
     // A second boost must not build on the first.
-    let lasting_c = state
-        .overrides
-        .targets_c
-        .get(&radiator)
-        .filter(|_| !state.overrides.target_ends_ms.contains_key(&radiator));
+    let is_temporary = state.overrides.target_ends_ms.contains_key(&radiator);
+    let lasting_c = if is_temporary { None } else { state.overrides.targets_c.get(&radiator) };
     let scheduled_c = spec.comfort.as_ref().map(|comfort| comfort.target_at(now().minute_of_week()));
     let usual_c = lasting_c.copied().or(scheduled_c).ok_or_else(|| {
         CommandError::new(format!("{radiator} has no target to raise"))
             .with_hint("add `comfort:` with `thermidor edit`")
     })?;
+
     let present_c = state.overrides.target_at(&radiator, unix_ms());
     let celsius = boosted_c(spec, usual_c, temperature_c).max(present_c.unwrap_or(FROST_C));
     let Warned { warnings, .. } = set_target_until(node, radiator, celsius, until_ms).await?;
     Ok(Warned { answer: SetTarget { celsius, until_ms: Some(until_ms) }, warnings })
 }
 
-/// Returns the warnings.
-fn check(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<String>, CommandError> {
+/// Refuses a target that is out of range, and returns the warnings about any other.
+fn check_target(state: &State, radiator: &RadiatorName, target_c: f64) -> Result<Vec<String>, CommandError> {
     let Some(home) = state.spec() else { return Ok(Vec::new()) };
     let Some(spec) = home.radiators.get(radiator) else { return Ok(Vec::new()) };
-    if let Some(why) = target_refusal(spec.heats, target_c) {
-        return Err(why.into());
+    if let Some(reason) = target_refusal(spec.heats, target_c) {
+        return Err(reason.into());
     }
+
     let is_tank = matches!(spec.heats, Heats::Water { .. });
-    let too_hot = tank_notice(&format!("the target of {radiator}"), target_c).filter(|_| is_tank);
-    let instead = held_instead(spec, target_c, state.mode_at(unix_ms()).mode)
-        .map(|(held_c, why)| format!("{radiator} is kept at {held_c} °C instead of {target_c} °C: {why}"));
+    let too_hot = if is_tank { tank_notice(&format!("the target of {radiator}"), target_c) } else { None };
+    let instead = held_instead(spec, target_c, state.mode_at(unix_ms()).mode).map(|(held_c, reason)| {
+        format!("{radiator} is kept at {held_c} °C instead of {target_c} °C: {reason}")
+    });
+
     let is_off = state.overrides.heat_off.contains(radiator);
     let off = is_off.then(|| format!("the heat of {radiator} is off: run `thermidor heat on {radiator}`"));
     Ok(too_hot.into_iter().chain(instead).chain(off).collect())
 }
 
-/// The target in force, °C, and the reason, if it is not the one that was asked for.
+/// Returns the target in force, in °C, and the reason, if it differs from the requested target.
 fn held_instead(spec: &RadiatorSpec, target_c: f64, mode: Mode) -> Option<(f64, String)> {
     let held_c = target_in_mode(spec, target_c, mode);
-    let why = if held_c < target_in_mode(spec, target_c, Mode::Home) {
+    let reason = if held_c < target_in_mode(spec, target_c, Mode::Home) {
         format!("the mode is {}", mode.word())
     } else if held_c > target_c.max(FROST_C) {
         "that is its `comfort.minimum`".to_owned()
@@ -126,7 +130,7 @@ fn held_instead(spec: &RadiatorSpec, target_c: f64, mode: Mode) -> Option<(f64, 
     } else {
         return None;
     };
-    Some((held_c, why))
+    Some((held_c, reason))
 }
 
 #[cfg(test)]
@@ -139,12 +143,14 @@ mod tests {
         let mut state = home_of(2);
         let spec = &mut state.declared.as_mut().unwrap().spec;
         let tank = spec.radiators.get_mut(&RadiatorName::new("bureau").unwrap()).unwrap();
-        (tank.heats, tank.heating.minimum_c) = (Heats::Water { tank_l: 200.0 }, Some(45.0));
+        tank.heats = Heats::Water { tank_l: 200.0 };
+        tank.heating.minimum_c = Some(45.0);
         state
     }
 
     fn checked(state: &State, radiator: &str, target_c: f64) -> Result<Vec<String>, String> {
-        check(state, &RadiatorName::new(radiator).unwrap(), target_c).map_err(|refused| refused.to_string())
+        check_target(state, &RadiatorName::new(radiator).unwrap(), target_c)
+            .map_err(|refused| refused.to_string())
     }
 
     #[test]
@@ -176,14 +182,14 @@ mod tests {
         let comfort = ComfortSpec { target_c: 20.0, schedule: vec![night] };
         let zone = jiff::tz::TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
         let now = jiff::civil::date(2027, 3, 27).at(23, 0, 30, 0).to_zoned_datetime(zone).unwrap();
-        let left_ms = next_step_ms(&comfort, &now).unwrap() - now.timestamp().as_millisecond() as u64;
-        assert_eq!(left_ms, 7 * 3_600_000 - 30_000);
+        let remaining_ms = next_step_ms(&comfort, &now).unwrap() - now.timestamp().as_millisecond() as u64;
+        assert_eq!(remaining_ms, 7 * 3_600_000 - 30_000);
     }
 
     #[test]
     fn a_target_that_does_not_hold_names_the_one_that_does() {
         let mut state = home();
-        for (mode, radiator, target_c, said) in [
+        for (mode, radiator, target_c, warning) in [
             (
                 Mode::Home,
                 "bureau",
@@ -194,7 +200,7 @@ mod tests {
             (Mode::Away, "salon", 21.0, "salon is kept at 16 °C instead of 21 °C: the mode is away"),
         ] {
             state.overrides.mode.mode = mode;
-            assert_eq!(checked(&state, radiator, target_c).unwrap(), [said]);
+            assert_eq!(checked(&state, radiator, target_c).unwrap(), [warning]);
         }
     }
 }

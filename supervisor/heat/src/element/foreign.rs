@@ -8,9 +8,9 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout_at};
 
 /// A plug, or zigbee2mqtt, may take this long to find a broker again that has died with the radiator.
-const RECONNECT_MAX: Duration = Duration::from_secs(120);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
 
-const REPEAT_EVERY: Duration = Duration::from_secs(10);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A plug that has been sent `off`.
 pub struct ForeignPlug {
@@ -20,7 +20,7 @@ pub struct ForeignPlug {
 }
 
 impl ForeignPlug {
-    /// Tries once, for 5 s at most.
+    /// Sends `off` once, and waits 5 s at most.
     pub async fn switch_off(switch: Switch) -> anyhow::Result<Self> {
         let mqtt = match &switch {
             Switch::Mqtt { login, topic, off, .. } => {
@@ -39,16 +39,17 @@ impl ForeignPlug {
         Ok(Self { switch, mqtt })
     }
 
-    /// By MQTT only the broker has confirmed, so `off` is repeated for a plug that connects late. That ends when anybody
-    /// sends `on`: its radiator is alive then, or a person wants heat.
+    /// By MQTT only the broker has confirmed, so `off` is repeated for a plug that connects late. That ends when
+    /// anybody sends `on`: its radiator is alive then, or a person wants heat.
     pub async fn repeat_if_unconfirmed(self) {
         let (Switch::Mqtt { topic, on, off, .. }, Some((broker, mut commands))) = (self.switch, self.mqtt)
         else {
             return;
         };
+
         let repeat = async {
             loop {
-                sleep(REPEAT_EVERY).await;
+                sleep(REPEAT_INTERVAL).await;
                 if let Err(e) = broker.deliver(&topic, &off, false).await {
                     tracing::warn!("can't repeat `off` for the heater of a silent radiator: {e}");
                 }
@@ -57,8 +58,9 @@ impl ForeignPlug {
         let is_taken_over = async {
             while commands.recv().await.is_some_and(|command| command.retained || command.payload != on) {}
         };
+
         tokio::select! {
-            _ = timeout_at(within(RECONNECT_MAX), is_taken_over) => {}
+            _ = timeout_at(within(RECONNECT_TIMEOUT), is_taken_over) => {}
             () = repeat => {}
         }
     }

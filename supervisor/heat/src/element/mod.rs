@@ -1,4 +1,4 @@
-//! A heater behind a smart plug. It is on only for as long as that is asked for again and again.
+//! A heater behind a smart plug. It is on only for as long as `on` is requested again and again.
 
 mod foreign;
 mod report;
@@ -19,18 +19,17 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// The element is switched off when nobody has asked for `on` for this long.
-const WISH_LASTS: Duration = Duration::from_secs(20);
+/// The element is switched off when nobody has requested `on` for this long.
+const ON_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How often the state is sent again: that restarts a plug's own timer. A plug that has rebooted follows, and so does one
-/// that another radiator has switched off because it did not hear this one.
-const REPEAT_EVERY: Duration = Duration::from_secs(30);
+/// How often the state is sent again, which restarts a plug's own timer. It also corrects a plug that has
+/// rebooted, or that another radiator has switched off because it could not reach this one.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Pause after a failure.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// For how long the last `off` is tried.
-const LAST_OFF_MAX: Duration = Duration::from_secs(600);
+/// How long the last `off` is retried.
+const LAST_OFF_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How an element is switched, with its secrets in plain text: serialize it only into a pipe.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +40,7 @@ pub enum Switch {
 }
 
 impl Switch {
-    /// `open` returns the value of a secret.
+    /// Resolves a declared switch. `open` returns the value of a secret.
     pub fn of(
         spec: &SwitchSpec,
         mqtt: Option<&MqttSpec>,
@@ -59,7 +58,7 @@ impl Switch {
         })
     }
 
-    /// Switches it off, trying for 10 minutes, for a process that has no [`Element`].
+    /// Switches the element off, trying for 10 minutes. It is meant for a process that has no [`Element`].
     pub async fn switch_off(&self) -> anyhow::Result<()> {
         Plug::new(self.clone()).insist_on_off().await
     }
@@ -74,15 +73,16 @@ impl fmt::Debug for Switch {
 /// What is known of an element.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ElementState {
-    /// The latest command was `on`, and has arrived.
+    /// Whether the latest command was `on`, and has arrived.
     pub on: bool,
-    /// No `off` has arrived since the last attempt at `on`.
+    /// Whether no `off` has arrived since the last attempt at `on`.
     pub maybe_on: bool,
-    /// In words that stay the same while it lasts.
+    /// Why the element can't be switched. The text stays the same for as long as the failure lasts.
+    #[deprecated = "trouble=>error"]
     pub trouble: Option<String>,
 }
 
-/// The element of one radiator, if it has one. It is switched off first, when it is replaced, and when this is dropped.
+/// A radiator's element, if it has one. It is switched off at first, when it is replaced, and when this is dropped.
 #[derive(Default)]
 pub struct Element {
     driven: Option<DrivenSwitch>,
@@ -96,8 +96,8 @@ pub struct Element {
 
 struct DrivenSwitch {
     switch: Switch,
-    /// Until when it is to be on.
-    wish: watch::Sender<Option<Instant>>,
+    /// The time until which the element is to be on.
+    on_until: watch::Sender<Option<Instant>>,
     state: watch::Receiver<ElementState>,
 }
 
@@ -110,34 +110,39 @@ impl Element {
         open: impl Fn(&SecretName) -> anyhow::Result<String>,
     ) {
         let switch = spec.map(|spec| Switch::of(&spec.switch, mqtt, open)).transpose();
-        self.unusable = switch.as_ref().err().map(|why| format!("can't switch the element: {why:#}"));
+        self.unusable = switch.as_ref().err().map(|error| format!("can't switch the element: {error:#}"));
         let switch = switch.unwrap_or_default();
         if switch.as_ref() == self.switch() {
             return;
         }
+
         self.replaced.retain(|state| state.has_changed().is_ok());
-        self.replaced.extend(self.driven.take().map(|driven| driven.state));
+        if let Some(driven) = self.driven.take() {
+            self.replaced.push(driven.state);
+        }
         let Some(switch) = switch else { return };
-        let (wish, wished) = watch::channel(None);
-        let (tell, state) = watch::channel(ElementState::default());
+
+        let (on_until, requests) = watch::channel(None);
+        let (state_sender, state) = watch::channel(ElementState::default());
         let previous = self.task.take();
         let own = switch.clone();
         self.task = Some(thermidor_worker::spawn(async move {
-            // The old one's `off` does not follow the new one's `on`.
-            finished(previous).await;
-            drive(Plug::new(own), wished, tell).await;
+            // The old switch's `off` must not arrive after the new switch's `on`.
+            wait_for_task(previous).await;
+            drive(Plug::new(own), requests, state_sender).await;
         }));
-        self.driven = Some(DrivenSwitch { switch, wish, state });
+
+        self.driven = Some(DrivenSwitch { switch, on_until, state });
     }
 
-    /// Returns at once. `true` holds for 20 s, so call it every few seconds. It is ignored while a replaced element may
-    /// be on: the socket may not bear both.
+    /// Requests a state without waiting. `true` holds for 20 s, so call this every few seconds. `true` is ignored
+    /// while a replaced element may be on, because the socket may not bear both.
     pub fn set(&self, on: bool) {
-        let on = on && self.replaced_one_on().is_none();
+        let on = on && self.replaced_that_may_be_on().is_none();
         if let Some(driven) = &self.driven {
-            let until = on.then(|| within(WISH_LASTS));
-            driven.wish.send_if_modified(|wish| {
-                let was_on = is_wished(std::mem::replace(wish, until));
+            let until = on.then(|| within(ON_REQUEST_TIMEOUT));
+            driven.on_until.send_if_modified(|on_until| {
+                let was_on = is_on_requested(std::mem::replace(on_until, until));
                 was_on != on
             });
         }
@@ -148,17 +153,18 @@ impl Element {
             Some(driven) => driven.state.borrow().clone(),
             None => ElementState { trouble: self.unusable.clone(), ..ElementState::default() },
         };
-        let Some(mut old) = self.replaced_one_on() else { return own };
+
+        let Some(mut old) = self.replaced_that_may_be_on() else { return own };
         if self.driven.is_some() {
-            let minutes = LAST_OFF_MAX.as_secs() / 60;
-            old.trouble = old.trouble.map(|words| {
-                format!("{words}; the new element stays off meanwhile, for {minutes} minutes at most")
+            let minutes = LAST_OFF_TIMEOUT.as_secs() / 60;
+            old.trouble = old.trouble.map(|text| {
+                format!("{text}; the new element stays off meanwhile, for {minutes} minutes at most")
             });
         }
         ElementState { on: own.on, maybe_on: true, trouble: old.trouble.or(own.trouble) }
     }
 
-    fn replaced_one_on(&self) -> Option<ElementState> {
+    fn replaced_that_may_be_on(&self) -> Option<ElementState> {
         let tried = self.replaced.iter().filter(|state| state.has_changed().is_ok());
         tried.map(|state| state.borrow().clone()).find(|state| state.maybe_on)
     }
@@ -167,14 +173,14 @@ impl Element {
         self.driven.as_ref().map(|driven| &driven.switch)
     }
 
-    /// Switches off and waits for that, which dropping does not: for the end of the program.
+    /// Switches the element off and, unlike dropping it, waits for the result. Call it at the end of the program.
     pub async fn close(&mut self) {
         self.driven = None;
-        finished(self.task.take()).await;
+        wait_for_task(self.task.take()).await;
     }
 }
 
-async fn finished(task: Option<JoinHandle<()>>) {
+async fn wait_for_task(task: Option<JoinHandle<()>>) {
     if let Some(task) = task
         && let Err(error) = task.await
     {
@@ -182,77 +188,95 @@ async fn finished(task: Option<JoinHandle<()>>) {
     }
 }
 
-fn is_wished(until: Option<Instant>) -> bool {
+fn is_on_requested(until: Option<Instant>) -> bool {
     until.is_some_and(|until| Instant::now() < until)
 }
 
-/// Whether a command that has failed so has certainly not switched the plug.
-fn has_done_nothing(why: &anyhow::Error) -> bool {
+/// Whether a command that has failed with this error has certainly not switched the plug.
+fn has_done_nothing(error: &anyhow::Error) -> bool {
     let is_refused =
         |e: &reqwest::Error| e.is_connect() || e.status().is_some_and(|status| status.is_client_error());
-    matches!(why.downcast_ref::<PublishError>(), Some(PublishError::Down(_)))
-        || matches!(why.downcast_ref::<SensorError>(), Some(SensorError::NotStarted { .. }))
-        || why.downcast_ref::<reqwest::Error>().is_some_and(is_refused)
+    matches!(error.downcast_ref::<PublishError>(), Some(PublishError::Down(_)))
+        || matches!(error.downcast_ref::<SensorError>(), Some(SensorError::NotStarted { .. }))
+        || error.downcast_ref::<reqwest::Error>().is_some_and(is_refused)
 }
 
-/// Keeps the plug as it is wished, and switches it off when the sender of the wishes is dropped.
+/// Keeps the plug in the requested state, and switches it off when the sender of the requests is dropped.
 async fn drive(
     mut plug: Plug,
-    mut wish: watch::Receiver<Option<Instant>>,
-    tell: watch::Sender<ElementState>,
+    mut on_until: watch::Receiver<Option<Instant>>,
+    state_sender: watch::Sender<ElementState>,
 ) {
     let mut state = ElementState::default();
     let mut on = false;
-    // A plug gets no `on` before it has taken an `off`, so one that is wrongly declared is never on through us.
+    // A plug gets no `on` before it has taken an `off`, so we never switch on a plug that is wrongly declared.
     let mut has_obeyed = false;
+
     'driving: loop {
         let sent = plug.send(on).await;
         has_obeyed |= sent.is_ok();
-        let again_at = within(if sent.is_ok() { REPEAT_EVERY } else { RETRY_AFTER });
+        let repeat_at = within(if sent.is_ok() { REPEAT_INTERVAL } else { RETRY_DELAY });
+
         state.on = on && sent.is_ok();
         state.maybe_on = match &sent {
             Ok(()) => on,
-            Err(why) => state.maybe_on || (on && !has_done_nothing(why)),
+            Err(error) => state.maybe_on || (on && !has_done_nothing(error)),
         };
         let risk = if state.maybe_on { ", which may be on" } else { "" };
         state.trouble = match sent {
             Ok(()) => None,
-            Err(why) => {
-                state.trouble.take().or_else(|| Some(format!("can't switch the element{risk}: {why:#}")))
+            Err(error) => {
+                state.trouble.take().or_else(|| Some(format!("can't switch the element{risk}: {error:#}")))
             }
         };
-        tell.send_replace(state.clone());
+
+        state_sender.send_replace(state.clone());
+
+        // The next command is due when the request changes, the broker reconnects, or the time to repeat it has come.
         let mut is_due = false;
         loop {
-            if wish.has_changed().is_err() {
+            if on_until.has_changed().is_err() {
                 break 'driving;
             }
-            let until = *wish.borrow_and_update();
-            let wished = has_obeyed && is_wished(until);
-            if wished != on || is_due || again_at <= Instant::now() {
-                on = wished;
+
+            let until = *on_until.borrow_and_update();
+            let should_be_on = has_obeyed && is_on_requested(until);
+            if should_be_on != on || is_due || repeat_at <= Instant::now() {
+                on = should_be_on;
                 break;
             }
-            let wake_at = until.filter(|_| on).map_or(again_at, |until| until.min(again_at));
+
+            let wake_at = match until {
+                Some(until) if on => until.min(repeat_at),
+                _ => repeat_at,
+            };
             tokio::select! {
-                _ = wish.changed() => {}
-                () = plug.reconnected() => is_due = true,
+                _ = on_until.changed() => {}
+                () = plug.wait_for_link_change() => is_due = true,
                 () = tokio::time::sleep_until(wake_at) => {}
             }
         }
     }
-    let Err(why) = plug.send(false).await else { return };
-    tracing::warn!("can't switch the element off: {why:#}");
-    if state.maybe_on {
-        let trouble =
-            Some(format!("can't switch off the element that was declared before, which may be on: {why:#}"));
-        tell.send_replace(ElementState { on: false, maybe_on: true, trouble });
+
+    switch_off_finally(plug, state.maybe_on, state_sender).await;
+}
+
+/// Sends the last `off`. If that fails while the element may be on, a task of its own keeps trying.
+async fn switch_off_finally(mut plug: Plug, maybe_on: bool, state_sender: watch::Sender<ElementState>) {
+    let Err(error) = plug.send(false).await else { return };
+    tracing::warn!("can't switch the element off: {error:#}");
+
+    if maybe_on {
+        let trouble = Some(format!(
+            "can't switch off the element that was declared before, which may be on: {error:#}"
+        ));
+        state_sender.send_replace(ElementState { on: false, maybe_on: true, trouble });
         // The next switch does not wait for this: it may be the same plug at a new address.
         thermidor_worker::spawn(async move {
-            if let Err(why) = plug.insist_on_off().await {
-                tracing::error!("an element may still be on: switch it off by hand: {why:#}");
+            if let Err(error) = plug.insist_on_off().await {
+                tracing::error!("an element may still be on: switch it off by hand: {error:#}");
             }
-            drop(tell);
+            drop(state_sender);
         });
     }
 }
@@ -271,7 +295,7 @@ impl Plug {
         Self { switch, broker: None, client: None, link: Link::Connecting }
     }
 
-    /// Takes 5 s at most.
+    /// Sends `on` or `off`, which takes 5 s at most.
     async fn send(&mut self, wanted: bool) -> anyhow::Result<()> {
         match &self.switch {
             Switch::Mqtt { login, topic, on, off } => {
@@ -297,6 +321,7 @@ impl Plug {
                         self.client.insert(external::client(&headers)?).clone()
                     }
                 };
+
                 let url = if wanted { on } else { off };
                 let request = match body {
                     Some(body) => {
@@ -304,32 +329,33 @@ impl Plug {
                     }
                     None => client.get(url),
                 };
+
                 // Plugs take their password in the URL, so no error repeats it.
-                let answer = request.send().await.and_then(|answer| answer.error_for_status());
-                answer.map_err(reqwest::Error::without_url)?;
+                let response = request.send().await.and_then(|response| response.error_for_status());
+                response.map_err(reqwest::Error::without_url)?;
             }
             Switch::Command { on, off } => {
-                external::command(if wanted { on } else { off }, external::ANSWER_MAX).await?;
+                external::command(if wanted { on } else { off }, external::RESPONSE_BYTES_MAX).await?;
             }
         }
         Ok(())
     }
 
     async fn insist_on_off(&mut self) -> anyhow::Result<()> {
-        let until = within(LAST_OFF_MAX);
+        let until = within(LAST_OFF_TIMEOUT);
         loop {
             match self.send(false).await {
-                Err(why) if Instant::now() < until => {
-                    tracing::warn!("can't switch the element off yet: {why:#}")
+                Err(error) if Instant::now() < until => {
+                    tracing::warn!("can't switch the element off yet: {error:#}")
                 }
                 done => return done,
             }
-            tokio::time::sleep(RETRY_AFTER).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Returns when the broker's connection has ended or begun since the last command, and never for other switches.
-    async fn reconnected(&self) {
+    async fn wait_for_link_change(&self) {
         if let Some(broker) = &self.broker {
             let mut link = broker.link();
             let has_changed = link.wait_for(|link| *link != self.link).await.is_ok();

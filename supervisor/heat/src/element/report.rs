@@ -1,14 +1,14 @@
-//! Compares what a plug reports with what it was told. Pure: time comes in as an argument.
+//! Compares what a plug reports with the commands that it was sent. It is pure: time comes in as an argument.
 
 use std::time::Duration;
 
 /// Some plugs report only every five minutes, and a heater's own thermostat makes pauses.
-const DIFFERS_MAX: Duration = Duration::from_secs(15 * 60);
+const MISMATCH_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// A plug that draws less than this share of the declared power gives no heat.
 const HEATING_SHARE: f64 = 0.1;
 
-/// What `element.reports` has said last.
+/// The latest value of `element.reports`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum PlugReport {
     Watts(f64),
@@ -16,7 +16,7 @@ pub enum PlugReport {
 }
 
 impl PlugReport {
-    /// W
+    /// Returns the heat that the element gives.
     pub fn given_w(self, declared_w: f64) -> f64 {
         match self {
             Self::Watts(watts) => watts.max(0.0),
@@ -33,7 +33,7 @@ pub enum PlugFault {
     GivesNoHeat,
 }
 
-/// For how long the plug was told one thing and has reported the other, since its report last changed.
+/// How long a plug's report has contradicted its command, since that report last changed.
 #[derive(Debug, Default)]
 pub struct PlugCheck {
     stayed_off: Duration,
@@ -41,24 +41,25 @@ pub struct PlugCheck {
 }
 
 impl PlugCheck {
-    pub fn observe(&mut self, is_told_on: bool, report: PlugReport, declared_w: f64, passed: Duration) {
+    pub fn observe(&mut self, is_switched_on: bool, report: PlugReport, declared_w: f64, passed: Duration) {
         let heats = report.given_w(declared_w) >= declared_w * HEATING_SHARE;
         let (stayed, disproved) = if heats {
             (&mut self.stayed_on, &mut self.stayed_off)
         } else {
             (&mut self.stayed_off, &mut self.stayed_on)
         };
+
         *disproved = Duration::ZERO;
-        if heats != is_told_on {
+        if heats != is_switched_on {
             *stayed += passed;
         }
     }
 
     pub fn fault(&self) -> Option<PlugFault> {
-        if self.stayed_on >= DIFFERS_MAX {
+        if self.stayed_on >= MISMATCH_TIMEOUT {
             return Some(PlugFault::StillHeats);
         }
-        (self.stayed_off >= DIFFERS_MAX).then_some(PlugFault::GivesNoHeat)
+        (self.stayed_off >= MISMATCH_TIMEOUT).then_some(PlugFault::GivesNoHeat)
     }
 }
 
@@ -66,8 +67,13 @@ impl PlugCheck {
 mod tests {
     use super::*;
 
-    fn pass(check: &mut PlugCheck, minutes: u64, is_told_on: bool, report: PlugReport) -> Option<PlugFault> {
-        check.observe(is_told_on, report, 1000.0, Duration::from_secs(minutes * 60));
+    fn pass(
+        check: &mut PlugCheck,
+        minutes: u64,
+        is_switched_on: bool,
+        report: PlugReport,
+    ) -> Option<PlugFault> {
+        check.observe(is_switched_on, report, 1000.0, Duration::from_secs(minutes * 60));
         check.fault()
     }
 

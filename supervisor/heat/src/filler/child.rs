@@ -15,11 +15,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
 
-/// A process that does not answer for so long hangs. Plain load takes seconds on a busy machine.
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+/// A process that does not respond for this long hangs. Plain load takes seconds on a busy machine.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Time limit for writing an order, and for asking systemd.
-const STEP_MAX: Duration = Duration::from_secs(1);
+/// The time limit for writing an order, and for a request to systemd.
+const STEP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Weights count only among siblings, so the unit is a sibling of the slices that hold everything else.
 const LOAD_UNIT: [&str; 2] = ["Slice=-.slice", "CPUWeight=1"];
@@ -32,10 +32,10 @@ pub(super) enum ChildRole {
 
 pub(super) struct FillerChild {
     role: ChildRole,
-    /// `None`: this program.
+    /// The program to start, or `None` for this one.
     pub program: Option<PathBuf>,
     started: Option<StartedChild>,
-    /// How many processes in a row have failed before their first answer.
+    /// How many processes in a row have failed before their first response.
     failed_starts: u32,
 }
 
@@ -43,13 +43,13 @@ pub(super) struct FillerChild {
 struct StartedChild {
     child: Child,
     orders: ChildStdin,
-    answers: Arc<Mutex<ChildAnswers>>,
+    responses: Arc<Mutex<ChildResponses>>,
 }
 
 #[derive(Default)]
-struct ChildAnswers {
+struct ChildResponses {
     has_answered: bool,
-    /// The time of the first order since the last answer.
+    /// The time of the first order since the last response.
     awaited_since: Option<Instant>,
 }
 
@@ -67,20 +67,20 @@ impl StartedChild {
     }
 
     fn has_failed(&mut self) -> bool {
-        !matches!(self.child.try_wait(), Ok(None))
-            || self.stat().is_none_or(|stat| stat.is_stopped)
-            || self
-                .answers
-                .lock()
-                .awaited_since
-                .is_some_and(|at| at.elapsed() > slowness::stretched_less(ANSWER_MAX))
+        let has_ended = !matches!(self.child.try_wait(), Ok(None));
+        has_ended || self.stat().is_none_or(|stat| stat.is_stopped) || self.is_overdue()
+    }
+
+    fn is_overdue(&self) -> bool {
+        let awaited_since = self.responses.lock().awaited_since;
+        awaited_since.is_some_and(|at| at.elapsed() > slowness::stretched_less(RESPONSE_TIMEOUT))
     }
 
     async fn send(&mut self, order: &FillerOrder) -> anyhow::Result<()> {
         let mut line = serde_json::to_vec(order)?;
         line.push(b'\n');
-        self.answers.lock().awaited_since.get_or_insert_with(Instant::now);
-        Ok(timeout(STEP_MAX, self.orders.write_all(&line)).await??)
+        self.responses.lock().awaited_since.get_or_insert_with(Instant::now);
+        Ok(timeout(STEP_TIMEOUT, self.orders.write_all(&line)).await??)
     }
 }
 
@@ -89,13 +89,13 @@ impl FillerChild {
         Self { role, program: None, started: None, failed_starts: 0 }
     }
 
-    /// The processor time of its process.
+    /// Returns the processor time of the child's process.
     pub fn cpu(&self) -> Option<Duration> {
         Some(self.started.as_ref()?.stat()?.cpu)
     }
 
     pub fn has_answered(&self) -> bool {
-        self.started.as_ref().is_some_and(|started| started.answers.lock().has_answered)
+        self.started.as_ref().is_some_and(|started| started.responses.lock().has_answered)
     }
 
     /// Passes an order on. Without one, the process ends and leaves everything as it is.
@@ -105,10 +105,12 @@ impl FillerChild {
             self.kill();
             return Ok(());
         };
+
         let what = match self.role {
             ChildRole::Watch => "the process that ends filler if the daemon dies",
             ChildRole::Load => "the process of the plain load",
         };
+
         if self.has_answered() {
             self.failed_starts = 0;
         }
@@ -120,6 +122,7 @@ impl FillerChild {
         if self.started.is_none() {
             self.started = Some(self.start().await.map_err(|why| ChildError::Unstarted { what, why })?);
         }
+
         if let Some(started) = &mut self.started
             && let Err(e) = started.send(&order).await
         {
@@ -132,7 +135,7 @@ impl FillerChild {
         Ok(())
     }
 
-    /// Before its input is closed, so that it does not carry out its last order.
+    /// Kills the process before its input is closed, so that it does not carry out its last order.
     fn kill(&mut self) {
         if let Some(mut started) = self.started.take()
             && matches!(started.child.try_wait(), Ok(None))
@@ -143,31 +146,36 @@ impl FillerChild {
     }
 
     async fn start(&self) -> anyhow::Result<StartedChild> {
-        let mut words: Vec<OsString> = Vec::new();
+        let mut argv: Vec<OsString> = Vec::new();
         if self.role == ChildRole::Load {
             let unit =
                 thermidor_machine::systemd::in_own_unit("filler", "plain load of Thermidor", &LOAD_UNIT);
-            words = timeout(slowness::stretched_less(STEP_MAX), unit).await.context("asking systemd")?;
+            argv = timeout(slowness::stretched_less(STEP_TIMEOUT), unit).await.context("asking systemd")?;
         }
-        words.push(self.program.clone().map_or_else(this_program, Ok)?.into());
-        words.push("filler".into());
-        words.extend((self.role == ChildRole::Load).then(|| OsString::from("--load")));
-        let mut child = Command::new(&words[0])
-            .args(&words[1..])
+        argv.push(self.program.clone().map_or_else(this_program, Ok)?.into());
+        argv.push("filler".into());
+        if self.role == ChildRole::Load {
+            argv.push(OsString::from("--load"));
+        }
+
+        let mut child = Command::new(&argv[0])
+            .args(&argv[1..])
             .env_remove("NOTIFY_SOCKET")
-            // What a terminal sends to the daemon must not reach it.
+            // A terminal's signals to the daemon must not reach the child.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
+
         let (orders, mut output) = child.stdin.take().zip(child.stdout.take()).context("it has no pipes")?;
-        let answers = Arc::new(Mutex::new(ChildAnswers::default()));
-        let noted = answers.clone();
+        // Each byte of output confirms an order.
+        let responses = Arc::new(Mutex::new(ChildResponses::default()));
+        let shared_responses = responses.clone();
         thermidor_worker::spawn(async move {
             while output.read_u8().await.is_ok() {
-                *noted.lock() = ChildAnswers { has_answered: true, awaited_since: None };
+                *shared_responses.lock() = ChildResponses { has_answered: true, awaited_since: None };
             }
         });
-        Ok(StartedChild { child, orders, answers })
+        Ok(StartedChild { child, orders, responses })
     }
 }

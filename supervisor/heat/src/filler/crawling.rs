@@ -1,13 +1,13 @@
-//! Whether YaCy's crawler is to run. It gets no quota, which its searches would share, so it is on or off like an element.
-//! Pure: time comes in as an argument.
+//! Decides whether YaCy's crawler runs. It gets no quota, which its searches would share, so it is on or off like
+//! an element. The decision is pure: time comes in as an argument.
 
 use std::time::{Duration, Instant};
 
-/// Less missing heat is none, W.
+/// Missing heat below this counts as none.
 const MISSING_MIN_W: f64 = 1.0;
 
-/// It rests for so long after it was paused.
-const REST: Duration = Duration::from_secs(30);
+/// How long the crawler stays off after it was paused.
+const RESUME_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(super) struct Crawling {
@@ -16,11 +16,11 @@ pub(super) struct Crawling {
 }
 
 impl Crawling {
-    /// `missing_w` is the heat that is wanted beyond what can't be throttled. `is_over_limit` is about the same power,
-    /// with the crawler's.
+    /// Returns whether the crawler is to run. `missing_w` is the heat that is wanted beyond the power that can't be
+    /// throttled. `is_over_limit` is whether that power, plus the crawler's, exceeds the limit.
     pub fn decide(&mut self, missing_w: f64, is_over_limit: bool, now: Instant) -> bool {
-        let has_rested = self.paused_at.is_none_or(|at| now - at >= REST);
-        let is_on = missing_w >= MISSING_MIN_W && !is_over_limit && has_rested;
+        let may_resume = self.paused_at.is_none_or(|at| now - at >= RESUME_DELAY);
+        let is_on = missing_w >= MISSING_MIN_W && !is_over_limit && may_resume;
         if self.is_on && !is_on {
             self.paused_at = Some(now);
         }
@@ -45,6 +45,7 @@ mod tests {
             (34, 20.0, false),
             (36, 20.0, true),
         ];
+
         let decided = moments.map(|(s, missing_w, is_over)| {
             crawling.decide(missing_w, is_over, began + Duration::from_secs(s))
         });

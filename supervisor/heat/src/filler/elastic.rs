@@ -1,5 +1,5 @@
-//! The quotas of the elastic services that run here. They are written to the control groups, not through the engine:
-//! that may hang, and would keep a quota for the container's next start.
+//! The quotas of the elastic services that run here. They are written to the control groups directly, because the
+//! engine may hang, and would keep a quota for the container's next start.
 
 use super::feedback::Consumer;
 use super::process_stat::ProcessStat;
@@ -15,21 +15,21 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::{HeatClass, RecipeSpec, ServiceSpec};
 use thermidor_services::docker::{Cgroup, cgroup_of};
 
-/// What a service always keeps, to answer probes and clients, cores.
+/// The cores that a service always keeps, to respond to probes and clients.
 const FLOOR: f64 = 0.1;
 
 /// How long a start lasts at most: without a probe, and while the probe has not succeeded.
-const START_UNPROBED: Duration = Duration::from_secs(30);
-const START_FAILING: Duration = Duration::from_secs(300);
+const UNPROBED_START_TIMEOUT: Duration = Duration::from_secs(30);
+const FAILING_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 struct ElasticContainer {
     pid: u32,
     cgroup: Cgroup,
     cpu: CpuGroup,
-    /// `cpus:`
+    /// The service's own limit, from `cpus:`.
     own_max: Option<f64>,
     has_started: bool,
-    /// YaCy gets no quota.
+    /// Whether the service is YaCy, which gets no quota.
     is_crawler: bool,
     usage: CpuUsage,
 }
@@ -56,23 +56,23 @@ impl ElasticContainer {
 
 #[derive(Default)]
 pub(super) struct ElasticServices {
-    /// Those that are throttled, or will be once they have started.
-    kept: BTreeMap<ServiceName, ElasticContainer>,
+    /// The services that are throttled, or will be once they have started.
+    throttled: BTreeMap<ServiceName, ElasticContainer>,
     /// The first process of each other service that is known to have its own limit.
     released: BTreeMap<ServiceName, u32>,
 }
 
 impl ElasticServices {
     /// Measures the services to throttle. All others get their own limit back, also from an earlier daemon's quota.
-    pub fn observe(&mut self, wanted: &Wanted<'_>, now: Instant, troubles: &mut Vec<String>) {
-        let mut before = std::mem::take(&mut self.kept);
+    pub fn observe(&mut self, wanted: &Wanted<'_>, now: Instant, errors: &mut Vec<String>) {
+        let mut before = std::mem::take(&mut self.throttled);
         self.released.retain(|name, _| wanted.running.iter().any(|service| service.name == *name));
         for service in &wanted.running {
             let known = before.remove(&service.name).filter(|container| container.pid == service.pid);
             if let Err(e) = self.observe_one(wanted, service, known, now)
                 && !is_gone(&e)
             {
-                troubles.push(trouble(&service.name, &e));
+                errors.push(quota_error(&service.name, &e));
             }
         }
     }
@@ -87,9 +87,10 @@ impl ElasticServices {
         let spec = wanted.home.services.get(&service.name);
         let own_max = spec.and_then(|spec| spec.cpus_max);
         let is_elastic = spec.is_some_and(|spec| spec.heat == HeatClass::Elastic);
+
         if !is_elastic || !wanted.throttles() || service.stopping {
             if self.released.get(&service.name) != Some(&service.pid) {
-                // Without a control group it was never throttled.
+                // A service without a control group was never throttled.
                 if let Ok(container) = ElasticContainer::of(service.pid) {
                     container.cpu.release(own_max)?;
                 }
@@ -97,23 +98,28 @@ impl ElasticServices {
             }
             return Ok(());
         }
+
         self.released.remove(&service.name);
-        let mut container = known.map_or_else(|| ElasticContainer::of(service.pid), Ok)?;
+        let mut container = match known {
+            Some(container) => container,
+            None => ElasticContainer::of(service.pid)?,
+        };
         container.own_max = own_max;
         container.is_crawler = spec.is_some_and(is_crawler);
-        container.usage.note(Some(Duration::from_nanos(container.cgroup.cpu_ns()?)), now);
+        container.usage.record(Some(Duration::from_nanos(container.cgroup.cpu_ns()?)), now);
+
         let age = || ProcessStat::of(service.pid).map_or(Duration::ZERO, |stat| stat.age());
         container.has_started = container.has_started || has_started(service.healthy, age());
         if !container.has_started || container.is_crawler {
             container.cpu.release(own_max)?;
         }
-        self.kept.insert(service.name.clone(), container);
+        self.throttled.insert(service.name.clone(), container);
         Ok(())
     }
 
     /// The services to throttle now.
     pub fn names(&self) -> Vec<ServiceName> {
-        self.kept
+        self.throttled
             .iter()
             .filter(|(_, container)| container.has_started && !container.is_crawler)
             .map(|(name, _)| name.clone())
@@ -122,24 +128,29 @@ impl ElasticServices {
 
     /// The cores that YaCy has used.
     pub fn crawlers_used(&self) -> f64 {
-        self.kept.values().filter(|it| it.is_crawler).map(|it| it.usage.consumer(0.0, 0.0).used).sum()
+        self.throttled.values().filter(|it| it.is_crawler).map(|it| it.usage.consumer(0.0, 0.0).used).sum()
     }
 
-    /// One of [`Self::names`], on a machine with so many cores.
+    /// Returns one of [`Self::names`] as a consumer, on a machine with this many cores.
     pub fn consumer(&self, name: &ServiceName, cores: f64) -> Consumer {
-        let container = &self.kept[name];
+        let container = &self.throttled[name];
         container.usage.consumer(container.floor(), container.own_max.unwrap_or(cores).min(cores))
     }
 
-    pub fn grant(&mut self, name: &ServiceName, cores: f64, troubles: &mut Vec<String>) {
-        let Some(container) = self.kept.get_mut(name) else { return };
+    pub fn grant(&mut self, name: &ServiceName, cores: f64, errors: &mut Vec<String>) {
+        let Some(container) = self.throttled.get_mut(name) else { return };
         container.usage.granted = cores;
-        troubles.extend(container.cpu.throttle(cores).err().map(|e| trouble(name, &e)));
+        if let Err(e) = container.cpu.throttle(cores) {
+            errors.push(quota_error(name, &e));
+        }
     }
 
-    /// What each is throttled to if the daemon dies.
+    /// Returns the quota to which each service is throttled if the daemon dies.
     pub fn floors(&self) -> Vec<(PathBuf, f64)> {
-        self.kept.values().map(|container| (container.cpu.folder().to_owned(), container.floor())).collect()
+        self.throttled
+            .values()
+            .map(|container| (container.cpu.folder().to_owned(), container.floor()))
+            .collect()
     }
 }
 
@@ -150,13 +161,13 @@ pub(super) fn is_crawler(spec: &ServiceSpec) -> bool {
 fn has_started(healthy: Option<bool>, age: Duration) -> bool {
     match healthy {
         Some(true) => true,
-        Some(false) => age >= START_FAILING,
-        None => age >= START_UNPROBED,
+        Some(false) => age >= FAILING_START_TIMEOUT,
+        None => age >= UNPROBED_START_TIMEOUT,
     }
 }
 
-fn trouble(service: &ServiceName, why: &io::Error) -> String {
-    format!("{service}: can't set its share of the processor: {why}")
+fn quota_error(service: &ServiceName, error: &io::Error) -> String {
+    format!("{service}: can't set its share of the processor: {error}")
 }
 
 #[cfg(test)]

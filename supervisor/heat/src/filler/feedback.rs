@@ -1,12 +1,12 @@
-//! The feedback loop: turns wanted and measured watts into cores, and shares these out. No I/O and no clock.
+//! The feedback loop, which turns wanted and measured watts into cores and shares these out. It has no I/O or clock.
 
-/// The part of an error that one round corrects. Less than all, because the cost of a core is only estimated.
+/// The share of an error that one round corrects. It is less than 1, because a core's cost is only estimated.
 const GAIN: f64 = 0.6;
 
 /// Below so many busy cores, the measured watts say little about the cost of one.
 const BUSY_MIN: f64 = 0.25;
 
-/// A smaller quota is none, cores.
+/// A quota of fewer cores counts as none.
 const QUOTA_MIN: f64 = 0.01;
 
 /// The machine during the last round.
@@ -16,9 +16,9 @@ pub(super) struct Moment {
     pub measured_w: f64,
     pub busy_cores: f64,
     pub cores: f64,
-    /// As declared.
+    /// The declared idle power.
     pub idle_w: f64,
-    /// As declared.
+    /// The declared full power.
     pub full_w: f64,
 }
 
@@ -27,16 +27,16 @@ pub(super) struct Moment {
 pub(super) enum Appetite {
     Hungry,
     Sated,
-    /// It does not run yet.
+    /// The consumer does not run yet.
     Unknown,
 }
 
 /// Work under a quota. All numbers are cores.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Consumer {
-    /// Its least quota.
+    /// The smallest quota that it may get.
     pub floor: f64,
-    /// Its greatest quota.
+    /// The greatest quota that it may get.
     pub most: f64,
     /// Its quota during the last round.
     pub granted: f64,
@@ -45,18 +45,18 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    /// What it has used and could have been kept from using.
+    /// Returns the cores that the consumer has used and could have been kept from using.
     fn above_floor(&self) -> f64 {
         (self.used - self.floor).max(0.0)
     }
 
-    /// What it will use of this quota.
+    /// Returns how much of this quota the consumer will use.
     fn expected(&self, quota: f64) -> f64 {
         if self.appetite != Appetite::Hungry {
             return self.used.min(quota);
         }
         let expected = self.used + (quota - self.granted).max(0.0);
-        // A little less is an error of measurement.
+        // A little less than the quota is an error of measurement.
         if expected > 0.97 * quota { quota } else { expected }
     }
 }
@@ -73,7 +73,7 @@ impl Moment {
         (self.measured_w - self.idle_w).max(0.0)
     }
 
-    /// The share that so many busy cores have of the measured power.
+    /// Returns the share that this many busy cores have of the measured power.
     pub fn watts_of(&self, cores: f64) -> f64 {
         if cores > 0.0 { self.above_idle_w() * cores / self.busy_cores.max(cores) } else { 0.0 }
     }
@@ -92,15 +92,16 @@ impl Moment {
 
 #[derive(Debug, Default)]
 pub(super) struct Feedback {
-    /// What all consumers together should use.
+    /// The cores that all consumers together should use.
     pub cores: f64,
 }
 
 impl Feedback {
-    /// The next quota of each consumer; the first one is served first.
+    /// Returns the next quota of each consumer. Earlier consumers are served first.
     pub fn step(&mut self, moment: &Moment, consumers: &[Consumer]) -> Vec<f64> {
         let missing = (moment.wanted_w - moment.measured_w) / moment.watts_per_core();
         let used: f64 = consumers.iter().map(|consumer| consumer.used).sum();
+
         // Quota that nobody uses must not pile up: it would all be used at once when work arrives.
         let ceiling = 1.1 * used + 0.05 + missing;
         let cores = (self.cores + GAIN * missing).min(ceiling).clamp(0.0, moment.cores);
@@ -111,16 +112,17 @@ impl Feedback {
 
 fn share_out(cores: f64, consumers: &[Consumer]) -> Vec<f64> {
     let certain = |consumer: &Consumer| consumer.used.min(consumer.floor);
-    let mut rest = (cores - consumers.iter().map(certain).sum::<f64>()).max(0.0);
+    let mut remaining = (cores - consumers.iter().map(certain).sum::<f64>()).max(0.0);
+
     let mut quotas = Vec::new();
-    for (place, consumer) in consumers.iter().enumerate() {
-        let mut quota = (certain(consumer) + rest).min(consumer.most);
-        if place + 1 < consumers.len() {
-            // What it does not use is given twice, so it gets only room to grow.
+    for (index, consumer) in consumers.iter().enumerate() {
+        let mut quota = (certain(consumer) + remaining).min(consumer.most);
+        if index + 1 < consumers.len() {
+            // Quota that a consumer does not use is given twice, so the consumer gets only room to grow.
             quota = quota.min(1.5 * consumer.used + 0.25);
         }
         quota = quota.max(consumer.floor);
-        rest = (rest - (consumer.expected(quota) - certain(consumer)).max(0.0)).max(0.0);
+        remaining = (remaining - (consumer.expected(quota) - certain(consumer)).max(0.0)).max(0.0);
         quotas.push(if quota < QUOTA_MIN { consumer.floor } else { quota });
     }
     quotas
@@ -146,7 +148,7 @@ mod tests {
     }
 
     impl Plant {
-        /// Services with this work, and then plain load if it is declared.
+        /// Makes a plant whose services have this much work, followed by plain load if that is declared.
         fn new(exponent: f64, services: &[f64], has_load: bool) -> Self {
             let consumer =
                 |floor| Consumer { floor, most: CORES, granted: 0.0, used: 0.0, appetite: Appetite::Hungry };
@@ -177,6 +179,7 @@ mod tests {
             for _ in 0..rounds {
                 let moment = self.moment(wanted_w);
                 let quotas = self.feedback.step(&moment, &self.consumers);
+
                 let mut free = CORES - self.steady_cores;
                 for ((consumer, quota), work) in self.consumers.iter_mut().zip(quotas).zip(&self.work) {
                     consumer.granted = quota;
@@ -184,6 +187,7 @@ mod tests {
                     consumer.appetite = if *work >= 0.9 * quota { Appetite::Hungry } else { Appetite::Sated };
                     free -= consumer.used;
                 }
+
                 watts.push(self.moment(wanted_w).measured_w);
             }
             watts
@@ -218,6 +222,7 @@ mod tests {
         let mut plant = Plant::new(1.0, &[0.0, 0.5, 1.0], true);
         plant.assert_follows(77.5);
         plant.assert_used(&[0.0, 0.5, 1.0, 1.5]);
+
         plant.work[1] = ALL;
         plant.assert_follows(77.5);
         plant.assert_used(&[0.0, 2.9, 0.1, 0.0]);
@@ -228,6 +233,7 @@ mod tests {
         let mut plant = Plant::new(1.0, &[0.2], false);
         plant.run(50.0, 100);
         assert_eq!(plant.moment(50.0).reachable_w(&plant.consumers), 14.5, "it has no more work");
+
         plant.work[0] = ALL;
         let watts = plant.run(50.0, 20);
         assert!(watts.iter().all(|watts| *watts < 52.5), "{watts:?}");
@@ -238,10 +244,12 @@ mod tests {
     fn filler_makes_room_for_a_steady_service_and_keeps_only_its_floor_without_demand() {
         let mut plant = Plant::new(1.0, &[0.5], true);
         plant.assert_follows(55.0);
+
         plant.steady_cores = 1.0;
         plant.assert_follows(55.0);
         plant.assert_used(&[0.5, 0.5]);
         assert!((plant.moment(55.0).steady_w(&plant.consumers) - 34.75).abs() < 0.01);
+
         for nothing in [0.0, f64::NAN] {
             plant.run(55.0, 10);
             plant.run(nothing, 1);

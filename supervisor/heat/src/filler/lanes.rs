@@ -23,7 +23,7 @@ impl JobLanes {
         self.share(lane).group?.cpu_ns().ok().map(Duration::from_nanos)
     }
 
-    /// The processor time of all since each was first measured.
+    /// Returns the processor time of all lanes since each was first measured.
     pub fn cpu(&self) -> Duration {
         let of = |lane| self.usage[lane as usize].total_with(self.cpu_of(lane));
         [Lane::Home, Lane::Friends, Lane::Anyway].into_iter().map(of).sum()
@@ -33,12 +33,12 @@ impl JobLanes {
         let cpu = self.cpu_of(lane);
         let is_busy = self.share(lane).is_busy;
         let usage = &mut self.usage[lane as usize];
-        usage.note(cpu, now);
+        usage.record(cpu, now);
         let consumer = usage.consumer(LaneShare::FLOOR, cores);
         if is_busy { consumer } else { Consumer { floor: 0.0, appetite: Appetite::Sated, ..consumer } }
     }
 
-    /// `given` has the fields that the thermostat sets.
+    /// Applies a lane's quota. `given` has the fields that the thermostat sets.
     pub fn grant(&mut self, lane: Lane, given: LaneShare) -> io::Result<()> {
         let cores = given.cores.max(LaneShare::FLOOR);
         self.usage[lane as usize].granted = cores;
@@ -46,14 +46,16 @@ impl JobLanes {
             let share = &mut self.shared.lock().lanes[lane as usize];
             *share = LaneShare { group: share.group.take(), is_busy: share.is_busy, ..given };
         }
-        self.group(lane).map_or(Ok(()), |group| group.idle_within(cores))
+
+        let Some(group) = self.group(lane) else { return Ok(()) };
+        group.idle_within(cores)
     }
 
     fn group(&self, lane: Lane) -> Option<CpuGroup> {
         self.share(lane).group.map(|group| CpuGroup::of_container(group.folder()))
     }
 
-    /// Sandboxes end with the daemon, but not while it only hangs.
+    /// Returns the floors of the busy lanes. Sandboxes end with the daemon, but not while it only hangs.
     pub fn floors(&self) -> impl Iterator<Item = Floor> {
         let busy =
             [Lane::Home, Lane::Friends, Lane::Anyway].into_iter().filter(|lane| self.share(*lane).is_busy);

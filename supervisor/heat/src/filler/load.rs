@@ -9,15 +9,15 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::thread_cpu_ns;
 use thermidor_host::cpu_cgroup::CpuGroup;
 
-/// No multiple of a clock tick, because the kernel samples busy time at those.
+/// The period is no multiple of a clock tick, because the kernel samples busy time at ticks.
 const PERIOD: Duration = Duration::from_millis(97);
 
-/// The name of its control group, and of its unit if there is systemd.
+/// The name of the load's control group, and of its unit if there is systemd.
 const GROUP: &str = "thermidor-filler";
 
 const NICEST: i32 = 19;
 
-/// So many cores, until then.
+/// How many cores to keep busy, and until when.
 type Pace = Arc<Mutex<(f64, Instant)>>;
 
 pub(super) struct PlainLoad {
@@ -27,9 +27,10 @@ pub(super) struct PlainLoad {
 }
 
 impl PlainLoad {
-    /// Lowers the priority of this process. Call it before other threads start: they inherit that.
+    /// Lowers the priority of this process. Call it before other threads start, because they inherit the priority.
     pub fn at_lowest_priority() -> io::Result<Self> {
         rustix::process::setpriority_process(None, NICEST)?;
+
         let group = CpuGroup::enter_top_level(GROUP).and_then(|group| group.make_idle().map(|()| group));
         if let Err(e) = &group {
             tracing::warn!(
@@ -41,13 +42,17 @@ impl PlainLoad {
                 failed => tracing::warn!("can't give plain load the idle policy with chrt: {failed:?}"),
             }
         }
+
         Ok(Self { pace: Arc::new(Mutex::new((0.0, Instant::now()))), threads: 0, group: group.ok() })
     }
 
     /// Keeps so many cores busy for this time. Each thread watches the time itself.
     pub fn make(&mut self, cores: f64, time: Duration) -> io::Result<()> {
-        // systemd resets this when it reloads its units.
-        self.group.as_ref().map_or(Ok(()), CpuGroup::make_idle)?;
+        // systemd resets the idle policy when it reloads its units.
+        if let Some(group) = &self.group {
+            group.make_idle()?;
+        }
+
         *self.pace.lock() = (cores, Instant::now() + time);
         let needed = (cores.ceil() as usize).min(std::thread::available_parallelism()?.get());
         while self.threads < needed {
@@ -67,6 +72,7 @@ fn keep_busy(pace: &Pace, number: usize) {
         let cpu_before_ns = thread_cpu_ns();
         let (cores, until) = *pace.lock();
         let share = if began < until { (cores - number as f64).clamp(0.0, 1.0) } else { 0.0 };
+
         let busy = PERIOD.mul_f64(share);
         while Duration::from_nanos(thread_cpu_ns() - cpu_before_ns) < busy && began.elapsed() < PERIOD {
             compute();
@@ -75,7 +81,7 @@ fn keep_busy(pace: &Pace, number: usize) {
     }
 }
 
-/// A fraction of a millisecond of arithmetic. It stays in a few cache lines, so it takes no memory bandwidth.
+/// Does a fraction of a millisecond of arithmetic, in a few cache lines, so that it takes no memory bandwidth.
 fn compute() {
     let mut numbers = black_box([1.0_f64; 16]);
     for _ in 0..2000 {

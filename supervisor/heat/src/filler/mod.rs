@@ -1,5 +1,6 @@
 //! Filler: work that is done for its heat. [`Filler`] runs in the daemon and sets the quotas. Two child processes end
-//! their part when its orders stop: the watch, which has the daemon's priority, and the plain load, which has the lowest.
+//! their part when its orders stop: the watch, which has the daemon's priority, and the plain load, which has the
+//! lowest.
 
 mod child;
 mod crawling;
@@ -36,7 +37,7 @@ use usage::CpuUsage;
 use worker::Worker;
 
 /// How long the process of the plain load stays without work.
-const LOAD_STAYS: Duration = Duration::from_secs(10);
+const LOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The filler of this radiator. When it is dropped, everything ends as if the daemon had died.
 pub struct Filler {
@@ -44,7 +45,7 @@ pub struct Filler {
     elastic: ElasticServices,
     engine: Engine,
     paths: Paths,
-    /// Those that are declared, or not removed yet.
+    /// The workers that are declared, or not removed yet.
     workers: BTreeMap<ServiceName, Worker>,
     lanes: JobLanes,
     crawling: Crawling,
@@ -53,17 +54,17 @@ pub struct Filler {
     load: FillerChild,
     load_usage: CpuUsage,
     load_wanted_at: Option<Instant>,
-    load_trouble: Option<String>,
+    load_error: Option<String>,
 }
 
 impl Filler {
-    /// Starts nothing.
+    /// Makes the filler, without starting any process.
     pub fn new(engine: Engine, paths: Paths) -> Self {
-        let left = |name: ServiceName| (name.clone(), Worker::new(engine.clone(), &paths, name));
+        let installed_worker = |name: ServiceName| (name.clone(), Worker::new(engine.clone(), &paths, name));
         Self {
             feedback: Feedback::default(),
             elastic: ElasticServices::default(),
-            workers: recipe::worker::installed(&paths).into_iter().map(left).collect(),
+            workers: recipe::worker::installed(&paths).into_iter().map(installed_worker).collect(),
             lanes: JobLanes::default(),
             crawling: Crawling::default(),
             floors: FloorsFile::new(&paths),
@@ -71,20 +72,20 @@ impl Filler {
             load: FillerChild::new(ChildRole::Load),
             load_usage: CpuUsage::default(),
             load_wanted_at: None,
-            load_trouble: None,
+            load_error: None,
             engine,
             paths,
         }
     }
 
-    /// Gives its decisions to the tasks that run jobs and steer YaCy.
+    /// Shares the filler's decisions with the tasks that run jobs and steer YaCy.
     #[must_use]
     pub fn sharing(mut self, shared: SharedHeat) -> Self {
         self.lanes.shared = shared;
         self
     }
 
-    /// Starts its children from this `thermidor`, not from the program that runs.
+    /// Starts the children from this `thermidor`, instead of the running program.
     #[must_use]
     pub fn with_program(mut self, program: PathBuf) -> Self {
         self.watch.program = Some(program.clone());
@@ -101,22 +102,20 @@ impl Filler {
             + self.lanes.cpu()
     }
 
-    /// Adjusts all filler. Call it about every 2 s from the control loop itself: 20 s after the last call, filler ends.
-    /// Call it also if the home declares none, which costs nothing: what an earlier declaration has left is undone.
-    /// It does not wait for the container engine.
+    /// Adjusts all filler, without waiting for the container engine.
+    ///
+    /// Call it about every 2 s from the control loop itself: filler ends 20 s after the last call. Call it even if the
+    /// home declares no filler, which costs nothing, and undoes what an earlier declaration has left.
     pub async fn follow(&mut self, wanted: Wanted<'_>) -> Filling {
         let now = Instant::now();
         let mut troubles = Vec::new();
         self.elastic.observe(&wanted, now, &mut troubles);
-        self.workers.retain(|name, worker| !worker.is_gone() || wanted.workers.contains_key(name));
-        for name in wanted.workers.keys() {
-            self.workers
-                .entry(name.clone())
-                .or_insert_with(|| Worker::new(self.engine.clone(), &self.paths, name.clone()));
-        }
+        self.adopt_workers(&wanted);
+
+        // Each consumer's use during the last round is measured.
         let queue = queue(&wanted, self.elastic.names());
         let cores = f64::from(wanted.measured.cores.max(1));
-        self.load_usage.note(self.load.cpu(), now);
+        self.load_usage.record(self.load.cpu(), now);
         let load = self.load_usage.consumer(0.0, cores);
         let lanes =
             [Lane::Home, Lane::Friends, Lane::Anyway].map(|lane| self.lanes.observe(lane, cores, now));
@@ -125,28 +124,34 @@ impl Filler {
             .iter_mut()
             .map(|(name, worker)| (name.clone(), worker.observe(&wanted, cores, now)))
             .collect();
+
+        // The feedback loop turns that use into the next quotas.
         let consumer = |entry: &Taker| match entry {
             Taker::Service(name) => self.elastic.consumer(name, cores),
             Taker::Lane(lane) => lanes[*lane as usize],
             Taker::Worker(name) => workers[name],
-            Taker::Load if self.load_trouble.is_some() => Consumer { appetite: Appetite::Sated, ..load },
+            Taker::Load if self.load_error.is_some() => Consumer { appetite: Appetite::Sated, ..load },
             Taker::Load => Consumer { appetite: Appetite::Hungry, ..load },
         };
         let consumers: Vec<Consumer> = queue.iter().map(consumer).collect();
         let moment = moment(&wanted);
         let quotas = self.feedback.step(&moment, &consumers);
 
-        let place = |taker: Taker| queue.iter().position(|entry| *entry == taker);
-        let quota = |taker| place(taker).map_or(0.0, |at| quotas[at]);
+        let position_of = |taker: Taker| queue.iter().position(|entry| *entry == taker);
+        let quota = |taker| position_of(taker).map_or(0.0, |at| quotas[at]);
         for name in self.elastic.names() {
             self.elastic.grant(&name, quota(Taker::Service(name.clone())), &mut troubles);
         }
         for (name, worker) in &mut self.workers {
             worker.follow(&wanted, quota(Taker::Worker(name.clone())), load.used, now, &mut troubles).await;
         }
+
         for lane in [Lane::Home, Lane::Friends, Lane::Anyway] {
-            let ahead =
-                consumers.iter().take(place(Taker::Lane(lane)).unwrap_or(0)).map(|it| it.used).sum::<f64>();
+            let ahead = consumers
+                .iter()
+                .take(position_of(Taker::Lane(lane)).unwrap_or(0))
+                .map(|it| it.used)
+                .sum::<f64>();
             let core_w = moment.watts_per_core();
             let is_forbidden = wanted.limit_w <= 0.0;
             let (cores, room_cores) = match lane {
@@ -161,15 +166,43 @@ impl Filler {
                 _ => (quota(Taker::Lane(lane)), self.feedback.cores - ahead),
             };
             let given = LaneShare { core_w, cores, room_cores, is_forbidden, ..LaneShare::default() };
-            troubles.extend(
-                self.lanes.grant(lane, given).err().map(|e| format!("can't set the quota of jobs: {e}")),
-            );
+            if let Err(e) = self.lanes.grant(lane, given) {
+                troubles.push(format!("can't set the quota of jobs: {e}"));
+            }
         }
+
         let load_cores = quota(Taker::Load);
         let crawlers_w = moment.watts_of(self.elastic.crawlers_used());
         let steady_w = moment.steady_w(&consumers) - crawlers_w;
         self.steer_crawlers(&wanted, moment.wanted_w - steady_w, steady_w + crawlers_w > wanted.limit_w, now);
+
+        self.order_watch(&wanted, &mut troubles).await;
+        self.load_error = self.make_load(load_cores, now).await.err();
+        troubles.extend(self.load_error.clone());
+
         let useful_cores: f64 = workers.values().chain(&lanes).map(|consumer| consumer.used).sum();
+        let meter_fails = !wanted.measured.is_known && wanted.measured.trouble.is_some();
+        Filling {
+            given: given(&wanted, moment.watts_of(useful_cores), moment.watts_of(load.used)),
+            steady_w,
+            reachable_w: if meter_fails { moment.measured_w } else { moment.reachable_w(&consumers) },
+            element_is_watched: wanted.element.is_some() && self.watch.has_answered(),
+            troubles,
+        }
+    }
+
+    /// Adds the newly declared workers, and forgets those of which nothing is left.
+    fn adopt_workers(&mut self, wanted: &Wanted<'_>) {
+        self.workers.retain(|name, worker| !worker.is_gone() || wanted.workers.contains_key(name));
+        for name in wanted.workers.keys() {
+            self.workers
+                .entry(name.clone())
+                .or_insert_with(|| Worker::new(self.engine.clone(), &self.paths, name.clone()));
+        }
+    }
+
+    /// Saves the floors, and sends the watch all that it must end if the daemon dies.
+    async fn order_watch(&mut self, wanted: &Wanted<'_>, troubles: &mut Vec<String>) {
         let of_workers = self.workers.values().filter_map(Worker::floor);
         let order = FillerOrder {
             floors: self.elastic.floors().into_iter().chain(of_workers).chain(self.lanes.floors()).collect(),
@@ -177,19 +210,13 @@ impl Filler {
             element: wanted.element.clone(),
             ..FillerOrder::default()
         };
-        troubles.extend(self.floors.keep(&order.floors).err().map(|e| format!("{e:#}")));
-        let has_to_watch = !order.floors.is_empty() || order.lease.is_some() || order.element.is_some();
-        troubles.extend(self.watch.follow(has_to_watch.then_some(order)).await.err().map(|e| e.to_string()));
-        self.load_trouble = self.make_load(load_cores, now).await.err();
-        troubles.extend(self.load_trouble.clone());
-        let meter_fails = !wanted.measured.is_known && wanted.measured.trouble.is_some();
+        if let Err(e) = self.floors.keep(&order.floors) {
+            troubles.push(format!("{e:#}"));
+        }
 
-        Filling {
-            given: given(&wanted, moment.watts_of(useful_cores), moment.watts_of(load.used)),
-            steady_w,
-            reachable_w: if meter_fails { moment.measured_w } else { moment.reachable_w(&consumers) },
-            element_is_watched: wanted.element.is_some() && self.watch.has_answered(),
-            troubles,
+        let has_to_watch = !order.floors.is_empty() || order.lease.is_some() || order.element.is_some();
+        if let Err(e) = self.watch.follow(has_to_watch.then_some(order)).await {
+            troubles.push(e.to_string());
         }
     }
 
@@ -205,7 +232,7 @@ impl Filler {
             self.load_wanted_at = Some(now);
         }
         self.load_usage.granted = cores;
-        let stays = self.load_wanted_at.is_some_and(|at| now.duration_since(at) < LOAD_STAYS);
+        let stays = self.load_wanted_at.is_some_and(|at| now.duration_since(at) < LOAD_IDLE_TIMEOUT);
         self.load
             .follow(stays.then(|| FillerOrder { load_cores: cores, ..FillerOrder::default() }))
             .await
@@ -213,7 +240,7 @@ impl Filler {
     }
 }
 
-/// Who gets a quota.
+/// A receiver of a quota.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Taker {
     Lane(Lane),
@@ -222,20 +249,28 @@ enum Taker {
     Load,
 }
 
-/// Who gets cores, the first first: the home's jobs, elastic services that `filler:` does not name, friends' jobs, what
-/// `filler:` names, plain load.
+/// Returns the takers in the order in which they get cores: the home's jobs, elastic services that `filler:` does
+/// not name, friends' jobs, what `filler:` names, and plain load.
 fn queue(wanted: &Wanted<'_>, throttled: Vec<ServiceName>) -> Vec<Taker> {
-    let (home, declared) = (wanted.home, &wanted.home.heating.filler);
+    let home = wanted.home;
+    let declared = &home.heating.filler;
     let unnamed = throttled.iter().filter(|name| !declared.contains(&FillerSpec::Service((*name).clone())));
-    let mut queue = Vec::from_iter(home.jobs_service().map(|_| Taker::Lane(Lane::Home)));
+
+    let mut queue = Vec::new();
+    if home.jobs_service().is_some() {
+        queue.push(Taker::Lane(Lane::Home));
+    }
     queue.extend(unnamed.cloned().map(Taker::Service));
-    queue.extend((!home.heating.lending.is_empty()).then_some(Taker::Lane(Lane::Friends)));
+    if !home.heating.lending.is_empty() {
+        queue.push(Taker::Lane(Lane::Friends));
+    }
     queue.extend(declared.iter().map(|entry| match entry {
         FillerSpec::Service(name) => Taker::Service(name.clone()),
         FillerSpec::Boinc { .. } => Taker::Worker(boinc::name()),
         FillerSpec::Worker(spec) => Taker::Worker(spec.name.clone()),
         FillerSpec::Load => Taker::Load,
     }));
+
     queue.retain(|taker| match taker {
         Taker::Service(name) => throttled.contains(name),
         _ => wanted.has_target,
@@ -262,6 +297,7 @@ fn given(wanted: &Wanted<'_>, work_w: f64, load_w: f64) -> ByClass {
     let is_elastic = |name: &ServiceName| {
         wanted.home.services.get(name).is_some_and(|service| service.heat == HeatClass::Elastic)
     };
+
     let all_w = wanted.measured.power_w;
     let elastic = wanted.measured.service_w.iter().filter(|(name, _)| is_elastic(name));
     let useful_work = elastic.fold(work_w, |sum, (_, watts)| sum + watts).min(all_w);
@@ -294,6 +330,7 @@ mod tests {
             workers: BTreeMap::new(),
             element: None,
         };
+
         assert_eq!(
             queue(&wanted, vec![name("batch"), name("search")]),
             [
@@ -321,6 +358,7 @@ mod tests {
             workers: BTreeMap::new(),
             element: None,
         };
+
         assert!(!limited(250.0).throttles() && limited(60.0).throttles());
         assert_eq!(moment(&limited(60.0)).wanted_w, 60.0);
         let batch = ServiceName::new("batch").unwrap();

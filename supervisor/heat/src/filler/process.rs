@@ -1,4 +1,4 @@
-//! `thermidor filler`: obeys the daemon's orders, and ends filler when they stop. The dead man's switch.
+//! `thermidor filler`, the dead man's switch. It obeys the daemon's orders, and ends filler when they stop.
 
 use super::load::PlainLoad;
 use crate::element::Switch;
@@ -18,6 +18,7 @@ pub fn run(makes_load: bool) -> anyhow::Result<()> {
     if io::stdin().is_terminal() {
         bail!("only the daemon runs this command");
     }
+
     let load = makes_load.then(PlainLoad::at_lowest_priority).transpose().context("lowering the priority")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
@@ -27,14 +28,16 @@ pub fn run(makes_load: bool) -> anyhow::Result<()> {
     })
 }
 
-/// Leaves the last order in `order`.
+/// Carries out orders until they stop, and leaves the last one in `order`.
 async fn obey(order: &mut FillerOrder, mut load: Option<PlainLoad>) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+
     let (sender, mut lines) = mpsc::channel(1);
-    // Not the runtime's own input, for which it would wait at its end.
+    // A plain thread reads the input, because the runtime would wait for its own reader when it ends.
     std::thread::Builder::new()
         .spawn(move || io::stdin().lines().all(|line| sender.blocking_send(line).is_ok()))?;
+
     loop {
         let line = tokio::select! {
             line = lines.recv() => line,
@@ -43,20 +46,22 @@ async fn obey(order: &mut FillerOrder, mut load: Option<PlainLoad>) -> anyhow::R
             _ = interrupt.recv() => None,
         };
         let Some(line) = line.transpose().context("reading an order")? else { return Ok(()) };
+
         // The parser's message might quote a secret.
         *order =
             serde_json::from_str(&line).ok().context("filler has ended, because it got an invalid order")?;
+
         if let Some(load) = &mut load {
             load.make(order.load_cores, order.silence_max()).context("making plain load")?;
         }
         match io::stdout().write_all(b"\n") {
             Err(e) if e.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            answered => answered.context("answering the daemon")?,
+            written => written.context("answering the daemon")?,
         }
     }
 }
 
-/// Does every part, whichever fails.
+/// Ends all that the order names, even if a part fails.
 async fn end(order: FillerOrder) -> anyhow::Result<()> {
     let mut failures = Vec::new();
     if let Some(Err(e)) = order.lease.as_deref().map(durable_file::remove_if_there) {
@@ -64,18 +69,19 @@ async fn end(order: FillerOrder) -> anyhow::Result<()> {
     }
     failures.extend(filler_floors::throttle(order.floors));
     if let Some(switch) = order.element
-        && let Err(why) = switch.switch_off().await
+        && let Err(error) = switch.switch_off().await
     {
-        failures.push(format!("can't switch the element off: {why:#}"));
+        failures.push(format!("can't switch the element off: {error:#}"));
     }
+
     if !failures.is_empty() {
         bail!("{}", failures.join("; "));
     }
     Ok(())
 }
 
-/// What the daemon sends to `thermidor filler`: one line of JSON for each round. The answer is an empty line. Replaces
-/// the previous order. All but the load says what to do when no further one comes.
+/// What the daemon sends to `thermidor filler` in each round, as one line of JSON. The response is an empty line.
+/// An order replaces the previous one. All fields but the load say what to do when no further order comes.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct FillerOrder {
@@ -84,7 +90,7 @@ pub(super) struct FillerOrder {
     pub floors: Vec<Floor>,
     /// BOINC's lease, which is removed.
     pub lease: Option<PathBuf>,
-    /// Is switched off.
+    /// The element to switch off.
     pub element: Option<Switch>,
     /// A shorter time than [`SILENCE_MAX`].
     pub silence_ms: Option<u64>,

@@ -6,16 +6,16 @@ use thermidor_host::clock::boottime_ns;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ProcessStat {
-    /// By a signal.
+    /// Whether a signal has stopped the process.
     pub is_stopped: bool,
-    /// Of all its threads.
+    /// The processor time of all its threads.
     pub cpu: Duration,
-    /// Since the machine's start.
+    /// When the process started, counted from the machine's start.
     started: Duration,
 }
 
 impl ProcessStat {
-    /// `None` once it has ended.
+    /// Returns `None` if the process has ended.
     pub fn of(pid: u32) -> Option<Self> {
         let stat = Process::new(pid.try_into().ok()?).ok()?.stat().ok()?;
         let time = |ticks: u64| Duration::from_millis(ticks * 1000 / procfs::ticks_per_second());

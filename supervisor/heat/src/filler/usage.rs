@@ -3,7 +3,7 @@
 use super::feedback::{Appetite, Consumer};
 use std::time::{Duration, Instant};
 
-/// Who uses this share of a quota would use more.
+/// A consumer that uses this share of its quota would use more.
 const HUNGRY_SHARE: f64 = 0.9;
 
 #[derive(Debug, Default)]
@@ -11,13 +11,13 @@ pub(super) struct CpuUsage {
     last: Option<(Duration, Instant)>,
     used: f64,
     total: Duration,
-    /// The quota in force, cores.
+    /// The quota in force, in cores.
     pub granted: f64,
 }
 
 impl CpuUsage {
-    /// Takes the processor time so far; `None`: it does not run.
-    pub fn note(&mut self, cpu: Option<Duration>, now: Instant) {
+    /// Records the processor time so far, which is `None` if the consumer does not run.
+    pub fn record(&mut self, cpu: Option<Duration>, now: Instant) {
         self.used = match (self.last, cpu) {
             (Some((before, at)), Some(cpu)) if now > at => {
                 cpu.saturating_sub(before).div_duration_f64(now - at)
@@ -28,7 +28,7 @@ impl CpuUsage {
         self.last = cpu.map(|cpu| (cpu, now));
     }
 
-    /// All that it has used since it was first noted, if this is its processor time now.
+    /// Returns all time that the consumer has used since the first record, if `cpu` is its processor time now.
     pub fn total_with(&self, cpu: Option<Duration>) -> Duration {
         self.total
             + self.last.zip(cpu).map_or(Duration::ZERO, |((before, _), cpu)| cpu.saturating_sub(before))

@@ -11,15 +11,15 @@ use thermidor_services::recipe::worker::Work;
 /// One round of the radiator's control loop.
 pub struct Wanted<'a> {
     pub home: &'a HomeSpec,
-    /// `None`: home.yaml does not name this radiator.
+    /// `None` if home.yaml does not name this radiator.
     pub radiator: Option<&'a RadiatorSpec>,
-    /// Whether the radiator has a sensor and a target. Without, filler makes no heat and only keeps the limit.
+    /// Whether the radiator has a sensor and a target. Otherwise filler makes no heat, and only keeps the limit.
     pub has_target: bool,
-    /// What the computer should take in all, W.
+    /// The power that the computer should take in all.
     pub computer_w: f64,
-    /// The most that it may take for heat, W. 0 ends workers and tasks at once, not only after a pause.
+    /// The most power that the computer may take for heat. 0 ends workers and tasks at once, without a pause first.
     pub limit_w: f64,
-    /// Since the last round.
+    /// The measurement since the last round.
     pub measured: &'a Measured,
     pub running: Vec<RunningService>,
     /// BOINC and the images that `filler:` names, or why their secrets can't be opened.
@@ -41,9 +41,9 @@ impl Wanted<'_> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunningService {
     pub name: ServiceName,
-    /// Its first process.
+    /// The container's first process.
     pub pid: u32,
-    /// Whether its probe has succeeded; `None`: it is not probed.
+    /// Whether the service's probe has succeeded, or `None` if it is not probed.
     pub healthy: Option<bool>,
     pub stopping: bool,
 }
@@ -51,13 +51,14 @@ pub struct RunningService {
 /// What filler does.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Filling {
-    /// The measured power, W. `element` is 0.
+    /// The measured power in watts. `element` is 0.
     pub given: ByClass,
-    /// The part of it that can't be throttled, W.
+    /// The part of the measured power that can't be throttled.
     pub steady_w: f64,
-    /// The most that the computer could take with the filler that it has, W.
+    /// The most power that the computer could take with the filler that it has.
     pub reachable_w: f64,
     /// Whether a process will switch [`Wanted::element`] off if the daemon dies. That takes one round.
     pub element_is_watched: bool,
+    #[deprecated = "troubles=>errors"]
     pub troubles: Vec<String>,
 }

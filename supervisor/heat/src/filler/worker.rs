@@ -1,6 +1,6 @@
-//! BOINC or another image on this radiator: started when it is given cores, and removed with its data when home.yaml no
-//! longer names it. BOINC lives by a lease; any other image is told to end. What needs the container engine happens in the
-//! background.
+//! BOINC or another image on this radiator. It is started when it is given cores, and removed with its data when
+//! home.yaml no longer names it. BOINC lives by a lease, and any other image is stopped. Whatever needs the container
+//! engine happens in the background.
 
 use super::feedback::{Appetite, Consumer};
 use super::usage::CpuUsage;
@@ -19,24 +19,24 @@ use thermidor_services::recipe::boinc::{self, BoincFolders};
 use thermidor_services::recipe::worker::{self, Work};
 use tokio::task::JoinHandle;
 
-/// The quota of a pause, cores.
+/// The quota of a paused worker, in cores.
 const FLOOR: f64 = 0.02;
 
 /// How long a pause lasts before the container ends. Tasks then lose their work since the last checkpoint.
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long it may use next to nothing of its quota before that is reported.
-const WITHOUT_WORK_MAX: Duration = Duration::from_secs(300);
+/// How long a worker may use next to nothing of its quota before that is reported.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The least wait after a failure.
-const AGAIN: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 const LOG_LINES: usize = 40;
 
 const STOP_GRACE: Duration = Duration::from_secs(10);
 
-/// BOINC runs as many tasks as its mean quota over about this time has cores, s. More would miss their deadlines.
-const MEAN_OVER_S: f64 = 1800.0;
+/// BOINC runs as many tasks as its mean quota over about this time has cores. More would miss their deadlines.
+const MEAN_WINDOW_S: f64 = 1800.0;
 
 struct RunningWorker {
     work: Work,
@@ -48,13 +48,14 @@ struct RunningWorker {
 /// The result of work in the background.
 enum WorkerJob {
     Started(Box<RunningWorker>),
-    /// Its last words.
+    /// The log was read, and this is its last message.
     Read(Option<String>),
     EndedAtOnce,
     Stopped,
     Removed,
 }
 
+#[deprecated = "Worker=>FillerWorker"]
 pub(super) struct Worker {
     name: ServiceName,
     engine: Engine,
@@ -70,7 +71,7 @@ pub(super) struct Worker {
     /// Whether the container of an image may be running, also one of an earlier daemon.
     may_run: bool,
     mean_cores: (f64, Instant),
-    trouble: Option<String>,
+    error: Option<String>,
 }
 
 impl Worker {
@@ -89,7 +90,7 @@ impl Worker {
             wanted_at: None,
             next_job_at: Instant::now(),
             has_lease: false,
-            trouble: None,
+            error: None,
         }
     }
 
@@ -101,7 +102,7 @@ impl Worker {
         if self.is_boinc() { "BOINC" } else { self.name.as_str() }
     }
 
-    /// Whether nothing is left of it.
+    /// Whether nothing is left of the worker.
     pub fn is_gone(&self) -> bool {
         !self.is_installed && self.job.is_none()
     }
@@ -110,7 +111,7 @@ impl Worker {
         self.running.as_ref()?.cgroup.cpu_ns().ok().map(Duration::from_nanos)
     }
 
-    /// What it is throttled to if the daemon dies.
+    /// Returns the quota to which the worker is throttled if the daemon dies.
     pub fn floor(&self) -> Option<(PathBuf, f64)> {
         self.running
             .as_ref()
@@ -125,72 +126,83 @@ impl Worker {
         let has_ended =
             |running: &mut RunningWorker| !running.cgroup.processes().is_ok_and(|pids| !pids.is_empty());
         if self.running.take_if(has_ended).is_some() {
-            self.trouble = Some(self.has_ended_text());
-            self.next_job_at = now + AGAIN;
+            self.error = Some(self.has_ended_text());
+            self.next_job_at = now + RETRY_DELAY;
         }
-        self.usage.note(self.cpu(), now);
+
+        self.usage.record(self.cpu(), now);
         if self.running.is_some() {
             return self.usage.consumer(FLOOR, cores);
         }
+
         let could_start = matches!(wanted.workers.get(&self.name), Some(Ok(_)))
             && self.may_begin_job(now)
-            && self.trouble.is_none();
+            && self.error.is_none();
         let appetite = if could_start { Appetite::Unknown } else { Appetite::Sated };
         Consumer { floor: 0.0, most: cores, granted: 0.0, used: 0.0, appetite }
     }
 
-    /// `cores` is its quota, and `load_cores` what plain load has used.
+    /// Starts, throttles, stops or removes the worker. `cores` is its quota, and `load_cores` what plain load has
+    /// used.
     pub async fn follow(
         &mut self,
         wanted: &Wanted<'_>,
         cores: f64,
         load_cores: f64,
         now: Instant,
-        troubles: &mut Vec<String>,
+        errors: &mut Vec<String>,
     ) {
         self.finish_job(now).await;
+
         if cores > 2.0 * FLOOR {
             self.wanted_at = Some(now);
         }
-        self.wanted_at.take_if(|at| now.duration_since(*at) > PAUSE_MAX || wanted.limit_w <= 0.0);
+        self.wanted_at.take_if(|at| now.duration_since(*at) > PAUSE_TIMEOUT || wanted.limit_w <= 0.0);
+
         let declared = wanted.workers.get(&self.name);
-        let kept = match declared.and_then(|opened| opened.as_ref().ok()).filter(|_| self.wanted_at.is_some())
-        {
-            Some(work) => self.run(work, cores, is_crowded_out(wanted.measured, load_cores), now),
-            None => self.stop(now),
+        let work = declared.and_then(|opened| opened.as_ref().ok());
+        let result = match work {
+            Some(work) if self.wanted_at.is_some() => {
+                self.run(work, cores, is_crowded_out(wanted.measured, load_cores), now)
+            }
+            _ => self.stop(now),
         };
-        troubles.extend(kept.err().map(|e| format!("can't control {}: {e}", self.title())));
+        if let Err(e) = result {
+            errors.push(format!("can't control {}: {e}", self.title()));
+        }
+
         match declared {
-            Some(Err(why)) => troubles.push(format!("can't start {}: {why}", self.title())),
+            Some(Err(reason)) => errors.push(format!("can't start {}: {reason}", self.title())),
             None if self.is_installed && self.may_begin_job(now) => {
                 self.begin_job(remove(self.engine.clone(), self.name.clone(), self.folders.clone()), now);
             }
             // A start that was under way fails without its lease.
-            Some(Ok(_)) if self.wanted_at.is_none() => self.trouble = None,
+            Some(Ok(_)) if self.wanted_at.is_none() => self.error = None,
             _ => {}
         }
-        troubles.extend(self.trouble.clone());
+        errors.extend(self.error.clone());
     }
 
     fn run(&mut self, work: &Work, cores: f64, is_crowded_out: bool, now: Instant) -> std::io::Result<()> {
-        // The next start replaces its container.
+        // The next start replaces a container whose declaration has changed.
         if self.running.as_ref().is_some_and(|running| running.work != *work) {
             return self.stop(now);
         }
+
         self.is_installed = true;
         if let Some(running) = &mut self.running {
             let used = self.usage.consumer(FLOOR, cores).used;
             if is_crowded_out || used >= (self.usage.granted / 2.0).min(0.05) {
                 running.worked_at = now;
-                self.trouble = None;
+                self.error = None;
             }
             // A CI runner is idle most of the time.
             let is_without_work =
-                matches!(work, Work::Boinc(_)) && now.duration_since(running.worked_at) > WITHOUT_WORK_MAX;
+                matches!(work, Work::Boinc(_)) && now.duration_since(running.worked_at) > IDLE_TIMEOUT;
             self.usage.granted = cores.max(FLOOR);
-            // Without its quota it gets no lease.
+            // A worker whose quota can't be set gets no lease.
             running.cpu.idle_within(self.usage.granted)?;
-            if is_without_work && self.trouble.is_none() && self.may_begin_job(now) {
+            if is_without_work && self.error.is_none() && self.may_begin_job(now) {
                 self.begin_job(read_log(self.engine.clone(), self.name.clone()), now);
             }
         } else if self.may_begin_job(now) {
@@ -202,17 +214,19 @@ impl Worker {
             // A start that has failed may have left a container without a quota.
             return durable_file::remove_if_there(&self.folders.lease()).map(drop);
         }
+
         self.has_lease = true;
         if !self.is_boinc() {
             return Ok(());
         }
+
         let (mean, at) = self.mean_cores;
-        self.mean_cores = (mean + (cores - mean) * ((now - at).as_secs_f64().min(20.0) / MEAN_OVER_S), now);
+        self.mean_cores = (mean + (cores - mean) * ((now - at).as_secs_f64().min(20.0) / MEAN_WINDOW_S), now);
         self.folders.set_tasks(tasks_for(self.mean_cores.0))?;
         self.folders.renew(SILENCE_MAX)
     }
 
-    /// BOINC's container ends without its lease.
+    /// Stops an image's container. BOINC's container ends by itself once its lease is removed.
     fn stop(&mut self, now: Instant) -> std::io::Result<()> {
         if self.may_run && self.may_begin_job(now) {
             let engine = self.engine.clone();
@@ -222,11 +236,15 @@ impl Worker {
             };
             self.begin_job(async { stopped.await.map(|()| WorkerJob::Stopped) }, now);
         }
+
         if self.has_lease {
             durable_file::remove_if_there(&self.folders.lease())?;
-            (self.has_lease, self.trouble) = (false, None);
+            self.has_lease = false;
+            self.error = None;
         }
-        self.running.take().map_or(Ok(()), |running| running.cpu.idle_within(FLOOR))
+
+        let Some(running) = self.running.take() else { return Ok(()) };
+        running.cpu.idle_within(FLOOR)
     }
 
     fn has_ended_text(&self) -> String {
@@ -252,22 +270,24 @@ impl Worker {
 
     async fn finish_job(&mut self, now: Instant) {
         let Some((job, began)) = self.job.take_if(|(job, _)| job.is_finished()) else { return };
-        self.trouble = None;
+        self.error = None;
         match job.await.unwrap_or_else(|e| Err(e.into())) {
             Ok(WorkerJob::Started(running)) => self.running = Some(*running),
-            Ok(WorkerJob::Read(words)) => {
-                let words = words.map(|words| format!("; its last message: {words}")).unwrap_or_default();
-                self.trouble = Some(format!("BOINC gets no work from its project{words}"));
+            Ok(WorkerJob::Read(message)) => {
+                let message =
+                    message.map(|message| format!("; its last message: {message}")).unwrap_or_default();
+                self.error = Some(format!("BOINC gets no work from its project{message}"));
             }
             Ok(WorkerJob::EndedAtOnce) => {
-                (self.trouble, self.next_job_at) = (Some(self.has_ended_text()), now + AGAIN)
+                self.error = Some(self.has_ended_text());
+                self.next_job_at = now + RETRY_DELAY;
             }
             Ok(WorkerJob::Stopped) => self.may_run = false,
             Ok(WorkerJob::Removed) => self.is_installed = false,
             Err(e) => {
-                self.trouble = Some(format!("{e:#}"));
-                // A build begins again each time.
-                self.next_job_at = now + AGAIN.max(4 * now.duration_since(began));
+                self.error = Some(format!("{e:#}"));
+                // A slow failure waits longer, because a build begins again at each attempt.
+                self.next_job_at = now + RETRY_DELAY.max(4 * now.duration_since(began));
             }
         }
     }
@@ -278,7 +298,8 @@ fn tasks_for(mean_cores: f64) -> u32 {
     (mean_cores + 0.75).max(1.0) as u32
 }
 
-/// Whether other work leaves it next to nothing. Plain load yields to it, and fills the machine when it has no work.
+/// Whether other work leaves a worker next to nothing. Plain load does not count: it yields to a worker, and fills
+/// the machine when the worker is idle.
 fn is_crowded_out(measured: &Measured, load_cores: f64) -> bool {
     measured.busy_cores - load_cores > 0.9 * f64::from(measured.cores)
 }
@@ -305,6 +326,7 @@ async fn remove(engine: Engine, name: ServiceName, folders: BoincFolders) -> any
     {
         return Ok(WorkerJob::Removed);
     }
+
     let removed = tokio::task::spawn_blocking(move || folders.remove()).await?;
     removed.with_context(|| format!("can't remove the files of {name}"))?;
     Ok(WorkerJob::Removed)

@@ -12,7 +12,7 @@ use thermidor_host::durable_file::{names_in, read_if_there};
 use thermidor_model::RadiatorName;
 use thermidor_model::name::UnixMs;
 
-/// One radiator's months.
+/// The folder with one radiator's months.
 pub struct HistoryFiles(PathBuf);
 
 fn month_of(at_ms: UnixMs) -> String {
@@ -42,7 +42,7 @@ impl HistoryFiles {
         Ok(points)
     }
 
-    /// The time of the last point up to now. Later ones are from a clock that was wrong.
+    /// Returns the time of the last point up to now. Later points come from a clock that was wrong.
     pub fn last_ms(&self, now_ms: UnixMs) -> io::Result<Option<UnixMs>> {
         for month in self.months()?.range(..=month_of(now_ms)).rev() {
             let last_ms =
@@ -56,18 +56,19 @@ impl HistoryFiles {
 
     /// Adds those of a span's points that are not there.
     pub fn complete(&self, span: &Range<UnixMs>, mut points: Vec<HistoryPoint>) -> io::Result<()> {
-        let mut there: BTreeSet<UnixMs> = self.read(span)?.iter().map(|point| point.at_ms).collect();
-        points.retain(|point| there.insert(point.at_ms));
+        let mut stored: BTreeSet<UnixMs> = self.read(span)?.iter().map(|point| point.at_ms).collect();
+        points.retain(|point| stored.insert(point.at_ms));
         self.append(&points)
     }
 
-    /// Without fsync: the other radiators have the same points. Old months go by their number and not by their age, so
-    /// that a wrong clock deletes one at most.
+    /// Appends points without fsync, because the other radiators have the same points. Old months are deleted by
+    /// their count and not by their age, so that a wrong clock deletes one at most.
     pub fn append(&self, points: &[HistoryPoint]) -> io::Result<()> {
         let mut by_month: BTreeMap<String, Vec<u8>> = BTreeMap::new();
         for point in points {
             by_month.entry(month_of(point.at_ms)).or_default().extend(encode(point));
         }
+
         for (month, records) in by_month {
             fs::create_dir_all(&self.0)?;
             let file =
@@ -76,11 +77,11 @@ impl HistoryFiles {
             let length = file.metadata()?.len();
             file.write_all_at(&records, length - length % RECORD_BYTES as u64)?;
         }
-        self.months()?
-            .iter()
-            .rev()
-            .skip(KEPT_MONTHS + 1)
-            .try_for_each(|month| fs::remove_file(self.0.join(month)))
+
+        for month in self.months()?.iter().rev().skip(KEPT_MONTHS + 1) {
+            fs::remove_file(self.0.join(month))?;
+        }
+        Ok(())
     }
 }
 
@@ -108,11 +109,13 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let points: Vec<_> = (0..6).map(|step| point(NEW_YEAR_MS - STEP_MS + step * STEP_MS)).collect();
         files(data.path()).append(&points[..4]).unwrap();
+
         let january = data.path().join("history/salon/2027-01");
         let mut bytes = fs::read(&january).unwrap();
         assert_eq!(bytes.len(), 3 * 24);
         bytes[6] ^= 1;
         fs::write(&january, &bytes[..60]).unwrap();
+
         files(data.path()).append(&points[4..]).unwrap();
         assert_eq!(files(data.path()).read(&(0..u64::MAX)).unwrap(), [0, 2, 4, 5].map(|at| points[at]));
     }
@@ -124,6 +127,7 @@ mod tests {
             (0..30).map(|month| point(NEW_YEAR_MS + (15 + month * 365 / 12) * 86_400_000)).collect();
         files(data.path()).append(&months).unwrap();
         assert_eq!(files(data.path()).read(&(0..u64::MAX)).unwrap(), months[4..]);
+
         files(data.path()).append(&[point(3 * NEW_YEAR_MS)]).unwrap();
         assert_eq!(files(data.path()).read(&(0..2 * NEW_YEAR_MS)).unwrap(), months[5..]);
         assert_eq!(files(data.path()).last_ms(2 * NEW_YEAR_MS).unwrap(), Some(months[29].at_ms));

@@ -1,5 +1,5 @@
 //! The history of each radiator's room and heat, without a database and outside the home's log. Every radiator keeps
-//! that of all, so the curve of one that is dead still shows.
+//! the history of all, so the curve of a dead radiator still shows.
 
 mod files;
 mod record;
@@ -28,26 +28,26 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 /// The first round of fetching comes this long after the start.
-const FIRST_AFTER: Duration = Duration::from_secs(10);
+const START_DELAY: Duration = Duration::from_secs(10);
 
-/// Points are written to the disk after so many rounds: once an hour.
-const SAVE_EVERY: u32 = 12;
+/// Points are written to the disk after this many rounds, which is once an hour.
+const ROUNDS_PER_SAVE: u32 = 12;
 
-/// So many points of a radiator wait for a disk that fails: a week.
+/// The most points of a radiator that wait for a failing disk, which is a week's worth.
 const UNSAVED_MAX: usize = 2016;
 
-/// How long a radiator may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// How long a radiator may take to respond.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The same for its last minutes in a [`curve`].
-const GLANCE_MAX: Duration = Duration::from_millis(200);
+/// How long a radiator may take to send its last minutes for a [`curve`].
+const CURVE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Asks a radiator for the points that it has of one radiator, for [`PIECE_MS`] at most.
+/// Requests the points that a member has of one radiator, for [`PIECE_MS`] at most.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReadHistory {
     radiator: RadiatorName,
     span: Range<UnixMs>,
-    /// With the step that is under way.
+    /// Whether the step that is under way is included.
     to_the_present: bool,
 }
 
@@ -56,7 +56,7 @@ impl MemberCall for ReadHistory {
     type Answer = RawBytes;
 }
 
-/// What is not on the disk yet.
+/// The points that are not on the disk yet.
 #[derive(Debug, Default)]
 pub struct RecentHistory {
     unsaved: BTreeMap<RadiatorName, Vec<HistoryPoint>>,
@@ -65,7 +65,7 @@ pub struct RecentHistory {
 }
 
 impl RecentHistory {
-    /// Adds what has held on this radiator for some seconds.
+    /// Adds a sample that has held on this radiator for some seconds.
     pub fn record(&mut self, radiator: &RadiatorName, sample: &HistoryPoint, seconds: f64) {
         let step_ms = sample.at_ms - sample.at_ms % STEP_MS;
         if self.present.as_ref().is_some_and(|(name, at_ms, _)| (name, *at_ms) != (radiator, step_ms)) {
@@ -90,12 +90,14 @@ impl RecentHistory {
         unsaved.drain(..unsaved.len().saturating_sub(UNSAVED_MAX));
     }
 
-    fn points(&self, asked: &ReadHistory) -> Vec<HistoryPoint> {
-        let present =
-            self.present.iter().filter(|(radiator, ..)| asked.to_the_present && *radiator == asked.radiator);
+    fn points(&self, request: &ReadHistory) -> Vec<HistoryPoint> {
+        let present = self
+            .present
+            .iter()
+            .filter(|(radiator, ..)| request.to_the_present && *radiator == request.radiator);
         let present = present.map(|(_, at_ms, mean)| mean.point(*at_ms));
-        let all = self.unsaved.get(&asked.radiator).into_iter().flatten().copied().chain(present);
-        all.filter(|point| asked.span.contains(&point.at_ms)).collect()
+        let all = self.unsaved.get(&request.radiator).into_iter().flatten().copied().chain(present);
+        all.filter(|point| request.span.contains(&point.at_ms)).collect()
     }
 }
 
@@ -110,24 +112,32 @@ async fn on_disk<T: Send + 'static>(
         .with_context(|| format!("the history of {radiator}"))
 }
 
-pub async fn answer(data: &Path, heat: &SharedHeat, mut asked: ReadHistory) -> anyhow::Result<RawBytes> {
-    asked.span.end = asked.span.end.min(asked.span.start.saturating_add(PIECE_MS));
-    // The memory first: what leaves it meanwhile is on the disk by then.
-    let (recent, span) = (heat.lock().history.points(&asked), asked.span);
-    let saved = on_disk(data, &asked.radiator, move |files| files.read(&span)).await?;
+#[deprecated = "answer=>handle"]
+pub async fn answer(data: &Path, heat: &SharedHeat, mut request: ReadHistory) -> anyhow::Result<RawBytes> {
+    request.span.end = request.span.end.min(request.span.start.saturating_add(PIECE_MS));
+
+    // The memory is read first, because a point that leaves it meanwhile is on the disk by then.
+    let recent = heat.lock().history.points(&request);
+    let span = request.span;
+    let saved = on_disk(data, &request.radiator, move |files| files.read(&span)).await?;
     Ok(RawBytes(saved.iter().chain(&recent).flat_map(record::encode).collect()))
 }
 
-async fn ask(node: &Node, member: NodeId, asked: &ReadHistory) -> Result<Vec<HistoryPoint>, MemberError> {
-    let RawBytes(bytes) = call(node, member, asked, slowness::stretched(ANSWER_MAX)).await?;
-    Ok(record::decode(&bytes).filter(|point| asked.span.contains(&point.at_ms)).collect())
+async fn request_points(
+    node: &Node,
+    member: NodeId,
+    request: &ReadHistory,
+) -> Result<Vec<HistoryPoint>, MemberError> {
+    let RawBytes(bytes) = call(node, member, request, slowness::stretched(REQUEST_TIMEOUT)).await?;
+    Ok(record::decode(&bytes).filter(|point| request.span.contains(&point.at_ms)).collect())
 }
 
 fn radiators(state: &State) -> impl Iterator<Item = (NodeId, &RadiatorName)> {
     state.radiators().map(|(id, member)| (*id, &member.name))
 }
 
-/// What all radiators that answer have of one, which may have left the home. It needs no leader.
+/// Merges what all responding radiators have of one radiator, which may have left the home. It needs no leader.
+#[deprecated = "piece=>read_chunk"]
 pub async fn piece(
     node: &Node,
     state: &State,
@@ -135,23 +145,28 @@ pub async fn piece(
     span: Range<UnixMs>,
 ) -> Result<HistoryPiece, CommandError> {
     let own = state.node(&radiator);
-    let asked = &ReadHistory { radiator, span, to_the_present: true };
-    let mut answers =
-        join_all(radiators(state).map(|(id, _)| async move { (id, ask(node, id, asked).await) })).await;
+    let request = &ReadHistory { radiator, span, to_the_present: true };
+    let mut responses = join_all(
+        radiators(state).map(|(id, _)| async move { (id, request_points(node, id, request).await) }),
+    )
+    .await;
+
     // The radiator's own points come last, and so count.
-    answers.sort_by_key(|(id, _)| Some(*id) == own);
-    if let Some((_, Err(why))) = answers.first().filter(|_| answers.iter().all(|(_, answer)| answer.is_err()))
+    responses.sort_by_key(|(id, _)| Some(*id) == own);
+    if let Some((_, Err(error))) = responses.first()
+        && responses.iter().all(|(_, answer)| answer.is_err())
     {
-        return Err(CommandError::new(format!("can't read the history: {why}")));
+        return Err(CommandError::new(format!("can't read the history: {error}")));
     }
-    let is_current = answers.iter().any(|(id, answer)| Some(*id) == own && answer.is_ok());
-    let points = answers.into_iter().flat_map(|(_, answer)| answer.unwrap_or_default());
+
+    let is_current = responses.iter().any(|(id, response)| Some(*id) == own && response.is_ok());
+    let points = responses.into_iter().flat_map(|(_, response)| response.unwrap_or_default());
     let by_time: BTreeMap<UnixMs, HistoryPoint> = points.map(|point| (point.at_ms, point)).collect();
     Ok(HistoryPiece { points: by_time.into_values().collect(), is_current })
 }
 
-/// Means over steps that count from the span's start, from this radiator's copy. It hardly waits for the other one, so it is
-/// fit for a page.
+/// Returns means over steps that count from the span's start, from this radiator's copy. It hardly waits for the
+/// radiator that is shown, so it is fit for a page.
 pub async fn curve(
     node: &Node,
     (data, heat): (&Path, &SharedHeat),
@@ -161,25 +176,29 @@ pub async fn curve(
 ) -> Result<Vec<HistoryPoint>, CommandError> {
     let state = node.state().borrow();
     let now_ms = unix_ms();
-    let asking = |span| ReadHistory { radiator: radiator.clone(), span, to_the_present: true };
+    let request_for = |span| ReadHistory { radiator: radiator.clone(), span, to_the_present: true };
     let kept = span.start.max(now_ms.saturating_sub(KEPT_MS))..span.end.min(now_ms + STEP_MS);
-    let recent = asking(kept.start.max(now_ms.saturating_sub(3 * STEP_MS))..kept.end);
+
+    // The copy here lacks another radiator's last minutes, so they are requested from it.
+    let recent = request_for(kept.start.max(now_ms.saturating_sub(3 * STEP_MS))..kept.end);
     let newest = match state.node(&radiator).filter(|id| *id != node.id() && !recent.span.is_empty()) {
-        Some(id) => timeout(GLANCE_MAX, ask(node, id, &recent)).await.ok().and_then(Result::ok),
+        Some(id) => timeout(CURVE_TIMEOUT, request_points(node, id, &recent)).await.ok().and_then(Result::ok),
         None => None,
     };
+
     let copied_until_ms = if newest.is_some() { recent.span.start } else { kept.end };
     let mut means = BTreeMap::<UnixMs, PointMean>::new();
     let mut add = |point: HistoryPoint| {
         means.entry(point.at_ms - (point.at_ms - span.start) % step_ms).or_default().add(&point, 1.0);
     };
     for from_ms in (kept.start..copied_until_ms).step_by(PIECE_MS as usize) {
-        let read = answer(data, heat, asking(from_ms..copied_until_ms)).await;
-        let RawBytes(bytes) = read.map_err(|why| CommandError::new(format!("can't read {why:#}")))?;
+        let read = answer(data, heat, request_for(from_ms..copied_until_ms)).await;
+        let RawBytes(bytes) = read.map_err(|error| CommandError::new(format!("can't read {error:#}")))?;
         let points = record::decode(&bytes).filter(|point| point.at_ms >= from_ms);
         BTreeMap::from_iter(points.map(|point| (point.at_ms, point))).into_values().for_each(&mut add);
     }
     newest.into_iter().flatten().for_each(add);
+
     let is_known = state.node(&radiator).is_some()
         || state.spec().is_some_and(|it| it.radiators.contains_key(&radiator));
     if means.is_empty() && !is_known {
@@ -215,27 +234,27 @@ impl Worker for HistoryFetcher {
     }
 
     async fn start(&mut self) {
-        tokio::time::sleep(FIRST_AFTER).await;
+        tokio::time::sleep(START_DELAY).await;
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
         let me = self.node.id();
         let state = self.node.state().borrow();
         for (id, name) in radiators(&state).filter(|(id, _)| *id != me) {
-            if let Err(why) = fetch(&self.node, &self.data, &self.heat, (id, name)).await {
-                debug!("can't fetch the history of {name} now: {why:#}");
+            if let Err(error) = fetch(&self.node, &self.data, &self.heat, (id, name)).await {
+                debug!("can't fetch the history of {name} now: {error:#}");
             } else if let Some(own) = state.members.get(&me)
                 && !self.has_own_from.contains(&id)
             {
                 match fetch_own(&self.node, &self.data, (id, &own.name), self.started_ms).await {
                     Ok(()) => self.has_own_from.extend([id]),
-                    Err(why) => debug!("can't fetch this radiator's history from {name} now: {why:#}"),
+                    Err(error) => debug!("can't fetch this radiator's history from {name} now: {error:#}"),
                 }
             }
         }
 
         self.rounds += 1;
-        if self.rounds.is_multiple_of(SAVE_EVERY) {
+        if self.rounds.is_multiple_of(ROUNDS_PER_SAVE) {
             save(&self.data, &self.heat).await;
         }
         Ok(())
@@ -254,15 +273,21 @@ async fn fetch(
         Some(at_ms) => Some(at_ms),
         None => on_disk(data, radiator, move |files| files.last_ms(now_ms)).await?,
     };
+
     let oldest_ms = now_ms.saturating_sub(KEPT_MS);
     let mut from_ms = last_ms.map_or(oldest_ms, |at_ms| oldest_ms.max(at_ms + 1));
     while from_ms < now_ms {
         let span = from_ms..now_ms.min(from_ms + PIECE_MS);
         from_ms = span.end;
-        let points =
-            ask(node, id, &ReadHistory { radiator: radiator.clone(), span, to_the_present: false }).await?;
+        let points = request_points(
+            node,
+            id,
+            &ReadHistory { radiator: radiator.clone(), span, to_the_present: false },
+        )
+        .await?;
+
         // A radiator that catches up must not hold months in its memory.
-        if points.len() > SAVE_EVERY as usize {
+        if points.len() > ROUNDS_PER_SAVE as usize {
             save(data, heat).await;
             on_disk(data, radiator, move |files| files.append(&points)).await?;
         } else {
@@ -272,7 +297,7 @@ async fn fetch(
     Ok(())
 }
 
-/// Gets back what this radiator has lost from before its start, with a disk or in a power cut.
+/// Gets back the points from before its start that this radiator has lost, with a disk or in a power cut.
 async fn fetch_own(
     node: &Node,
     data: &Path,
@@ -282,9 +307,9 @@ async fn fetch_own(
     let until_ms = started_ms - started_ms % STEP_MS;
     for from_ms in (until_ms.saturating_sub(KEPT_MS)..until_ms).step_by(PIECE_MS as usize) {
         let span = from_ms..until_ms.min(from_ms + PIECE_MS);
-        let asked = ReadHistory { radiator: own.clone(), span, to_the_present: false };
-        let points = ask(node, from, &asked).await?;
-        on_disk(data, own, move |files| files.complete(&asked.span, points)).await?;
+        let request = ReadHistory { radiator: own.clone(), span, to_the_present: false };
+        let points = request_points(node, from, &request).await?;
+        on_disk(data, own, move |files| files.complete(&request.span, points)).await?;
     }
     Ok(())
 }
@@ -294,19 +319,17 @@ async fn save(data: &Path, heat: &SharedHeat) {
     for (radiator, points) in unsaved {
         let times: Vec<UnixMs> = points.iter().map(|point| point.at_ms).collect();
         match on_disk(data, &radiator, move |files| files.append(&points)).await {
-            Ok(()) => heat
-                .lock()
-                .history
-                .unsaved
-                .entry(radiator)
-                .or_default()
-                .retain(|it| !times.contains(&it.at_ms)),
-            Err(why) => warn!("can't save {why:#}"),
+            Ok(()) => {
+                let mut facts = heat.lock();
+                let unsaved = facts.history.unsaved.entry(radiator).or_default();
+                unsaved.retain(|point| !times.contains(&point.at_ms));
+            }
+            Err(error) => warn!("can't save {error:#}"),
         }
     }
 }
 
-/// For a daemon that stops.
+/// Ends the step that is under way and saves all points, for a daemon that stops.
 pub async fn close(data: &Path, heat: &SharedHeat) {
     heat.lock().history.end_step();
     save(data, heat).await;
@@ -336,8 +359,8 @@ mod tests {
             );
         }
         let read = async |to_the_present| {
-            let asked = ReadHistory { radiator: salon.clone(), span: start_ms..u64::MAX, to_the_present };
-            let RawBytes(bytes) = answer(data.path(), &heat, asked).await.unwrap();
+            let request = ReadHistory { radiator: salon.clone(), span: start_ms..u64::MAX, to_the_present };
+            let RawBytes(bytes) = answer(data.path(), &heat, request).await.unwrap();
             record::decode(&bytes).map(|point| point.temperature_c).collect::<Vec<_>>()
         };
         assert_eq!((read(false).await, read(true).await), (vec![Some(20.0)], vec![Some(20.0), None]));

@@ -16,7 +16,7 @@ const CHECKED_BYTES: usize = 21;
 
 const SCALES: [f64; 8] = [100.0, 100.0, 100.0, 1.0, 1.0, 1.0, 1.0, 1.0];
 
-/// By their numbers, which never change.
+/// An activity is stored as its index in this list, so the order must never change.
 const ACTIVITIES: [Activity; 11] = [
     Activity::Idle,
     Activity::Heating,
@@ -43,13 +43,15 @@ pub fn encode(point: &HistoryPoint) -> Vec<u8> {
     bytes
 }
 
-/// A damaged record is left out, and so becomes a gap.
+/// Decodes records. A damaged record is left out, and so becomes a gap.
 pub fn decode(bytes: &[u8]) -> impl Iterator<Item = HistoryPoint> {
     bytes.as_chunks::<RECORD_BYTES>().0.iter().filter_map(|record| {
         let (checked, hash) = record.split_at(CHECKED_BYTES);
-        let (step, rest) = checked
-            .split_first_chunk::<4>()
-            .filter(|_| blake3::hash(checked).as_bytes().starts_with(hash))?;
+        if !blake3::hash(checked).as_bytes().starts_with(hash) {
+            return None;
+        }
+
+        let (step, rest) = checked.split_first_chunk::<4>()?;
         let values = std::array::from_fn(|at| {
             let number = i16::from_le_bytes([rest[2 * at], rest[2 * at + 1]]);
             (number != i16::MIN).then(|| f64::from(number) / SCALES[at])

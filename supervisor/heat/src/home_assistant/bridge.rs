@@ -29,28 +29,28 @@ use tokio::sync::mpsc;
 use tokio::sync::watch::{self, error::RecvError};
 use tracing::{debug, warn};
 
-/// A command that keeps failing alike is recorded again after this long, ms.
+/// A command that keeps failing in the same way is recorded again after this long.
 const FAILURE_INTERVAL_MS: u64 = 30 * 24 * 3_600_000;
 
-/// Where Home Assistant says that it has started, whatever its discovery prefix.
+/// The topic on which Home Assistant announces its start, whatever its discovery prefix is.
 pub(super) const BIRTH_TOPIC: &str = "homeassistant/status";
 
 /// The shortest time between two sets of measurements.
-const FIGURES_EVERY: Duration = Duration::from_secs(5);
+const FIGURES_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often the home's speaker looks for silent radiators.
-const SILENT_EVERY: Duration = Duration::from_secs(30);
+/// How often the radiator that speaks for the home checks for silent radiators.
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A command that has waited for longer, behind others that found no majority, is dropped.
 const COMMAND_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// How long the next command waits for the previous one to show in this member's state.
-const APPLIED_MAX: Duration = Duration::from_secs(2);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(PartialEq)]
 pub struct AssistantSettings {
     pub mqtt: MqttSpec,
-    /// Only compared: another password needs another connection.
+    /// This is only compared, because another password needs another connection.
     password: Option<Sealed>,
     prefix: String,
     radiator: RadiatorName,
@@ -59,7 +59,11 @@ pub struct AssistantSettings {
 impl AssistantSettings {
     pub fn of(state: &State, node: NodeId) -> Option<Self> {
         // The topics of a superseded home are its successor's.
-        let mqtt = state.spec().filter(|_| state.superseded_by().is_none())?.heating.mqtt.as_ref()?;
+        if state.superseded_by().is_some() {
+            return None;
+        }
+
+        let mqtt = state.spec()?.heating.mqtt.as_ref()?;
         Some(Self {
             prefix: state.assistant_prefix()?.to_owned(),
             radiator: state.members.get(&node)?.name.clone(),
@@ -207,7 +211,7 @@ impl AssistantBridge {
             // The will of an earlier connection may come long after this one began.
             BridgeEvent::Availability(message) if message.payload != ONLINE => self.sent_own.clear(),
             BridgeEvent::TopicList(list) => {
-                self.inventory.hear(&list.payload);
+                self.inventory.merge_list(&list.payload);
                 self.announced = None;
             }
             BridgeEvent::OwnCommand(command) => self.obey(command).await,
@@ -226,14 +230,16 @@ impl AssistantBridge {
         ControlFlow::Continue(())
     }
 
-    /// `None` without a leader. A witness has no password, so all radiators speak while one leads.
+    /// Whether this radiator speaks for the home, or `None` without a leader. A witness has no password, so all
+    /// radiators speak while a witness leads.
     fn speaks_for_home(&self) -> Option<bool> {
         let leader = self.node.leadership().borrow().leader?;
         let role = self.node.state().borrow().members.get(&leader).map(|member| member.role);
         Some(leader == self.node.id() || role == Some(Role::Witness))
     }
 
-    /// Deletes what the broker retains. Each radiator does so for itself too: it may have spoken after the leader.
+    /// Deletes what the broker retains. Each radiator deletes its own states too, since it may publish after the
+    /// leader.
     fn withdraw(&self) {
         let own = states::OF_RADIATOR.map(|what| (self.own.state(what), String::new()));
         let mut deletions = RetainedPayloads::from_iter(own);
@@ -264,25 +270,27 @@ impl AssistantBridge {
             self.announced =
                 publish(&self.broker, &mut self.sent_home, wanted).then(|| (state.clone(), mode));
         }
+
         let declared = state.spec().and_then(|spec| spec.listed_radiator(&self.settings.radiator));
         let (Some(report), Some(declared)) = (report, declared) else {
             self.sent_own.clear();
             return;
         };
+
         if self.figures_due <= Instant::now() {
             self.figures.follow(report);
-            self.figures_due = Instant::now() + FIGURES_EVERY;
+            self.figures_due = Instant::now() + FIGURES_INTERVAL;
         }
         let wanted = states::of_radiator(&state, report, self.figures, declared.heats, &self.own);
         publish(&self.broker, &mut self.sent_own, wanted);
     }
 
-    /// A radiator that is only cut off from the leader hears this, and says `online` again.
+    /// Publishes `offline` for silent radiators. One that is only cut off from the leader corrects that to `online`.
     async fn show_silent(&mut self) {
         if self.speaks_for_home() != Some(true) {
             self.sent_silent.clear();
         } else if self.silent_due <= Instant::now() {
-            self.silent_due = Instant::now() + SILENT_EVERY;
+            self.silent_due = Instant::now() + SILENCE_CHECK_INTERVAL;
             let Some(view) = self.leader.ask_view().await else { return };
             let wanted = states::of_silent(&self.node.state().borrow(), &view, &self.home);
             publish(&self.broker, &mut self.sent_silent, wanted);
@@ -305,29 +313,33 @@ impl AssistantBridge {
             Some(_) if at.elapsed() > COMMAND_AGE_MAX => Err("it has waited too long for a majority"),
             Some((_, knob)) => KnobOrder::read(knob, &payload, retained),
         };
+
         let order = match order {
             Ok(order) => order,
-            Err(why) => {
-                warn!(topic = %topic, "ignoring a command by MQTT: {why}");
+            Err(reason) => {
+                warn!(topic = %topic, "ignoring a command by MQTT: {reason}");
                 return;
             }
         };
+
         let id = self.node.id();
         let mut states = self.node.state();
-        // What is unstored may still reach the home, so its opposite counts even if the state has that already.
+        // An unstored switch may still reach the home, so its opposite counts even if the state already has it.
         let overrules = matches!(order, KnobOrder::HeatOff | KnobOrder::HeatOn)
             && self.heat.lock().unstored_heat_off.is_some();
         if !overrules && order.is_in_force(&states.borrow(), id, unix_ms()) {
             return;
         }
+
         if let Err(refused) = self.carry_out(order).await {
             // The controls in Home Assistant go back to what is true.
             self.forget_sent();
             self.record_failure(refused).await;
             return;
         }
+
         let applied = states.wait_for(|state| order.is_in_force(state, id, unix_ms()));
-        if tokio::time::timeout(APPLIED_MAX, applied).await.is_err() {
+        if tokio::time::timeout(APPLY_TIMEOUT, applied).await.is_err() {
             debug!(?order, "a command by MQTT does not show in this member's state yet");
         }
     }
@@ -351,10 +363,11 @@ impl AssistantBridge {
         }
     }
 
-    /// The thermostat obeys at once, also without a majority.
+    /// Switches the heat off or on. The thermostat obeys at once, even without a majority.
     async fn switch_heat(&self, off: bool) -> Result<(), CommandError> {
         self.heat.lock().unstored_heat_off = Some(off);
         self.store_heat().await;
+
         let id = self.node.id();
         let is_in_service = KnobOrder::On.is_in_force(&self.node.state().borrow(), id, unix_ms());
         if off || is_in_service {
@@ -363,7 +376,7 @@ impl AssistantBridge {
         propose_command(&self.node, Command::On { node: id }).await.map(drop)
     }
 
-    /// Gives the home what the thermostat obeys already, as soon as the home can take it.
+    /// Stores the switch of the heat, which the thermostat already obeys, as soon as the home can take it.
     async fn store_heat(&self) {
         let Some(off) = self.heat.lock().unstored_heat_off else { return };
         let mut states = self.node.state();
@@ -371,12 +384,13 @@ impl AssistantBridge {
         if self.speaks_for_home().is_none() {
             return;
         }
+
         let command = Command::SetHeat { radiator: radiator.clone(), on: !off };
-        match self.node.propose(command, within(APPLIED_MAX)).await {
+        match self.node.propose(command, within(APPLY_TIMEOUT)).await {
             Ok(Outcome::Refused(refusal)) => self.record_failure(refusal.into()).await,
             Ok(_) => {
                 let applied = states.wait_for(|state| state.overrides.heat_off.contains(radiator) == off);
-                if tokio::time::timeout(APPLIED_MAX, applied).await.is_err() {
+                if tokio::time::timeout(APPLY_TIMEOUT, applied).await.is_err() {
                     return;
                 }
             }
@@ -388,7 +402,7 @@ impl AssistantBridge {
         self.heat.lock().unstored_heat_off = None;
     }
 
-    /// MQTT has no answer to a command, so a refusal becomes an event; one, however often an automation repeats it.
+    /// Records a refusal as an event, because MQTT has no response to a command. Repetitions make only one event.
     async fn record_failure(&self, error: CommandError) {
         warn!("a command from Home Assistant failed: {error}");
         if error.is_no_quorum() {

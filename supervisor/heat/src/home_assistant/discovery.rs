@@ -7,10 +7,10 @@ use thermidor_model::heat::Mode;
 use thermidor_model::spec::Heats;
 use thermidor_model::state::Role;
 
-/// Component, name within its device, and the keys that are its own.
+/// An entity's component, its name within its device, and its own keys of the configuration.
 type Entity = (&'static str, &'static str, Value);
 
-/// The topics of the radiators that home.yaml lists, and that have joined.
+/// Returns the name, kind and topics of each radiator that home.yaml lists, and that has joined.
 pub fn radiators<'a>(
     state: &'a State,
     home: &'a DeviceTopics,
@@ -28,7 +28,7 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
             let id = format!("{}_{name}", topics.id());
             let object_id = id.trim_end_matches("_thermostat").replace('-', "_");
             config["unique_id"] = json!(id);
-            // Older versions of Home Assistant know only the first.
+            // Older versions of Home Assistant know only `object_id`.
             config["object_id"] = json!(object_id);
             config["default_entity_id"] = json!(format!("{component}.{object_id}"));
             config["device"] = device.clone();
@@ -38,6 +38,7 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
             messages.insert(format!("{prefix}/{component}/{}/{id}/config", home.id()), config.to_string());
         }
     };
+
     let mut wills = Vec::new();
     for (name, heats, topics) in radiators(state, home) {
         let will = json!({ "topic": topics.state("availability") });
@@ -48,6 +49,7 @@ pub fn discovery(state: &State, prefix: &str, home: &DeviceTopics) -> RetainedPa
         add(&topics, device, json!([will]), of_radiator(heats, &topics, home));
         wills.push(will);
     }
+
     if !wills.is_empty() {
         let device = json!({
             "identifiers": [home.id()], "name": state.home, "manufacturer": "Thermidor", "model": "Home",
@@ -79,15 +81,17 @@ fn of_radiator(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Vec<
         sensor.2["state_class"] = json!(state_class);
         sensor
     };
+
     let schedule = json!({
         "name": "Follow schedule", "command_topic": topics.command("target"), "payload_press": DECLARED_TARGET,
     });
-    // As a setting it is left out when all switches of a room are turned off.
+    // As a setting, this switch is left out when all switches of a room are turned off.
     let in_service = json!({
         "name": "In service", "entity_category": "config", "state_topic": topics.state("mode"),
         "command_topic": topics.command("mode"), "payload_on": mode_when_on(heats), "payload_off": "off",
     });
     let boost = json!({ "name": "Boost", "command_topic": topics.command("boost"), "payload_press": "1h" });
+
     vec![
         thermostat(heats, topics, home),
         ("switch", "in_service", in_service),
@@ -106,6 +110,7 @@ fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entit
         Heats::Room => ("climate", 5, 30),
         Heats::Water { .. } => ("water_heater", 20, 65),
     };
+
     let mut config = json!({
         "name": null,
         "current_temperature_topic": topics.state("temperature"),
@@ -119,6 +124,7 @@ fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entit
         "precision": 0.1,
         "temperature_unit": "C",
     });
+
     if heats == Heats::Room {
         config["temp_step"] = json!(0.5);
         config["action_topic"] = json!(topics.state("action"));

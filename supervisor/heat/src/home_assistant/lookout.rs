@@ -1,7 +1,7 @@
-//! While `mqtt:` says nothing about Home Assistant, looks for it on the broker, and tells the household once. It publishes
-//! nothing.
+//! While `mqtt:` says nothing about Home Assistant, watches for it on the broker, and notifies the household once. It
+//! publishes nothing.
 
-use super::AGAIN;
+use super::RETRY_DELAY;
 use super::bridge::BIRTH_TOPIC;
 use crate::mqtt::{Broker, Login};
 use anyhow::Context as _;
@@ -73,9 +73,9 @@ impl Worker for AssistantLookout {
                 return std::future::pending().await;
             };
             if self.next_attempt == NextAttempt::AfterDelay {
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
-            tell_once_found(&self.node, mqtt).await
+            notify_once_found(&self.node, mqtt).await
         };
 
         tokio::select! {
@@ -86,21 +86,23 @@ impl Worker for AssistantLookout {
     }
 }
 
-async fn tell_once_found(node: &Node, mqtt: &MqttSpec) -> anyhow::Result<()> {
+async fn notify_once_found(node: &Node, mqtt: &MqttSpec) -> anyhow::Result<()> {
     // An upgraded home that still serves Home Assistant says so at once, since anybody else may give commands too.
     let state = node.state().borrow();
     if state.assistant_prefix().is_none() {
         let login = Login::of(mqtt, |name| open_named(node, &state, name))?;
         drop(state);
-        sign_of_assistant(&Broker::connect(login, "thermidor-lookout", None)).await?;
+        wait_for_assistant(&Broker::connect(login, "thermidor-lookout", None)).await?;
     }
     record(node, Command::TellOfHomeAssistant).await
 }
 
-/// Waits for the first one. What a Thermidor has announced is none.
-async fn sign_of_assistant(broker: &Broker) -> anyhow::Result<()> {
+/// Waits for the first sign of Home Assistant. What a Thermidor has announced does not count.
+async fn wait_for_assistant(broker: &Broker) -> anyhow::Result<()> {
     let mut births = broker.subscribe(BIRTH_TOPIC);
-    let [mut entities, mut of_devices] = DISCOVERY_TOPICS.map(|topic| broker.subscribe(topic));
+    let mut entities = broker.subscribe(DISCOVERY_TOPICS[0]);
+    let mut of_devices = broker.subscribe(DISCOVERY_TOPICS[1]);
+
     loop {
         let message = tokio::select! {
             Some(message) = births.recv() => message,

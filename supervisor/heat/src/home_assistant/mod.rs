@@ -25,8 +25,8 @@ use thermidor_raft::{Node, StateWatch};
 use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::sync::watch;
 
-/// The pause after a password that can't be opened: its key may arrive later.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The delay after a failure, such as a password that can't be opened because its key has not arrived yet.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Starts the bridge and the lookout. Without `mqtt:` they only wait for a change of the state.
 pub fn spawn_workers(
@@ -77,9 +77,9 @@ impl BridgeRunner {
             match Login::of(&settings.mqtt, |name| open_named(&self.node, &self.states.borrow(), name)) {
                 Ok(login) => login,
                 Err(e) => {
-                    let trouble = format!("Home Assistant: no password for MQTT: {e:#}");
-                    self.shared.lock().set_troubles(ProblemCode::HomeAssistant, [trouble.clone()]);
-                    anyhow::bail!(trouble);
+                    let error = format!("Home Assistant: no password for MQTT: {e:#}");
+                    self.shared.lock().set_troubles(ProblemCode::HomeAssistant, [error.clone()]);
+                    anyhow::bail!(error);
                 }
             };
 
@@ -108,7 +108,7 @@ impl Worker for BridgeRunner {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: AGAIN, max: AGAIN })
+        Some(Backoff { first: RETRY_DELAY, max: RETRY_DELAY })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {

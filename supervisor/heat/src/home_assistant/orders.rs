@@ -20,39 +20,40 @@ pub enum Knob {
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum KnobOrder {
-    /// °C; `None`: as declared. The home checks its range.
+    /// A target in °C, or `None` for the declared one. The home checks its range.
     Target(Option<f64>),
-    /// °C until the schedule's next step.
+    /// A target in °C that lasts until the schedule's next step.
     Dial(f64),
-    /// For so long, ms.
+    /// A boost for this many milliseconds.
     Boost(u64),
     /// Only frost protection remains; services stay.
     HeatOff,
-    /// It also ends `Off`, during which the thermostat shows `off` too.
+    /// This also ends `Off`, during which the thermostat shows `off` too.
     HeatOn,
     Off,
     On,
     Mode(Mode),
-    /// Leaves every other mode as it is.
+    /// Ends the mode `summer`, and leaves every other mode as it is.
     EndSummer,
 }
 
-fn celsius(text: &str) -> Result<f64, &'static str> {
+fn parse_celsius(text: &str) -> Result<f64, &'static str> {
     let given = text.parse::<f64>().ok().filter(|c| c.abs() < 1e6);
     // Home Assistant converts from °F with all digits.
     given.map(|c| (c * 100.0).round() / 100.0).ok_or("give °C such as 20.5, or `yaml`")
 }
 
 impl KnobOrder {
-    /// The order in a message, or why it is ignored.
+    /// Returns the order in a message, or the reason why it is ignored.
     pub fn read(knob: Knob, payload: &[u8], retained: bool) -> Result<Self, &'static str> {
         if retained {
             return Err("it is retained, so it may be old: publish commands without `retain`");
         }
+
         match (knob, std::str::from_utf8(payload).unwrap_or_default().trim()) {
             (Knob::Target | Knob::Dial, DECLARED_TARGET) => Ok(Self::Target(None)),
-            (Knob::Target, text) => celsius(text).map(|c| Self::Target(Some(c))),
-            (Knob::Dial, text) => celsius(text).map(Self::Dial),
+            (Knob::Target, text) => parse_celsius(text).map(|c| Self::Target(Some(c))),
+            (Knob::Dial, text) => parse_celsius(text).map(Self::Dial),
             (Knob::Boost, text) => {
                 let lasts_ms = duration_ms(text).filter(|ms| (1000..=86_400_000).contains(ms));
                 lasts_ms.map(Self::Boost).ok_or("give a time of up to 24h, such as 1h or 30m")
@@ -72,7 +73,8 @@ impl KnobOrder {
         }
     }
 
-    /// Automations repeat their commands. A repetition must not fill the log, nor remove the end of an `--until`.
+    /// Whether the state already reflects this order. Automations repeat their commands, and a repetition must not
+    /// fill the log, nor remove the end of an `--until`.
     pub fn is_in_force(self, state: &State, node: NodeId, now_ms: UnixMs) -> bool {
         let Some(member) = state.members.get(&node) else { return false };
         match self {
@@ -82,7 +84,7 @@ impl KnobOrder {
                     && !overrides.target_ends_ms.contains_key(&member.name)
             }
             Self::Dial(celsius) => state.overrides.target_at(&member.name, now_ms) == Some(celsius),
-            // Pressing again makes it last longer, unless it has only just begun.
+            // Pressing again makes a boost last longer, unless it has only just begun.
             Self::Boost(lasts_ms) => state
                 .overrides
                 .target_ends_ms

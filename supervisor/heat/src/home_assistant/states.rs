@@ -25,11 +25,11 @@ pub const OF_RADIATOR: [&str; 10] = [
 /// What Home Assistant shows as unknown.
 const UNKNOWN: &str = "None";
 
-/// The longest state that Home Assistant takes, characters.
+/// The longest state that Home Assistant takes, in characters.
 const STATE_MAX: usize = 255;
 
-/// Longer than a broker takes to send a last will, ms.
-const SILENT_MAX_MS: u64 = 30_000;
+/// A radiator that is silent for this long is shown as offline. A broker takes less time to send a last will.
+const SILENCE_TIMEOUT_MS: u64 = 30_000;
 
 /// A radiator's measurements as they are published. Home Assistant stores every change, so small ones are left out.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -47,9 +47,10 @@ impl ShownFigures {
                 *shown = now;
             }
         };
+
         let heat = report.heat.as_ref();
         let power_w = heat.map_or(report.power_w, |heat| heat.given.total());
-        // Just under a tenth, which the difference of two readings in tenths may be.
+        // The step is just under a tenth, because the difference of two readings in tenths may be so too.
         follow(&mut self.temperature_c, report.temperature_c, 0.099);
         follow(&mut self.power_w, Some(power_w), (power_w * 0.05).max(2.0));
         follow(&mut self.energy_kwh, heat.map(|heat| heat.total_kwh), 0.01);
@@ -67,12 +68,14 @@ pub fn of_radiator(
         Some(value) => format!("{value:.digits$}"),
         None => UNKNOWN.to_string(),
     };
+
     let is_off = state.members.get(&report.node).is_some_and(|member| member.off.is_some());
     let heat = report.heat.clone().unwrap_or_default();
-    let (action, activity) = words(if is_off { Activity::Off } else { heat.activity });
+    let (action, activity) = action_and_text(if is_off { Activity::Off } else { heat.activity });
     // An element ends its cycle although no more heat is wanted.
     let action = if action == "idle" && heat.given.element > 0.0 { "heating" } else { action };
     let mode = |is_off: bool| if is_off { "off" } else { mode_when_on(heats) };
+
     let payloads: [String; 10] = [
         ONLINE.into(),
         number(figures.temperature_c, 1),
@@ -88,8 +91,8 @@ pub fn of_radiator(
     OF_RADIATOR.into_iter().map(|what| topics.state(what)).zip(payloads).collect()
 }
 
-/// Home Assistant's action, and the activity in words.
-fn words(activity: Activity) -> (&'static str, &'static str) {
+/// Returns Home Assistant's action, and the activity as text.
+fn action_and_text(activity: Activity) -> (&'static str, &'static str) {
     match activity {
         Activity::Heating => ("heating", "heating"),
         Activity::Preheating => ("preheating", "preheating"),
@@ -123,12 +126,14 @@ pub fn of_home(mode: Mode, home: &DeviceTopics) -> RetainedPayloads {
     states.into_iter().map(|(what, payload)| (home.state(what), payload.to_string())).collect()
 }
 
-/// The last wills of silent radiators. A broker that died with them sent none, and comes back with a stored `online`.
+/// Returns the wills of silent radiators. A broker that died with them sent none, and returns with a stored `online`.
 pub fn of_silent(state: &State, view: &LeaderView, home: &DeviceTopics) -> RetainedPayloads {
     let is_declared =
         |name: &RadiatorName| state.spec().is_some_and(|spec| spec.listed_radiator(name).is_some());
     let silent = state.members.iter().filter(|(id, member)| {
-        member.role == Role::Radiator && is_declared(&member.name) && view.silence_ms(**id) > SILENT_MAX_MS
+        member.role == Role::Radiator
+            && is_declared(&member.name)
+            && view.silence_ms(**id) > SILENCE_TIMEOUT_MS
     });
     silent
         .map(|(_, member)| (home.of_radiator(&member.name).state("availability"), OFFLINE.to_string()))

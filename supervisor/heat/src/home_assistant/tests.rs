@@ -22,7 +22,7 @@ fn home() -> DeviceTopics {
     DeviceTopics::of_home(&"maison".parse().unwrap())
 }
 
-/// The room salon and the tank bureau.
+/// Returns a home with the room salon and the tank bureau.
 fn room_and_tank() -> State {
     let mut state = home_of(2);
     let radiators = &mut state.declared.as_mut().unwrap().spec.radiators;
@@ -68,11 +68,12 @@ fn only_members_of_the_present_home_connect_and_only_home_yaml_withdraws_the_ent
         assert_eq!(AssistantSettings::of(&state, 1).is_some(), is_wanted);
         assert_eq!(is_withdrawn(&state), !is_wanted);
     }
-    let mut left = state.clone();
-    left.members.remove(&1);
+
+    let mut without_member = state.clone();
+    without_member.members.remove(&1);
     let from = "alpes".parse().unwrap();
     let newer = NewerGeneration { generation: 2, since_ms: 0, from, heard_ms: 0, overruled_ms: None };
-    for silent in [left, State { outlived: Some(newer), ..state }] {
+    for silent in [without_member, State { outlived: Some(newer), ..state }] {
         assert!(AssistantSettings::of(&silent, 1).is_none() && !is_withdrawn(&silent));
     }
 }
@@ -102,16 +103,19 @@ fn a_room_is_a_climate_and_a_tank_a_water_heater() {
         "min_temp": 5, "max_temp": 30, "temp_step": 0.5, "precision": 0.1, "temperature_unit": "C"
     }"#;
     assert_eq!(config(CLIMATE), serde_json::from_str::<Value>(expected).unwrap());
+
     let tank = config("ha/water_heater/thermidor_maison/thermidor_maison_bureau_thermostat/config");
     assert_eq!((&tank["modes"], &tank["max_temp"]), (&json!(["off", "electric"]), &json!(65)));
     assert_eq!(tank["power_command_topic"], "thermidor/maison/bureau/heat/set");
     let order = |key: &str| KnobOrder::read(Knob::Heat, tank[key].as_str().unwrap().as_bytes(), false);
     assert_eq!(["payload_off", "payload_on"].map(order), [Ok(KnobOrder::HeatOff), Ok(KnobOrder::HeatOn)]);
+
     let energy = config("ha/sensor/thermidor_maison/thermidor_maison_salon_energy/config");
     assert_eq!(
         (&energy["device_class"], &energy["state_class"]),
         (&json!("energy"), &json!("total_increasing"))
     );
+
     let summer = config("ha/switch/thermidor_maison/thermidor_maison_summer/config");
     assert_eq!(summer["availability"].as_array().unwrap().len(), 2);
 }
@@ -121,6 +125,7 @@ fn every_topic_that_an_entity_reads_is_published() {
     let state = home_of(1);
     let mut published = shown(&state, &mut ShownFigures::default(), &report(None, 0.0, 0.0));
     published.extend(states::of_home(Mode::Home, &home()));
+
     let mut read = 0;
     for config in discovery(&state, "ha", &home()).values() {
         let config: serde_json::Map<String, Value> = serde_json::from_str(config).unwrap();
@@ -141,6 +146,7 @@ fn states_change_only_noticeably() {
         let shown = shown(&state, &mut figures, &report);
         states::OF_RADIATOR.map(|what| shown[&format!("thermidor/maison/salon/{what}")].clone()).join("|")
     };
+
     let first = line(report(Some(19.54), 100.0, 3.0));
     assert_eq!(first, "online|19.5|200|3.00|20.0|heat|heat|preheating|preheating|mail, wiki");
     assert_eq!(line(report(Some(19.56), 107.0, 3.008)), first);
@@ -152,15 +158,20 @@ fn states_change_only_noticeably() {
 fn a_new_leader_deletes_the_entities_of_a_radiator_that_is_gone_and_nothing_foreign() {
     let mut earlier = TopicInventory::new(home());
     let before = earlier.announce(&room_and_tank(), Mode::Home, "ha");
+
     let mut later = TopicInventory::new(home());
-    later.hear(before[&earlier.topic()].as_bytes());
-    later.hear(b"cmnd/plug/POWER\nha/light/hall/lamp/config\nthermidor/maison-2/mode\nthermidor/maison/#");
-    later.hear(b"\xff");
+    later.merge_list(before[&earlier.topic()].as_bytes());
+    later.merge_list(
+        b"cmnd/plug/POWER\nha/light/hall/lamp/config\nthermidor/maison-2/mode\nthermidor/maison/#",
+    );
+    later.merge_list(b"\xff");
+
     let after = later.announce(&home_of(1), Mode::Home, "ha");
     let deleted: Vec<&String> = after.keys().filter(|topic| after[*topic].is_empty()).collect();
     assert_eq!(deleted.len(), 9 + states::OF_RADIATOR.len(), "{deleted:?}");
     assert!(deleted.iter().all(|topic| topic.contains("bureau")), "{deleted:?}");
     assert!(!after[&later.topic()].contains("bureau"));
+
     assert_eq!(later.announce(&home_of(1), Mode::Home, "other")[CLIMATE], "");
     let withdrawn = later.withdraw();
     assert!(before.keys().all(|topic| withdrawn[topic].is_empty()));
@@ -174,6 +185,7 @@ fn garbage_and_retained_commands_are_ignored() {
     assert_eq!(read(Knob::RadiatorMode, "off"), Ok(KnobOrder::Off));
     assert_eq!(read(Knob::HomeMode, "none"), Ok(KnobOrder::Mode(Mode::Home)));
     assert_eq!(read(Knob::Summer, "ON"), Ok(KnobOrder::Mode(Mode::Summer)));
+
     for knob in [Knob::Target, Knob::Heat, Knob::RadiatorMode, Knob::HomeMode, Knob::Summer] {
         for garbage in ["", "NaN", "inf", "1e308", "20,5", "{\"target\":20}", "cool"] {
             assert!(read(knob, garbage).is_err(), "{garbage}");
@@ -190,6 +202,7 @@ fn a_holiday_keeps_its_end_when_it_is_repeated_or_summer_is_switched_off() {
         &mut state,
         Command::SetMode { mode: ModeOverride { mode: Mode::Holiday, until_ms: Some(9_000_000) } },
     );
+
     let holiday = KnobOrder::Mode(Mode::Holiday);
     for order in [holiday, KnobOrder::EndSummer, KnobOrder::On, KnobOrder::Target(None)] {
         assert!(order.is_in_force(&state, 1, 2_000_000), "{order:?}");
@@ -215,16 +228,19 @@ fn the_thermostat_shows_what_the_radiator_does() {
     let line = |state: &State, heat_off, activity| {
         let mut report = report(Some(6.0), 0.0, 0.0);
         let heat = report.heat.as_mut().unwrap();
-        (heat.heat_off, heat.activity) = (heat_off, activity);
+        heat.heat_off = heat_off;
+        heat.activity = activity;
         let shown = shown(state, &mut ShownFigures::default(), &report);
         ["mode", "heat", "action"]
             .map(|what| shown[&format!("thermidor/maison/salon/{what}")].clone())
             .join("|")
     };
+
     let mut state = home_of(1);
     assert_eq!(line(&state, true, Activity::Off), "heat|off|off");
     assert_eq!(line(&state, true, Activity::FrostProtection), "heat|off|heating");
     assert_eq!(line(&state, false, Activity::Idle), "heat|heat|heating", "its element is still on");
+
     state.members.get_mut(&1).unwrap().off = Some(Off { until_ms: None, power_off: false });
     assert_eq!(line(&state, false, Activity::Off), "off|off|off");
     assert!(!KnobOrder::HeatOn.is_in_force(&state, 1, 0));

@@ -1,4 +1,4 @@
-//! The MQTT topics of a home and of its radiators, and the words on them that several files need.
+//! The MQTT topics of a home and of its radiators, and the payloads that several files need.
 
 use std::collections::BTreeMap;
 use thermidor_model::RadiatorName;
@@ -11,7 +11,7 @@ pub type RetainedPayloads = BTreeMap<String, String>;
 pub const ONLINE: &str = "online";
 pub const OFFLINE: &str = "offline";
 
-/// On a target's command topic: back to home.yaml.
+/// The payload on a target's command topic that returns to the target in home.yaml.
 pub const DECLARED_TARGET: &str = "yaml";
 
 /// Home Assistant's preset for the mode `home`.
@@ -40,7 +40,7 @@ impl DeviceTopics {
         Self { base: format!("{}/{radiator}", self.base) }
     }
 
-    /// Unique, because no name has a `_`.
+    /// Returns the device's id, which is unique because no name has a `_`.
     pub fn id(&self) -> String {
         self.base.replace('/', "_")
     }

@@ -4,18 +4,18 @@ use bytes::Bytes;
 use std::time::Instant;
 use thermidor_model::heat::Diagnosis;
 
-/// The longest message that is sent or kept, bytes.
+/// The longest message that is sent or kept, in bytes.
 pub const MESSAGE_MAX: usize = 1024 * 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Message {
     pub topic: String,
     pub payload: Bytes,
-    /// The broker had stored it before the subscription: it may be of any age.
+    /// Whether the broker had stored the message before the subscription, so that it may be of any age.
     pub retained: bool,
-    /// It was longer than [`MESSAGE_MAX`], and `payload` is empty.
+    /// Whether the message was longer than [`MESSAGE_MAX`]. Then `payload` is empty.
     pub oversized: bool,
-    /// When it arrived.
+    /// When the message arrived.
     pub at: Instant,
 }
 
@@ -31,9 +31,9 @@ pub struct Will {
 pub enum Link {
     /// The first attempt is under way.
     Connecting,
-    /// The number of the connection, from 1.
+    /// The connection is up, and has this number, counted from 1.
     Up(u64),
-    /// Why not, in words that stay the same while it lasts.
+    /// The connection is down. The reason's text stays the same for as long as that lasts.
     Down(Diagnosis),
 }
 
@@ -42,15 +42,16 @@ impl Link {
         matches!(self, Self::Up(_))
     }
 
+    #[deprecated = "trouble=>error"]
     pub fn trouble(&self) -> Option<&Diagnosis> {
         match self {
-            Self::Down(why) => Some(why),
+            Self::Down(reason) => Some(reason),
             _ => None,
         }
     }
 }
 
-/// A broker ends the connection of whoever subscribes to anything else.
+/// Whether a filter is valid. A broker ends the connection of a client that subscribes to an invalid one.
 pub(super) fn is_filter(filter: &str) -> bool {
     rumqttc::valid_filter(filter)
         && filter.len() <= usize::from(u16::MAX)

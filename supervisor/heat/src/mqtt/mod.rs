@@ -1,5 +1,5 @@
-//! A connection to the home's MQTT broker that comes back by itself. Nothing is kept for a later connection: what can't
-//! be sent now is refused, because an old `on` must never reach a heater.
+//! A connection to the home's MQTT broker that comes back by itself. Nothing is kept for a later connection: what
+//! can't be sent now is refused, because an old `on` must never reach a heater.
 
 mod message;
 mod session;
@@ -9,7 +9,7 @@ pub use message::{Link, MESSAGE_MAX, Message, Will};
 
 use rumqttc::{Publish, QoS};
 use serde::{Deserialize, Serialize};
-use session::{ANSWER_WITHIN, Outgoing, Session, Subscriber};
+use session::{Outgoing, RESPONSE_TIMEOUT, Session, Subscriber};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +22,7 @@ const QUEUE_MAX: usize = 1024;
 /// Why a message was not sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PublishError {
-    /// The words of [`Link::Down`].
+    /// There is no connection, for the reason in [`Link::Down`].
     #[error("{0}")]
     Down(String),
     #[error("the MQTT broker does not answer")]
@@ -33,7 +33,8 @@ pub enum PublishError {
     Long,
 }
 
-/// The connection ends when the last clone is dropped: what waits is sent, and then the broker publishes the will.
+/// A handle to a connection. When the last clone is dropped, waiting messages are sent, the connection ends, and the
+/// broker publishes the will.
 #[derive(Clone)]
 pub struct Broker {
     subscribers: mpsc::UnboundedSender<Subscriber>,
@@ -43,27 +44,28 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Returns at once. The client id is `name` and a random ending, so no two connections push each other out.
+    /// Connects in the background. The client id is `name` and a random ending, so no connection displaces another.
     pub fn connect(login: Login, name: &str, will: Option<Will>) -> Self {
         // There are only as many subscribers as the declaration has topics.
         let (subscribers, new_subscribers) = mpsc::unbounded_channel();
         let (outgoing, queue) = mpsc::channel(QUEUE_MAX);
-        let (tell, link) = watch::channel(Link::Connecting);
+        let (link_sender, link) = watch::channel(Link::Connecting);
+
         let id = format!("{name}-{:08x}", rand::random::<u32>());
         let is_will_revoked = Arc::new(AtomicBool::new(false));
         thermidor_worker::spawn(
-            Session::new(new_subscribers, queue, tell, is_will_revoked.clone()).run(login, id, will),
+            Session::new(new_subscribers, queue, link_sender, is_will_revoked.clone()).run(login, id, will),
         );
         Self { subscribers, outgoing, link, is_will_revoked }
     }
 
-    /// The broker will not publish the will when the last clone is dropped.
+    /// Keeps the broker from publishing the will when the last clone is dropped.
     pub fn revoke_will(&self) {
         self.is_will_revoked.store(true, Ordering::SeqCst);
     }
 
-    /// The messages of a topic, which may have wildcards, over all connections. Each connection brings the retained ones
-    /// again.
+    /// Returns the messages of a topic, which may have wildcards, over all connections. Each connection brings the
+    /// retained messages again.
     pub fn subscribe(&self, topic: &str) -> mpsc::Receiver<Message> {
         let (messages, receiver) = mpsc::channel(QUEUE_MAX);
         if self.subscribers.send(Subscriber { filter: topic.to_owned(), messages }).is_err() {
@@ -82,7 +84,8 @@ impl Broker {
         self.queue(topic, payload.into(), retain, None)
     }
 
-    /// Sends a message and waits until the broker has it; also for the first connection, if that is under way.
+    /// Sends a message and waits until the broker has it. It also waits for the first connection, if that is under
+    /// way.
     pub async fn deliver(&self, topic: &str, payload: &str, retain: bool) -> Result<(), PublishError> {
         let work = async {
             let mut link = self.link();
@@ -90,14 +93,15 @@ impl Broker {
                 .await
                 .map(drop)
                 .map_err(|_| PublishError::Silent)?;
-            let (taken, receipt) = oneshot::channel();
-            self.queue(topic, payload.into(), retain, Some(taken))?;
+
+            let (confirmation, receipt) = oneshot::channel();
+            self.queue(topic, payload.into(), retain, Some(confirmation))?;
             receipt.await.map_err(|_| PublishError::Silent)
         };
-        tokio::time::timeout(ANSWER_WITHIN, work).await.unwrap_or(Err(PublishError::Silent))
+        tokio::time::timeout(RESPONSE_TIMEOUT, work).await.unwrap_or(Err(PublishError::Silent))
     }
 
-    /// Whether it is connected, or why not. It changes with each new connection.
+    /// Returns the state of the connection, which changes with each new connection.
     pub fn link(&self) -> watch::Receiver<Link> {
         self.link.clone()
     }
@@ -107,7 +111,7 @@ impl Broker {
         topic: &str,
         payload: Vec<u8>,
         retain: bool,
-        taken: Option<oneshot::Sender<()>>,
+        confirmation: Option<oneshot::Sender<()>>,
     ) -> Result<(), PublishError> {
         if !message::is_filter(topic) || rumqttc::has_wildcards(topic) {
             return Err(PublishError::Topic(topic.to_owned()));
@@ -115,13 +119,16 @@ impl Broker {
         if payload.len() > MESSAGE_MAX {
             return Err(PublishError::Long);
         }
+
         let connection = match &*self.link.borrow() {
             Link::Up(number) => *number,
-            Link::Down(why) => return Err(PublishError::Down(why.to_string())),
+            Link::Down(reason) => return Err(PublishError::Down(reason.to_string())),
             Link::Connecting => return Err(PublishError::Silent),
         };
         let publish = Publish { retain, ..Publish::new(topic, QoS::AtMostOnce, payload) };
-        self.outgoing.try_send(Outgoing { connection, publish, taken }).map_err(|_| PublishError::Silent)
+        self.outgoing
+            .try_send(Outgoing { connection, publish, confirmation })
+            .map_err(|_| PublishError::Silent)
     }
 }
 
@@ -138,7 +145,7 @@ pub struct Login {
 }
 
 impl Login {
-    /// `open` returns the value of a secret.
+    /// Resolves a declared login. `open` returns the value of a secret.
     pub fn of(spec: &MqttSpec, open: impl Fn(&SecretName) -> anyhow::Result<String>) -> anyhow::Result<Self> {
         let password = spec.password.as_ref().map(open).transpose()?;
         Ok(Self {

@@ -15,13 +15,13 @@ async fn next(messages: &mut Receiver<Message>) -> Message {
     tokio::time::timeout(Duration::from_secs(30), messages.recv()).await.unwrap().unwrap()
 }
 
-async fn trouble(broker: &Broker) -> String {
+async fn wait_for_error(broker: &Broker) -> String {
     let link = broker.link();
     eventually("it is down", || link.borrow().trouble().is_some()).await;
     link.borrow().trouble().unwrap().to_string()
 }
 
-async fn listening(tls: bool) -> (TcpListener, Login) {
+async fn listen(tls: bool) -> (TcpListener, Login) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     (listener, Login { host: "127.0.0.1".into(), port, tls, user: None, password: None })
@@ -36,11 +36,13 @@ async fn mosquitto_killed_and_back_gets_the_subscriptions_again_and_no_old_messa
     broker.deliver("été/plug", "first", false).await.unwrap();
     assert_eq!(next(&mut messages).await.payload, "first");
     assert_eq!(broker.publish("a/+", "on", false), Err(PublishError::Topic("a/+".into())));
+
     server.kill().unwrap();
     broker.publish("été/plug", "queued", true).unwrap();
-    let why = trouble(&broker).await;
-    assert!(why.contains("can't be reached"), "{why}");
-    assert_eq!(broker.deliver("été/plug", "refused", true).await, Err(PublishError::Down(why)));
+    let reason = wait_for_error(&broker).await;
+    assert!(reason.contains("can't be reached"), "{reason}");
+    assert_eq!(broker.deliver("été/plug", "refused", true).await, Err(PublishError::Down(reason)));
+
     server.restart().unwrap();
     let link = broker.link();
     eventually("it is back", || *link.borrow() == Link::Up(2)).await;
@@ -53,11 +55,13 @@ async fn mosquitto_s_oversized_retained_message_costs_no_connection() {
     let server = Mosquitto::on_loopback(None).unwrap();
     server.publish("camera", &"x".repeat(3 * MESSAGE_MAX), true).unwrap();
     server.publish("salon", "20", true).unwrap();
+
     let broker = Broker::connect(Login::at(&server), "test", None);
     let mut camera = broker.subscribe("camera");
     let mut salon = broker.subscribe("salon");
     let large = next(&mut camera).await;
     let small = next(&mut salon).await;
+
     assert!(large.oversized && large.retained && large.payload.is_empty(), "{large:?}");
     assert!(!small.oversized && small.retained && small.payload == "20", "{small:?}");
     assert_eq!(*broker.link().borrow(), Link::Up(1));
@@ -67,15 +71,18 @@ async fn mosquitto_s_oversized_retained_message_costs_no_connection() {
 async fn mosquitto_gets_the_last_messages_and_publishes_the_will_when_the_last_clone_goes() {
     let server = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap();
     let wrong = Broker::connect(Login { password: Some("wrong".into()), ..Login::at(&server) }, "test", None);
-    let why = trouble(&wrong).await;
-    assert!(why.contains("refuses the login") && !why.contains("wrong"), "{why}");
+    let reason = wait_for_error(&wrong).await;
+    assert!(reason.contains("refuses the login") && !reason.contains("wrong"), "{reason}");
+
     let watcher = Broker::connect(Login::at(&server), "test", None);
     let mut messages = watcher.subscribe("state");
     watcher.deliver("ready", "", false).await.unwrap();
+
     let will = Will { topic: "state".into(), payload: "gone".into(), retain: false };
     let clone = Broker::connect(Login::at(&server), "test", Some(will)).clone();
     clone.deliver("state", "here", false).await.unwrap();
     clone.publish("state", "leaving", false).unwrap();
+
     drop(clone);
     for expected in ["here", "leaving", "gone"] {
         assert_eq!(next(&mut messages).await.payload, expected);
@@ -85,13 +92,14 @@ async fn mosquitto_gets_the_last_messages_and_publishes_the_will_when_the_last_c
 
 #[tokio::test]
 async fn a_broker_that_falls_silent_has_confirmed_nothing_and_is_left() {
-    let (listener, login) = listening(false).await;
+    let (listener, login) = listen(false).await;
     let broker = Broker::connect(login, "test", None);
     let (mut stream, _) = listener.accept().await.unwrap();
     assert_eq!(stream.read_u8().await.unwrap(), 0x10, "CONNECT");
     stream.write_all(&[0x20, 2, 0, 0]).await.unwrap();
+
     assert_eq!(broker.deliver("plug", "on", false).await, Err(PublishError::Silent));
-    assert!(trouble(&broker).await.contains("can't be reached"));
+    assert!(wait_for_error(&broker).await.contains("can't be reached"));
 }
 
 #[tokio::test]
@@ -105,11 +113,12 @@ async fn a_certificate_that_nobody_vouches_for_is_refused_in_words() {
             .with_no_client_auth()
             .with_single_cert(vec![own.cert.der().clone()], key)
             .unwrap();
-    let (listener, login) = listening(true).await;
+
+    let (listener, login) = listen(true).await;
     let broker = Broker::connect(login, "test", None);
     let (stream, _) = listener.accept().await.unwrap();
     assert!(TlsAcceptor::from(Arc::new(config)).accept(stream).await.is_err());
-    assert!(trouble(&broker).await.contains("has a certificate that"));
+    assert!(wait_for_error(&broker).await.contains("has a certificate that"));
 }
 
 /// The machine's authorities come from the environment, so this test runs itself again as the client.
@@ -117,13 +126,15 @@ async fn a_certificate_that_nobody_vouches_for_is_refused_in_words() {
 async fn mosquitto_with_a_trusted_certificate_carries_login_messages_and_will() {
     const LOGIN: &str = "THERMIDOR_TEST_MQTT_LOGIN";
     if let Ok(login) = std::env::var(LOGIN) {
-        return talk(serde_json::from_str(&login).unwrap()).await;
+        return run_client(serde_json::from_str(&login).unwrap()).await;
     }
+
     let mut server = Mosquitto::on_loopback(Some(("ada", "right"))).unwrap();
     let own = rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
     server.encrypt(&own.cert.pem(), &own.signing_key.serialize_pem()).unwrap();
     let authority = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(authority.path(), own.cert.pem()).unwrap();
+
     let name = "mqtt::tests::mosquitto_with_a_trusted_certificate_carries_login_messages_and_will";
     let client = std::process::Command::new(std::env::current_exe().unwrap())
         .args([name, "--exact"])
@@ -132,20 +143,23 @@ async fn mosquitto_with_a_trusted_certificate_carries_login_messages_and_will() 
         .env_remove("SSL_CERT_DIR")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&client.stdout);
-    assert!(client.status.success() && said.contains("1 passed"), "{said}");
+
+    let output = String::from_utf8_lossy(&client.stdout);
+    assert!(client.status.success() && output.contains("1 passed"), "{output}");
 }
 
-async fn talk(login: Login) {
+async fn run_client(login: Login) {
     let watcher = Broker::connect(login.clone(), "test", None);
     let mut messages = watcher.subscribe("state");
     watcher.deliver("ready", "", false).await.unwrap();
+
     let will = Will { topic: "state".into(), payload: "gone".into(), retain: false };
     let speaker = Broker::connect(login, "test", Some(will));
-    // It takes many records of TLS.
+    // This message takes many TLS records.
     let long = "x".repeat(200_000);
     speaker.deliver("state", &long, false).await.unwrap();
     drop(speaker);
+
     assert_eq!(next(&mut messages).await.payload.len(), long.len());
     assert_eq!(next(&mut messages).await.payload, "gone");
 }

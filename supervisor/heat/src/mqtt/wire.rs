@@ -1,5 +1,6 @@
-//! One connection to the broker: TCP or TLS, the login, and packets. rumqttc encodes and decodes them. Its own event
-//! loop ends the connection at a message above its limit, which a retained one would do forever; here it is skipped.
+//! One connection to the broker: TCP or TLS, the login, and packets. rumqttc encodes and decodes the packets. Its
+//! own event loop ends the connection at an oversized message, which a retained one would do forever, so this module
+//! skips such a message instead.
 
 use super::Login;
 use super::message::{MESSAGE_MAX, Message, Will};
@@ -17,7 +18,7 @@ use tokio::net::TcpStream;
 /// The broker publishes the will after one and a half times this without a packet.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// Why there is no connection. The words follow the broker's address, and leave out what changes between attempts.
+/// Why there is no connection. The text follows the broker's address, and omits what changes between attempts.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
     #[error("can't be reached")]
@@ -63,7 +64,7 @@ pub(super) enum Incoming {
 pub(super) struct Wire {
     stream: Box<dyn Transport>,
     buffer: BytesMut,
-    /// What is left of an oversized message, bytes.
+    /// The bytes that remain of an oversized message.
     skip: usize,
 }
 
@@ -75,8 +76,9 @@ impl Wire {
         tcp.set_nodelay(true)?;
         // Otherwise the kernel would go on sending the commands of a connection that was given up.
         rustix::net::sockopt::set_socket_linger(&tcp, Some(Duration::ZERO)).map_err(io::Error::from)?;
-        let stream: Box<dyn Transport> = if login.tls { encrypted(tcp, host).await? } else { Box::new(tcp) };
+        let stream: Box<dyn Transport> = if login.tls { start_tls(tcp, host).await? } else { Box::new(tcp) };
         let mut wire = Self { stream, buffer: BytesMut::new(), skip: 0 };
+
         let mut connect = Connect::new(id);
         connect.keep_alive = KEEP_ALIVE.as_secs() as u16;
         connect.last_will = will.map(|will| {
@@ -86,9 +88,10 @@ impl Wire {
             connect.set_login(user.as_str(), login.password.as_deref().unwrap_or_default());
         }
         wire.send(Packet::Connect(connect)).await?;
+
         let code = loop {
             match wire.take()? {
-                Some(Incoming::Other(Packet::ConnAck(answer))) => break answer.code,
+                Some(Incoming::Other(Packet::ConnAck(ack))) => break ack.code,
                 Some(_) => return Err(PacketError::IncorrectPacketFormat.into()),
                 None => wire.receive().await?,
             }
@@ -109,7 +112,7 @@ impl Wire {
         Ok(self.stream.flush().await?)
     }
 
-    /// Waits for more bytes. Cancelling it loses none.
+    /// Waits for more bytes. Cancelling this loses no bytes.
     pub(super) async fn receive(&mut self) -> io::Result<()> {
         self.buffer.reserve(4096);
         match self.stream.read_buf(&mut self.buffer).await? {
@@ -118,11 +121,12 @@ impl Wire {
         }
     }
 
-    /// The next packet that has arrived in full.
+    /// Returns the next packet that has arrived in full.
     pub(super) fn take(&mut self) -> Result<Option<Incoming>, PacketError> {
         let skipped = self.skip.min(self.buffer.len());
         self.buffer.advance(skipped);
         self.skip -= skipped;
+
         match Packet::read(&mut self.buffer, MESSAGE_MAX) {
             Ok(Packet::Publish(publish)) => Ok(Some(Incoming::Message(Message {
                 topic: publish.topic,
@@ -144,37 +148,40 @@ impl Wire {
 
     /// Begins to skip a message with this many bytes after its header, once its topic has arrived.
     fn oversized(&mut self, length: usize) -> Option<Message> {
-        // A byte of flags, then the length, whose last byte is the first one below 128.
+        // The header is a byte of flags and then the length, whose last byte is the first one below 128.
         let header = 2 + self.buffer[1..].iter().position(|byte| *byte < 128)?;
         let (size, rest) = self.buffer[header..].split_first_chunk::<2>()?;
         let topic = String::from_utf8_lossy(rest.get(..usize::from(u16::from_be_bytes(*size)))?).into_owned();
+
         self.skip = header + length;
         let retained = self.buffer[0] & 1 == 1;
         Some(Message { topic, payload: Bytes::new(), retained, oversized: true, at: Instant::now() })
     }
 
-    /// Returns once the broker has read everything. Without MQTT's goodbye it publishes the will.
+    /// Returns once the broker has read everything. Unless it got MQTT's goodbye, the broker publishes the will.
     pub(super) async fn close(mut self) -> io::Result<()> {
         self.stream.shutdown().await?;
         tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await.map(drop)
     }
 }
 
-/// TLS with the machine's authorities, as HTTP sensors have it.
-async fn encrypted(tcp: TcpStream, host: &str) -> Result<Box<dyn Transport>, LinkError> {
-    let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
-    let found = found.map_err(io::Error::other)?;
-    for error in &found.errors {
+/// Starts TLS with the machine's certificate authorities, which HTTP sensors use too.
+async fn start_tls(tcp: TcpStream, host: &str) -> Result<Box<dyn Transport>, LinkError> {
+    let native = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
+    let native = native.map_err(io::Error::other)?;
+    for error in &native.errors {
         tracing::debug!(%error, "can't read some of this machine's certificate authorities");
     }
     let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(found.certs);
+    roots.add_parsable_certificates(native.certs);
+
     let config =
         rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_root_certificates(roots)
             .with_no_client_auth();
+
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     match TlsConnector::from(Arc::new(config)).connect(name, tcp).await {
         Ok(stream) => Ok(Box::new(stream)),

@@ -1,9 +1,9 @@
-//! What real devices and servers say, and what the kernel shows.
+//! What real devices and servers send, and what the kernel shows.
 
 use super::error::{Flaw, SensorError};
 use super::latest::LatestReading;
 use super::machine::{is_chip_hot, is_on_battery};
-use super::payload::{PayloadReader, SaidValue};
+use super::payload::{ParsedValue, PayloadReader};
 use super::quantity::Quantity::{Co2, Humidity, Open, Plug, Power, Presence, Price, Temperature};
 use super::quantity::{Conversion, Quantity, SensorValue};
 use super::sysfs;
@@ -21,12 +21,12 @@ fn reader(quantity: Quantity, path: &str) -> PayloadReader {
     PayloadReader { quantity, path: path.into(), topic: String::new(), conversions: Vec::new() }
 }
 
-fn said(reader: &PayloadReader, text: &str) -> Result<SaidValue, Flaw> {
+fn parse(reader: &PayloadReader, text: &str) -> Result<ParsedValue, Flaw> {
     reader.read(text.as_bytes(), NOON_MS)
 }
 
 fn number(reader: &PayloadReader, text: &str) -> f64 {
-    (said(reader, text).unwrap().value.number().unwrap() * 1e6).round() / 1e6
+    (parse(reader, text).unwrap().value.number().unwrap() * 1e6).round() / 1e6
 }
 
 fn entity(id: &str, state: &str, unit: &str) -> String {
@@ -54,9 +54,9 @@ fn a_plug_reports_its_watts_or_else_whether_it_is_on() {
         (&entity("switch.heater", "off", ""), Truth(false)),
         (&entity("sensor.heater_power", "1.5", "kW"), Number(1500.0)),
     ] {
-        assert_eq!(said(&reader(Plug, ""), text).unwrap().value, expected, "{text}");
+        assert_eq!(parse(&reader(Plug, ""), text).unwrap().value, expected, "{text}");
     }
-    assert!(said(&reader(Plug, ""), &entity("switch.heater", "unavailable", "")).is_err());
+    assert!(parse(&reader(Plug, ""), &entity("switch.heater", "unavailable", "")).is_err());
 }
 
 #[test]
@@ -66,6 +66,7 @@ fn each_device_s_number_is_found_without_a_path_and_in_our_unit() {
     let tasmota = r#"{"Time":"2025-01-01T13:00:00","SCD40":{"CarbonDioxide":900,"eCO2":880,"Temperature":68.0,
         "Humidity":41.0,"DewPoint":43.5},"ESP32":{"Temperature":120.2},"TempUnit":"F"}"#;
     let status = format!(r#"{{"StatusSNS":{tasmota}}}"#);
+
     for (quantity, text, expected) in [
         (Temperature, zigbee, 20.4),
         (Humidity, zigbee, 48.5),
@@ -94,6 +95,7 @@ fn each_device_s_number_is_found_without_a_path_and_in_our_unit() {
     ] {
         assert_eq!(number(&reader(quantity, ""), text), expected, "{text}");
     }
+
     assert_eq!(number(&reader(Temperature, "SCD40.Temperature"), tasmota), 20.0);
     assert_eq!(number(&reader(Temperature, "attributes.temperature"), &entity("weather.a", "fog", "%")), 5.0);
     assert_eq!(number(&reader(Temperature, "room.0.set"), r#"{"room":[{"set":"20.5"}]}"#), 20.5);
@@ -139,14 +141,14 @@ fn windows_and_presence_are_understood_in_each_device_s_words() {
         (Presence, "", entity("zone.home", "2", "").as_str(), true),
     ] {
         let reader = PayloadReader { topic: topic.into(), ..reader(quantity, "") };
-        let said = said(&reader, text).map(|said| (said.value, said.age));
-        assert_eq!(said, Ok((SensorValue::Truth(expected), None)), "{text}");
+        let parsed = parse(&reader, text).map(|parsed| (parsed.value, parsed.age));
+        assert_eq!(parsed, Ok((SensorValue::Truth(expected), None)), "{text}");
     }
 }
 
 #[test]
 fn what_is_no_reading_says_why() {
-    for (quantity, path, text, is_garbage, why) in [
+    for (quantity, path, text, is_garbage, error) in [
         (Temperature, "", "", false, "it is empty"),
         (Temperature, "", "warm", true, "`warm` is not a number"),
         (Power, "", "1,200", true, "`1,200` is not a number"),
@@ -180,15 +182,15 @@ fn what_is_no_reading_says_why() {
         (Open, "", "ajar", true, "`ajar` is neither on nor off"),
         (Price, "", r#"[{"start":"soon","value":1}]"#, true, "no valid start"),
     ] {
-        let flaw = said(&reader(quantity, path), text).unwrap_err();
-        assert!(flaw.to_string().contains(why), "{text}: {flaw}");
+        let flaw = parse(&reader(quantity, path), text).unwrap_err();
+        assert!(flaw.to_string().contains(error), "{text}: {flaw}");
         assert_eq!(!matches!(flaw, Flaw::Absent(_)), is_garbage, "{text}");
     }
 }
 
 #[test]
 fn a_stamp_gives_the_least_age_that_it_proves() {
-    let age_s = |text: &str| said(&reader(Temperature, ""), text).unwrap().age.map(|age| age.as_secs());
+    let age_s = |text: &str| parse(&reader(Temperature, ""), text).unwrap().age.map(|age| age.as_secs());
     for (stamp, expected) in [
         (r#""last_seen":"2025-01-01T11:00:00.000Z""#, Some(3600)),
         (r#""last_seen":"2025-01-01T12:30:00+01:00""#, Some(1800)),
@@ -217,7 +219,7 @@ fn home_assistant_s_stamp_is_that_of_a_change_and_a_steady_value_counts() {
     ] {
         let text = entity("sensor.a", state, unit);
         let age =
-            reader(quantity, "").read(text.as_bytes(), NOON_MS + hours * 3_600_000).map(|said| said.age);
+            reader(quantity, "").read(text.as_bytes(), NOON_MS + hours * 3_600_000).map(|parsed| parsed.age);
         assert_eq!(age.ok(), counts.then_some(None), "{state} {unit} for {hours} h");
     }
 }
@@ -240,7 +242,7 @@ fn published_prices_become_slots_in_euros() {
             {"start_time":"2025-01-01 14:15:00+02:00","price":-0.02},
             {"start_time":"2025-01-01 14:30:00+02:00","price":null}]}}"#,
     ] {
-        let SensorValue::Slots(slots) = said(&reader(Price, ""), text).unwrap().value else {
+        let SensorValue::Slots(slots) = parse(&reader(Price, ""), text).unwrap().value else {
             panic!("{text}")
         };
         let minute = |ms: u64| (ms - NOON_MS) / 60_000;
@@ -254,20 +256,26 @@ fn published_prices_become_slots_in_euros() {
 
 #[test]
 fn the_last_reading_serves_until_it_is_stale_and_a_trouble_keeps_its_words() {
-    let garbage =
-        |why: &str| SensorError::Unusable { from: "it".into(), what: "one", flaw: Flaw::Garbage(why.into()) };
+    let garbage = |error: &str| SensorError::Unusable {
+        from: "it".into(),
+        what: "one",
+        flaw: Flaw::Garbage(error.into()),
+    };
     let second = Duration::from_secs;
     let twenty = Some(SensorValue::Number(20.0));
-    let words = Some("it did not return one: first".into());
+    let first_error = Some("it did not return one: first".into());
+
     let mut latest = LatestReading::default();
     latest.accept(SensorValue::Number(20.0), second(60));
     latest.fail(SensorError::Slow { from: "it".into() });
     assert_eq!(latest.at(second(1)), (twenty.clone(), None));
+
     latest.fail(garbage("first"));
     assert_eq!(latest.at(second(2)), (twenty.clone(), None), "a file may be half written");
     latest.fail(garbage("second"));
-    assert_eq!(latest.at(second(3)), (twenty.clone(), words.clone()));
-    assert_eq!(latest.at(second(61)), (None, words));
+    assert_eq!(latest.at(second(3)), (twenty.clone(), first_error.clone()));
+    assert_eq!(latest.at(second(61)), (None, first_error));
+
     latest.accept(SensorValue::Number(20.0), second(120));
     assert_eq!(latest.at(second(62)), (twenty, None));
 }
@@ -289,6 +297,7 @@ fn the_kernel_s_sensors_are_found_by_name_and_a_wrong_name_lists_the_right_ones(
         [("name", "nct6775"), ("temp10_input", "9000"), ("temp2_input", "31500"), ("temp10_label", "SYSTIN")];
     device(root, "hwmon/hwmon1", &inputs);
     device(root, "thermal/thermal_zone0", &[("type", "cpu-thermal"), ("temp", "-1500")]);
+
     let read =
         |spec: SensorSpec, quantity| sysfs::read(root, &spec, quantity).unwrap_or_else(|e| e.to_string());
     let chip = |chip: &str, input: &str| SensorSpec::Hwmon { chip: chip.into(), input: input.into() };
@@ -297,6 +306,7 @@ fn the_kernel_s_sensors_are_found_by_name_and_a_wrong_name_lists_the_right_ones(
     assert_eq!(read(chip("nct6775", "temp10"), Temperature), "9 °C");
     assert_eq!(read(chip("meter", ""), Power), "42.5 W");
     assert_eq!(read(SensorSpec::Thermal { zone: "cpu-thermal".into() }, Temperature), "-1.5 °C");
+
     assert_eq!(read(chip("nct", ""), Temperature), "this machine does not have it; it has meter, nct6775");
     assert_eq!(read(chip("nct6775", "CPU"), Temperature), "it has no input `CPU`; it has SYSTIN, temp2");
     assert_eq!(read(chip("nct6775", ""), Co2), "it does not measure a CO2 level");
@@ -310,12 +320,14 @@ fn a_chip_is_hot_near_its_own_limit_until_it_has_cooled() {
     device(root, "hwmon/hwmon1", &[("name", "k10temp"), ("temp1_input", "78000"), ("temp1_max", "70000")]);
     device(root, "hwmon/hwmon2", &[("name", "acpitz"), ("temp1_input", "60000"), ("temp1_crit", "0")]);
     device(root, "hwmon/hwmon3", &[("name", "coretemp"), ("temp1_max", "80000"), ("temp1_crit", "100000")]);
+
     for (milli, was_hot, is_hot) in
         [("94000", false, false), ("95000", false, true), ("86000", true, true), ("84000", true, false)]
     {
         device(root, "hwmon/hwmon3", &[("temp1_input", milli)]);
         assert_eq!(is_chip_hot(root, was_hot), is_hot, "{milli}");
     }
+
     device(root, "hwmon/hwmon4", &[("name", "nvme"), ("temp1_input", "82000"), ("temp1_max", "81850")]);
     assert!(is_chip_hot(root, false));
 }
@@ -325,12 +337,14 @@ fn only_the_machine_s_own_battery_counts() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
     assert!(!is_on_battery(root));
+
     device(
         root,
         "power_supply/hidpp_battery_0",
         &[("type", "Battery"), ("scope", "Device"), ("status", "Discharging")],
     );
     assert!(!is_on_battery(root));
+
     for (online, status, capacity, expected) in [
         ("1", "Charging", "20", false),
         ("0", "Discharging", "99", true),
@@ -360,10 +374,12 @@ fn every_line_of_the_manual_is_valid_in_a_home_yaml() {
             Some("reports") => (String::new(), format!("element: {{ power: 900, mqtt: plug, {line} }}")),
             _ => (String::new(), line.to_owned()),
         };
+
         let sensor = if line.starts_with("sensor") { "" } else { "sensor: { file: /run/salon }" };
         let keys = ["heats: room", "power: 100", "comfort: { target: 20 }", sensor, of_radiator.as_str()]
             .join("\n    ");
         let yaml = format!("home: maison\nmqtt: broker.lan\n{of_home}\nradiators:\n  salon:\n    {keys}\n");
+
         let read = thermidor_yaml::parse(&yaml, "home.yaml", &Default::default(), &thermidor_yaml::no_files);
         assert!(read.is_ok(), "{yaml}{read:?}");
         tried += 1;
@@ -387,7 +403,7 @@ fn the_temperature_of_a_plug_is_doubted_until_a_path_names_it() {
         (r#"{"state":"ON","power":900,"temperature":38}"#, "temperature"),
         (r#"{"ANALOG":{"Temperature":41},"ENERGY":{"Power":900}}"#, "ANALOG.Temperature"),
     ] {
-        let doubt = |path: &str| said(&reader(Temperature, path), text).unwrap().doubts.diagnosis(false);
+        let doubt = |path: &str| parse(&reader(Temperature, path), text).unwrap().doubts.diagnosis(false);
         assert!(doubt("").unwrap().hint.unwrap().ends_with(&format!("`path: {path}`")), "{text}");
         assert_eq!(doubt(path), None);
     }
@@ -413,6 +429,7 @@ fn the_likely_field_comes_first_and_is_in_the_line_to_write() {
     let source = SensorSpec::Mqtt { topic: "salon".into(), path: String::new(), stale_s: 60 };
     let air = r#"{"atmp":21,"boot":6,"noxIndex":1,"pm01":2,"pm02":3,"pm10":4,"rco2":800,"rhum":45}"#;
     let meter = r#"{"any_power_fail_count":4,"power_l1_w":-678,"power_w":-678}"#;
+
     for (quantity, text, path) in [
         (Co2, air, "rco2"),
         (Humidity, air, "rhum"),
@@ -424,9 +441,9 @@ fn the_likely_field_comes_first_and_is_in_the_line_to_write() {
         (Power, r#"{"Power":{"Total_in":3460.1,"Power_curr":"1710"}}"#, "Power.Power_curr"),
         (Power, r#"{"battery":{"instant_power":900},"site":{"instant_power":-21}}"#, "site.instant_power"),
     ] {
-        let why = said(&reader(quantity, ""), text).unwrap_err().with_line(&source, false).to_string();
-        assert!(why.contains(&format!("but `{path}`")), "{why}");
-        assert!(why.ends_with(&format!(r#"`mqtt: {{ topic: "salon", path: "{path}" }}`"#)), "{why}");
+        let error = parse(&reader(quantity, ""), text).unwrap_err().with_line(&source, false).to_string();
+        assert!(error.contains(&format!("but `{path}`")), "{error}");
+        assert!(error.ends_with(&format!(r#"`mqtt: {{ topic: "salon", path: "{path}" }}`"#)), "{error}");
     }
 }
 
@@ -434,6 +451,7 @@ fn the_likely_field_comes_first_and_is_in_the_line_to_write() {
 fn a_price_without_tax_or_in_crowns_is_read_with_the_doubt_until_a_factor_settles_it() {
     let untaxed = r#"{"prices":[{"from":"2025-01-01T12:00:00Z","unit":"kWh","price":0.1,"priceIncVat":0.121,"invoicePrice":0.251}]}"#;
     let peak = r#"{"unit":"kWh","currency":"NOK","today":[{"start":"2025-01-01T12:00:00Z","value":13.16}]}"#;
+
     for (text, doubt) in [
         (untaxed, "`path: prices.invoicePrice`"),
         (r#"{"price":0.1,"price_incl_vat":0.12}"#, "`path: price_incl_vat`"),
@@ -442,11 +460,13 @@ fn a_price_without_tax_or_in_crowns_is_read_with_the_doubt_until_a_factor_settle
         ("85 gr/kWh", "złoty, not euros"),
         ("70 HUF/kWh", "forints, not euros"),
     ] {
-        let words = said(&reader(Price, ""), text).unwrap().doubts.diagnosis(false).unwrap().to_string();
-        assert!(words.contains(doubt), "{words}");
+        let text_of_doubt =
+            parse(&reader(Price, ""), text).unwrap().doubts.diagnosis(false).unwrap().to_string();
+        assert!(text_of_doubt.contains(doubt), "{text_of_doubt}");
         let settled = PayloadReader { conversions: vec![(0.09, 0.0)], ..reader(Price, "") };
-        assert_eq!(said(&settled, text).unwrap().doubts.diagnosis(false), None, "{text}");
+        assert_eq!(parse(&settled, text).unwrap().doubts.diagnosis(false), None, "{text}");
     }
-    assert_eq!(said(&reader(Price, "prices.invoicePrice"), untaxed).unwrap().doubts.tax, None);
-    assert!(said(&reader(Price, ""), &peak.replace("NOK", "EUR")).is_err());
+
+    assert_eq!(parse(&reader(Price, "prices.invoicePrice"), untaxed).unwrap().doubts.tax, None);
+    assert!(parse(&reader(Price, ""), &peak.replace("NOK", "EUR")).is_err());
 }

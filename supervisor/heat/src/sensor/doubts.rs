@@ -6,14 +6,15 @@ use thermidor_model::heat::Diagnosis;
 pub(super) struct ReadingDoubts {
     /// Why a price seems to lack tax or fees.
     pub tax: Option<Diagnosis>,
-    /// Its name, unless it is the euro.
+    /// The name of the price's currency, unless it is the euro.
     pub currency: Option<&'static str>,
     /// The path of a temperature that a plug reports.
     pub in_plug: Option<String>,
 }
 
 impl ReadingDoubts {
-    /// `adds_fees`: home.yaml says what to add to the price, so its author knows what it lacks.
+    /// Returns the most important doubt. With `adds_fees`, home.yaml says what to add to the price, so its author
+    /// knows what the price lacks.
     pub(super) fn diagnosis(self, adds_fees: bool) -> Option<Diagnosis> {
         let currency = self.currency.map(|name| {
             Diagnosis::new(
@@ -27,6 +28,7 @@ impl ReadingDoubts {
                 format!("if you mean it, add `path: {path}`"),
             )
         });
+
         let tax = if adds_fees { None } else { self.tax };
         tax.or(currency).or(in_plug)
     }

@@ -1,15 +1,15 @@
 //! Why there is no reading.
 
-use super::leaves::listed;
+use super::leaves::list_names;
 use std::time::Duration;
 use thermidor_model::heat::Diagnosis;
 use thermidor_model::spec::SensorSpec;
 use thermidor_model::spec::units::METER_SIGN_HINT;
 
-/// Time limit of one reading.
+/// The time limit of one reading.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// `from` is the URL, program, file, topic or chip.
+/// Why a sensor has no reading. `from` is the URL, program, file, topic or chip.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SensorError {
     #[error("can't set up the sensor's HTTP client")]
@@ -36,7 +36,7 @@ pub(crate) enum SensorError {
     Ended {
         command: String,
         status: std::process::ExitStatus,
-        /// It may contain a secret, so only `thermidor sensor test` shows it.
+        /// This may contain a secret, so only `thermidor sensor test` shows it.
         stderr: Vec<u8>,
     },
     #[error("can't read {path}")]
@@ -55,28 +55,28 @@ pub(crate) enum SensorError {
     Stale { from: String, stale_s: u64 },
 }
 
-/// What is wrong with an answer.
+/// What is wrong with a sensor's response.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub(crate) enum Flaw {
-    /// It has no value, as many messages of a healthy device don't.
+    /// The response has no value, which is true of many messages of a healthy device.
     #[error("{0}")]
     Absent(Diagnosis),
     #[error("{0}")]
     Garbage(Diagnosis),
-    /// Garbage too, most likely. But if this temperature is true, a limit must hear of it, °C.
+    /// A temperature in °C that is most likely garbage too. But if it is true, a limit must act on it.
     #[error("{1}")]
     TooHot(f64, Diagnosis),
-    /// A `path` would settle it, most likely this one.
+    /// A `path` would settle which value is meant, most likely this path.
     #[error("{diagnosis}")]
     Unchosen { diagnosis: Diagnosis, path: String, is_garbage: bool },
 }
 
 impl Flaw {
-    /// Several `paths` fit, the likeliest first. `lead` is what the message says before them.
+    /// Makes the flaw that several `paths` fit, the likeliest first. `lead` is the text that comes before them.
     pub(super) fn ambiguous(lead: &str, paths: Vec<String>) -> Self {
         let path = paths.first().cloned().unwrap_or_default();
         Self::Unchosen {
-            diagnosis: Diagnosis::new(format!("{lead} {}", listed(paths)), "choose one with `path`"),
+            diagnosis: Diagnosis::new(format!("{lead} {}", list_names(paths)), "choose one with `path`"),
             path,
             is_garbage: true,
         }
@@ -91,6 +91,7 @@ impl Flaw {
             SensorSpec::Http { .. } => format!("as in `http: {{ url: …, path: {path:?} }}`"),
             _ => "which only `mqtt` and `http` have: let this source give nothing but that value".to_owned(),
         };
+
         let sign = if needs_sign { format!("; {METER_SIGN_HINT}") } else { String::new() };
         diagnosis.hint = diagnosis.hint.map(|hint| format!("{hint}, {line}{sign}"));
         if is_garbage { Self::Garbage(diagnosis) } else { Self::Absent(diagnosis) }
@@ -111,7 +112,7 @@ impl SensorError {
         matches!(self, Self::Long { .. } | Self::Unusable { flaw: Flaw::Garbage(_) | Flaw::TooHot(..), .. })
     }
 
-    /// Whether this is the same trouble, whatever its details are.
+    /// Whether both errors are of the same kind, whatever their details are.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Http { source, .. }, Self::Http { source: other, .. }) => {
@@ -121,9 +122,9 @@ impl SensorError {
         }
     }
 
-    /// With its causes, and its remedy if one is known.
+    /// Describes the error with its causes, and with its remedy if one is known.
     pub(super) fn diagnosis(&self) -> Diagnosis {
-        let causes = Vec::from_iter(anyhow::Chain::new(self).map(|cause| cause.to_string()));
+        let causes: Vec<_> = anyhow::Chain::new(self).map(|cause| cause.to_string()).collect();
         let hint = match self {
             Self::Unusable { flaw, .. } => flaw.diagnosis().hint.clone(),
             Self::Http { source, .. } if source.is_redirect() => Some("give `url:` the final address".into()),

@@ -1,4 +1,4 @@
-//! The answer of a URL, a command or a file, within limits of time and size.
+//! Reads a URL, a command's output or a file, within limits of time and size.
 
 use super::error::{READ_TIMEOUT, SensorError};
 use reqwest::header::HeaderMap;
@@ -7,23 +7,25 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Longest answer that is read, except for prices, bytes.
-pub(crate) const ANSWER_MAX: usize = 64 * 1024;
+/// The longest response that is read, except for prices, in bytes.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// A client with a time limit of [`READ_TIMEOUT`] that sends these headers.
+/// Returns a client that sends these headers, with a time limit of [`READ_TIMEOUT`].
 pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError> {
     if rustls::crypto::CryptoProvider::get_default().is_none()
         && rustls::crypto::aws_lc_rs::default_provider().install_default().is_err()
     {
         tracing::debug!("another thread has just installed the crypto provider");
     }
+
     // Headers may be secrets, and are meant for this server alone.
     let redirects = if headers.is_empty() {
         Policy::default()
     } else {
         Policy::custom(|attempt| attempt.error("it redirects"))
     };
-    // dns-update switches on more features of reqwest; devices are still asked in the plainest way.
+
+    // dns-update switches on more features of reqwest, but devices still get the plainest requests.
     reqwest::Client::builder()
         .http1_only()
         .no_gzip()
@@ -35,13 +37,13 @@ pub(crate) fn client(headers: &HeaderMap) -> Result<reqwest::Client, SensorError
         .map_err(SensorError::Client)
 }
 
-/// Only the server of a URL. The rest may have a key, and troubles are mailed and stored on witnesses.
+/// Returns only the server of a URL. The rest may have a key, and errors are mailed and stored on witnesses.
 pub(super) fn shown_url(url: &str) -> String {
     let Ok(url) = reqwest::Url::parse(url) else { return "its malformed URL".to_owned() };
     url.origin().ascii_serialization()
 }
 
-/// A command without its arguments, which may have a token.
+/// Returns a command without its arguments, which may have a token.
 pub(super) fn shown_command(argv: &[String]) -> String {
     argv.first().cloned().unwrap_or_default()
 }
@@ -58,10 +60,12 @@ pub(super) async fn http(
             SensorError::Http { url: shown_url(url), source: source.without_url() }
         }
     };
-    let answer = client.get(url).send().await.and_then(|a| a.error_for_status());
-    let mut answer = answer.map_err(failed)?;
+
+    let response = client.get(url).send().await.and_then(|response| response.error_for_status());
+    let mut response = response.map_err(failed)?;
+
     let mut body = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(failed)? {
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
         if body.len() + chunk.len() > max_bytes {
             return Err(SensorError::Long { from: shown_url(url), max_bytes });
         }
@@ -70,7 +74,7 @@ pub(super) async fn http(
     Ok(body)
 }
 
-async fn bounded(from: impl AsyncRead + Unpin, max_bytes: usize) -> std::io::Result<Vec<u8>> {
+async fn read_bounded(from: impl AsyncRead + Unpin, max_bytes: usize) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(max_bytes as u64 + 1).read_to_end(&mut bytes).await?;
     Ok(bytes)
@@ -83,6 +87,7 @@ pub(crate) async fn command(argv: &[String], max_bytes: usize) -> Result<Vec<u8>
     let [program, arguments @ ..] = argv else {
         return Err(failed(std::io::Error::other("no program is declared")));
     };
+
     let mut child = tokio::process::Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())
@@ -94,9 +99,10 @@ pub(crate) async fn command(argv: &[String], max_bytes: usize) -> Result<Vec<u8>
     let (Some(out), Some(err)) = (child.stdout.take(), child.stderr.take()) else {
         return Err(failed(std::io::Error::other("no pipe to it")));
     };
+
     // A time-out drops this future, which kills the child.
     let work = async {
-        let (out, err) = tokio::try_join!(bounded(out, max_bytes), bounded(err, max_bytes))?;
+        let (out, err) = tokio::try_join!(read_bounded(out, max_bytes), read_bounded(err, max_bytes))?;
         if out.len() > max_bytes || err.len() > max_bytes {
             return Ok(None);
         }
@@ -106,6 +112,7 @@ pub(crate) async fn command(argv: &[String], max_bytes: usize) -> Result<Vec<u8>
         Ok(ended) => ended,
         Err(_) => return Err(SensorError::Slow { from: name }),
     };
+
     let Some((out, err, status)) = ended.map_err(failed)? else {
         return Err(SensorError::Long { from: name, max_bytes });
     };
@@ -139,7 +146,7 @@ pub(super) async fn blocking<T: Send + 'static>(
     read.map_err(|source| SensorError::File { path: path.to_string(), source })
 }
 
-/// The beginning of a file, and when it was written. It blocks.
+/// Returns the beginning of a file, and when it was written. It blocks.
 fn content_and_time(path: &str, max_bytes: usize) -> std::io::Result<(Vec<u8>, SystemTime)> {
     use std::io::Read;
     let file = std::fs::File::open(path)?;

@@ -13,23 +13,23 @@ pub(super) fn since_boot() -> Duration {
 
 #[derive(Default)]
 pub(super) struct LatestReading {
-    /// And the time until which it counts.
+    /// The last good value, and the time until which it counts.
     value: Option<(SensorValue, Duration)>,
-    /// The first of like failures in a row, so that the words stay the same.
+    /// The first of a row of similar failures, so that the error's text stays the same.
     failure: Option<SensorError>,
-    /// The failure is a trouble although the value still counts.
-    is_told: bool,
-    /// An implausibly high temperature that has come after the value, °C.
+    /// Whether the failure is reported although the value still counts.
+    is_reported: bool,
+    /// An implausibly high temperature that has come after the value.
     pub too_hot_c: Option<f64>,
-    pub heard: Option<HeardMessage>,
-    /// Of the last message that had a value.
+    pub received: Option<ReceivedMessage>,
+    /// The doubts about the last message that had a value.
     pub doubts: ReadingDoubts,
 }
 
 /// The last message, for `thermidor sensor test`.
 #[derive(Clone)]
-pub(super) struct HeardMessage {
-    /// Its beginning.
+pub(super) struct ReceivedMessage {
+    /// The beginning of the message.
     pub text: String,
     pub at: Duration,
     /// Where its value was found, or why it has none.
@@ -38,12 +38,12 @@ pub(super) struct HeardMessage {
 
 impl LatestReading {
     pub(super) fn accept(&mut self, value: SensorValue, until: Duration) {
-        let heard = self.heard.take();
+        let received = self.received.take();
         let doubts = std::mem::take(&mut self.doubts);
-        *self = Self { value: Some((value, until)), heard, doubts, ..Self::default() };
+        *self = Self { value: Some((value, until)), received, doubts, ..Self::default() };
     }
 
-    /// Garbage is told when it comes again: one bad reading changes nothing.
+    /// Records a failure. Garbage is reported only when it comes again, so one bad reading changes nothing.
     pub(super) fn fail(&mut self, error: SensorError) {
         if let SensorError::Unusable { flaw: Flaw::TooHot(celsius, _), .. } = &error {
             self.too_hot_c = Some(*celsius);
@@ -51,39 +51,41 @@ impl LatestReading {
         if matches!(error, SensorError::Stale { .. }) {
             self.value = None;
         }
+
         let first = self.failure.as_ref().filter(|first| first.is_like(&error));
         let is_repeated = first.is_some();
         let was_garbage = first.is_some_and(SensorError::is_garbage);
         let is_garbage = error.is_garbage();
-        self.is_told = (is_repeated && self.is_told) || (is_garbage && was_garbage);
+        self.is_reported = (is_repeated && self.is_reported) || (is_garbage && was_garbage);
+
         if !is_repeated || (is_garbage && !was_garbage) {
             tracing::warn!("no new reading: {}", error.diagnosis());
             self.failure = Some(error);
         }
     }
 
-    /// The value counts until then at most.
+    /// Lets the value count until `latest` at most.
     pub(super) fn limit(&mut self, latest: Duration) {
         if let Some((_, until)) = &mut self.value {
             *until = latest.min(*until);
         }
     }
 
-    pub(super) fn is_heard(&self) -> bool {
+    pub(super) fn has_result(&self) -> bool {
         self.value.is_some() || self.failure.is_some()
     }
 
-    /// Whether nothing was heard, or only answers without a value.
+    /// Whether nothing was received, or only responses without a value.
     pub(super) fn has_had_no_value(&self) -> bool {
         self.value.is_none()
             && matches!(self.failure, None | Some(SensorError::Unusable { flaw: Flaw::Absent(_), .. }))
     }
 
-    /// The value if it counts, and the trouble. Neither, if it has expired without a failure.
+    /// Returns the value if it counts, and the error. Both are `None` if the value has expired without a failure.
     pub(super) fn at(&self, now: Duration) -> (Option<SensorValue>, Option<Diagnosis>) {
         let value = self.value.as_ref().filter(|(_, until)| now <= *until).map(|(value, _)| value.clone());
-        let trouble =
-            self.failure.as_ref().filter(|_| self.is_told || value.is_none()).map(SensorError::diagnosis);
-        (value, trouble)
+        let must_report = self.is_reported || value.is_none();
+        let error = if must_report { self.failure.as_ref().map(SensorError::diagnosis) } else { None };
+        (value, error)
     }
 }

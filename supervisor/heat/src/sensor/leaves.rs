@@ -1,21 +1,21 @@
-//! The plain values in JSON, each with the way to it.
+//! The plain values in JSON, each with the path to it.
 
 use serde_json::Value;
 
-/// Without a `path`, a value is looked for so deep, among so many, in so many items of an array, and under keys of so many
-/// bytes. A hostile message must cost little.
+/// These limit the search for a value without a `path`: its depth, the values and array items that it visits, and the
+/// bytes of a key. A hostile message must cost little.
 const DEPTH_MAX: usize = 8;
 const VALUES_MAX: usize = 1000;
 const ITEMS_MAX: usize = 16;
 pub(super) const KEY_MAX: usize = 200;
 
-/// An error names so many candidates.
+/// The most candidates that an error names.
 const LISTED_MAX: usize = 6;
 
 #[derive(Debug, Clone)]
 pub(super) struct Leaf<'a> {
     pub steps: Vec<String>,
-    /// What holds it, the outermost first.
+    /// The objects and arrays that hold the value, the outermost first.
     pub around: Vec<&'a Value>,
     pub value: &'a Value,
 }
@@ -25,13 +25,13 @@ impl Leaf<'_> {
         self.steps.last().map_or("", String::as_str)
     }
 
-    /// As `path:` takes it.
+    /// Returns the path in the form that `path:` takes.
     pub fn path(&self) -> String {
         self.steps.join(".")
     }
 }
 
-/// What an object or an array holds, by key or index, within the limits.
+/// Returns what an object or an array holds, by key or index, within the limits.
 pub(super) fn children(json: &Value) -> Vec<(String, &Value)> {
     match json {
         Value::Object(fields) => {
@@ -45,7 +45,7 @@ pub(super) fn children(json: &Value) -> Vec<(String, &Value)> {
     }
 }
 
-/// The nearest to the top come first.
+/// Returns the plain values, those nearest to the top first.
 pub(super) fn leaves(json: &Value) -> Vec<Leaf<'_>> {
     let mut all = vec![Leaf { steps: Vec::new(), around: Vec::new(), value: json }];
     let mut next = 0;
@@ -59,11 +59,12 @@ pub(super) fn leaves(json: &Value) -> Vec<Leaf<'_>> {
         }));
         next += 1;
     }
+
     all.retain(|leaf| !leaf.value.is_object() && !leaf.value.is_array());
     all
 }
 
-/// A key without what differs between `validFrom`, `valid_from` and `Valid from`.
+/// Normalizes a key, so that `validFrom`, `valid_from` and `Valid from` are equal.
 pub(super) fn plain(key: &str) -> String {
     key.chars().filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
@@ -73,11 +74,12 @@ pub(super) fn has_any(name: &str, words: &str) -> bool {
     words.split_whitespace().any(|word| name.contains(word))
 }
 
-/// `a`, `b` and `c`
-pub(super) fn listed(names: impl IntoIterator<Item = String>) -> String {
+/// Lists names for a message, as in "`a`, `b` and `c`".
+pub(super) fn list_names(names: impl IntoIterator<Item = String>) -> String {
     let shown =
         |name: String| format!("`{}`", name.chars().filter(|c| !c.is_control()).take(80).collect::<String>());
     let mut names: Vec<String> = names.into_iter().map(shown).collect();
+
     let last = if names.len() > LISTED_MAX {
         format!("{} more", names.split_off(LISTED_MAX - 1).len())
     } else {

@@ -5,9 +5,11 @@ use super::quantity::Quantity::{self, Power, Temperature};
 
 fn read(quantity: Quantity, topic: &str, factor: Option<f64>, text: &str) -> Result<f64, String> {
     let conversions = Vec::from_iter(factor.map(|factor| (factor, 0.0)));
-    let said = PayloadReader { quantity, path: String::new(), topic: topic.into(), conversions }
+    let parsed = PayloadReader { quantity, path: String::new(), topic: topic.into(), conversions }
         .read(text.as_bytes(), 0);
-    said.map(|said| (said.value.number().unwrap() * 10.0).round() / 10.0).map_err(|flaw| flaw.to_string())
+    parsed
+        .map(|parsed| (parsed.value.number().unwrap() * 10.0).round() / 10.0)
+        .map_err(|flaw| flaw.to_string())
 }
 
 #[test]
@@ -47,6 +49,7 @@ fn the_room_s_temperature_is_found_beside_all_others_and_in_any_unit() {
     ] {
         assert_eq!(read(Temperature, "", None, text), Ok(14.0), "{text}");
     }
+
     assert_eq!(read(Temperature, "rtl_433/7/temperature_F", None, "57.2"), Ok(14.0));
     for topic in ["house/temp_roof", "ble/temperature_a4c1383f", "house/temp_1f"] {
         assert_eq!(read(Temperature, topic, None, "14"), Ok(14.0), "{topic}");
@@ -65,7 +68,7 @@ fn a_huge_message_is_searched_only_near_its_top() {
 
 #[test]
 fn an_uncertain_temperature_is_refused_with_its_candidates() {
-    for (text, said) in [
+    for (text, expected) in [
         (
             r#"{"temperature":31,"probe":{"temperature":14}}"#,
             "`probe.temperature` and `temperature`: choose one",
@@ -85,8 +88,8 @@ fn an_uncertain_temperature_is_refused_with_its_candidates() {
         (r#"{"main":{"temp":280.3,"temp_min":279}}"#, "add `unit: K`"),
         (r#"{"state":{"temperature":2134}}"#, "add `factor: 0.01`"),
     ] {
-        let why = read(Temperature, "", None, text).unwrap_err();
-        assert!(why.contains(said), "{text}: {why}");
+        let error = read(Temperature, "", None, text).unwrap_err();
+        assert!(error.contains(expected), "{text}: {error}");
     }
 }
 
@@ -106,6 +109,7 @@ fn a_meter_counts_as_its_maker_or_home_yaml_says_and_is_refused_otherwise() {
     ] {
         assert_eq!(read(Power, topic, factor, text), Ok(surplus_w), "{topic} {text} {factor:?}");
     }
+
     for text in [unknown, r#"{"active_power_w":-543,"active_power_l1_w":-676}"#] {
         assert!(
             read(Power, "", None, text).unwrap_err().contains("add `factor: -1` if it is positive"),

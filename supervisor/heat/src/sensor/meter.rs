@@ -23,14 +23,15 @@ fn is_homewizard(key: &str, message: &Value) -> bool {
         && counters.iter().any(|counter| message.get(*counter).is_some())
 }
 
-/// What makes a surplus of the number under `key`, if home.yaml has no factor. `is_ours`: nobody has chosen that key.
-pub(super) fn sign(key: &str, topic: &str, message: &Value, is_ours: bool) -> Result<f64, Flaw> {
+/// Returns the factor that turns the number under `key` into a surplus, if home.yaml has no factor. `is_guessed` is
+/// whether we have guessed that key.
+pub(super) fn sign(key: &str, topic: &str, message: &Value, is_guessed: bool) -> Result<f64, Flaw> {
     if BOUGHT_KEYS.contains(&key)
         || is_homewizard(key, message)
         || BOUGHT_TOPICS.iter().any(|end| topic.ends_with(end))
     {
         Ok(-1.0)
-    } else if is_ours && !["surplus", "value", "state"].contains(&key.to_lowercase().as_str()) {
+    } else if is_guessed && !["surplus", "value", "state"].contains(&key.to_lowercase().as_str()) {
         Err(Flaw::Garbage(Diagnosis::new(
             format!("it does not say which way `{key}` counts"),
             METER_SIGN_HINT,
@@ -45,15 +46,15 @@ pub(super) fn sign(key: &str, topic: &str, message: &Value, is_ours: bool) -> Re
 pub(super) struct NightWatch(Duration);
 
 impl NightWatch {
-    /// The trouble, for as long as the meter is not to be believed.
+    /// Returns the error for as long as the meter is not to be believed.
     pub fn observe(
         &mut self,
         surplus_w: Option<f64>,
         minute_of_day: u16,
         passed: Duration,
     ) -> Option<Diagnosis> {
-        if let Some(surplus_w) = surplus_w.filter(|_| NIGHT.iter().any(|part| part.contains(&minute_of_day)))
-        {
+        let is_night = NIGHT.iter().any(|part| part.contains(&minute_of_day));
+        if is_night && let Some(surplus_w) = surplus_w {
             self.0 = if surplus_w > 0.0 { self.0 + passed } else { Duration::ZERO };
         }
         (self.0 >= NIGHT_SURPLUS_MAX).then(|| {
@@ -68,15 +69,12 @@ mod tests {
 
     #[test]
     fn a_surplus_all_night_is_a_trouble_and_one_all_day_is_none() {
-        let minutes_of_trouble = |surplus_w: fn(u16) -> f64| {
+        let minutes_of_error = |surplus_w: fn(u16) -> f64| {
             let mut watch = NightWatch::default();
             let minutes = (0..2 * 1440).map(|minute| (minute + 720) % 1440);
             minutes.filter_map(|at| watch.observe(Some(surplus_w(at)), at, Duration::from_secs(60))).count()
         };
-        assert_eq!(minutes_of_trouble(|at| if (240..1380).contains(&at) { 900.0 } else { -200.0 }), 0);
-        assert_eq!(
-            minutes_of_trouble(|at| if (600..900).contains(&at) { -900.0 } else { 200.0 }),
-            33 * 60 + 1
-        );
+        assert_eq!(minutes_of_error(|at| if (240..1380).contains(&at) { 900.0 } else { -200.0 }), 0);
+        assert_eq!(minutes_of_error(|at| if (600..900).contains(&at) { -900.0 } else { 200.0 }), 33 * 60 + 1);
     }
 }

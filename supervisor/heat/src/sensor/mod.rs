@@ -1,5 +1,5 @@
-//! Sensors: temperatures, air, presence, power and prices. A stale reading does not count: the caller gets the reason in
-//! words.
+//! Sensors: temperatures, air, presence, power and prices. A stale reading does not count, and the caller gets the
+//! reason instead.
 
 mod doubts;
 mod error;
@@ -23,7 +23,7 @@ pub mod trial;
 pub(crate) use error::SensorError;
 pub use power::PowerMeter;
 pub(crate) use readings::bearer_header;
-pub use readings::{Readings, SensorRole, SensorTrouble, Sensors};
+pub use readings::{Readings, SensorProblem, SensorRole, Sensors};
 pub use simulated::{CONTROL_FILE, Control, SimulatedRoom};
 pub(crate) use stamp::CLOCK_IS_SET_MS;
 

@@ -13,8 +13,8 @@ use thermidor_radiator::Measured;
 /// Clock ticks of `/proc/stat` per second: fixed at 100 for user space on Linux.
 const TICKS_PER_S: f64 = 100.0;
 
-/// How often the cores are counted: that reads several files of the control groups.
-const CORES_EVERY: Duration = Duration::from_secs(60);
+/// How often the cores are counted, which reads several files of the control groups.
+const CORE_COUNT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A machine whose cores are busy for less than this share of the time is at rest.
 const REST_SHARE_MAX: f64 = 0.05;
@@ -22,12 +22,13 @@ const REST_SHARE_MAX: f64 = 0.05;
 const COUNTERS_DOUBTED: &str = "the processor's energy counters show far less than `power` at this load, so the power \
                                 is computed from the busy cores";
 const COUNTERS_HINT: &str = "check `power` and `idle` with a meter at the socket";
+
 /// The counters are judged only when this much more of the cores is busy than at their quietest.
 const LOAD_MIN: f64 = 0.1;
 /// A machine that was never quieter than this is compared with 0 W: its last cores may well cost little.
 const QUIET_MAX: f64 = 0.25;
-/// Shares of the declared rise: counters are doubted below the first, and trusted again from the second. Good ones show
-/// less than all, because they miss the power supply's losses and the fans.
+/// Counters are doubted below the first share of the declared rise, and trusted again from the second. Good counters
+/// show less than all of it, because they miss the power supply's losses and the fans.
 const DOUBTED_BELOW: f64 = 1.0 / 4.0;
 const TRUSTED_FROM: f64 = 1.0 / 3.0;
 
@@ -43,7 +44,7 @@ pub enum PowerError {
     #[error("{path} does not contain a number: `{text}`")]
     Garbage {
         path: String,
-        /// What it contains instead.
+        /// What the file contains instead.
         text: String,
     },
 }
@@ -53,8 +54,8 @@ fn read(path: &Path) -> Result<String, PowerError> {
         .map_err(|source| PowerError::Read { path: path.display().to_string(), source })
 }
 
-fn unreadable(path: &Path, why: ProcError) -> PowerError {
-    PowerError::Read { path: path.display().to_string(), source: io::Error::other(why) }
+fn unreadable(path: &Path, error: ProcError) -> PowerError {
+    PowerError::Read { path: path.display().to_string(), source: io::Error::other(error) }
 }
 
 fn read_number(path: &Path) -> Result<u64, PowerError> {
@@ -66,7 +67,7 @@ fn read_number(path: &Path) -> Result<u64, PowerError> {
 /// One energy counter.
 #[derive(Debug)]
 struct Zone {
-    /// `package-0`, `dram`, `psys`; empty: unknown.
+    /// The zone's name, such as `package-0`, `dram` or `psys`. It is empty if it is unknown.
     name: String,
     is_part: bool,
     counter: PathBuf,
@@ -86,12 +87,13 @@ impl Zone {
         })
     }
 
-    /// The whole machine, where its firmware counts that.
+    /// Whether the zone counts the whole machine, which only some firmware does.
     fn is_whole(&self) -> bool {
         self.name == "psys"
     }
 
-    /// Without the machine's counter: processor packages, and memory, which they don't contain.
+    /// Whether the zone is one of the parts that add up: a processor package, or the memory, which no package
+    /// contains.
     fn is_disjoint(&self) -> bool {
         !self.is_whole() && (!self.is_part || self.name == "dram")
     }
@@ -102,7 +104,7 @@ impl Zone {
 pub struct Rapl(Vec<Zone>);
 
 impl Rapl {
-    /// Finds the counters below a sysfs root (`/sys`); `None` if there are none, or they are readable by root only.
+    /// Finds the counters below a sysfs root (`/sys`). Returns `None` if there are none, or only root can read them.
     pub fn find(sysfs: &Path) -> Option<Self> {
         let entries = std::fs::read_dir(sysfs.join("class/powercap")).ok()?;
         let mut zones: Vec<Zone> = entries.filter_map(|entry| Zone::at(&entry.ok()?.path())).collect();
@@ -116,7 +118,7 @@ impl Rapl {
         self.0.iter().map(|zone| read_number(&zone.counter)).collect()
     }
 
-    /// Energy between two readings, J. Some firmware counts less for the whole machine than its parts take.
+    /// Returns the energy between two readings. Some firmware counts less for the whole machine than its parts take.
     fn joules(&self, before: &[u64], after: &[u64]) -> f64 {
         let mut whole_j = 0.0_f64;
         let mut parts_j = 0.0;
@@ -135,9 +137,8 @@ impl Rapl {
 /// The machine's power between two readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Power {
-    /// W
     pub watts: f64,
-    /// Time that the cores were busy, all added up.
+    /// The time for which the cores were busy, all added up.
     pub busy: Duration,
     /// Whether energy counters measured it; otherwise it is computed from the busy time.
     pub measured: bool,
@@ -150,7 +151,7 @@ pub struct PowerMeter {
     procfs: PathBuf,
     shared: bool,
     idle_w: f64,
-    /// The least that the energy counters have shown at rest, W: the part of `idle_w` that they see.
+    /// The least that the energy counters have shown at rest, which is the part of `idle_w` that they see.
     counted_at_rest_w: Option<f64>,
     check: CounterCheck,
     is_checked: bool,
@@ -187,7 +188,7 @@ impl PowerMeter {
         }
     }
 
-    /// For the machine that this runs on.
+    /// Makes a meter for the machine that this runs on.
     pub fn of_this_machine() -> Self {
         Self::new(Path::new("/sys"), Path::new("/proc"))
     }
@@ -200,15 +201,15 @@ impl PowerMeter {
         self
     }
 
-    /// The machine's power without any work, W.
+    /// Sets the machine's power without any work.
     #[must_use]
     pub fn with_idle(mut self, idle_w: f64) -> Self {
         self.idle_w = idle_w;
         self
     }
 
-    /// Whether counters that don't follow the load are set aside. That is for radiators that make heat: they steer by
-    /// the result, and their `power` has to be right.
+    /// Sets whether counters that don't follow the load are ignored. Radiators that make heat need this, because they
+    /// steer by the result, and their `power` has to be right.
     pub fn check_counters(&mut self, is_checked: bool) {
         self.is_checked = is_checked;
     }
@@ -218,8 +219,8 @@ impl PowerMeter {
         self.filler_cpu.1 = cpu;
     }
 
-    /// Power and the services' shares since the last call. `cpu` is the processor time that each service has used so
-    /// far.
+    /// Returns the power and the services' shares since the last call. `cpu` is the processor time that each service
+    /// has used so far.
     pub fn measure(&mut self, declared_w: f64, cpu: &BTreeMap<ServiceName, Duration>) -> Measured {
         self.measure_at(Instant::now(), declared_w, cpu)
     }
@@ -230,72 +231,83 @@ impl PowerMeter {
         declared_w: f64,
         cpu: &BTreeMap<ServiceName, Duration>,
     ) -> Measured {
-        self.cores.take_if(|(_, at)| now.saturating_duration_since(*at) >= CORES_EVERY);
+        self.cores.take_if(|(_, at)| now.saturating_duration_since(*at) >= CORE_COUNT_INTERVAL);
         let count = || (std::thread::available_parallelism().map_or(1, |n| n.get() as u32), now);
         let cores = self.cores.get_or_insert_with(count).0;
         let mut measured = Measured { cores, ..Measured::default() };
         match memory_free_bytes(&self.procfs.join("meminfo")) {
             Ok(bytes) => measured.memory_free_bytes = bytes,
-            Err(why) => measured.trouble = Some(why.to_string().into()),
+            Err(error) => measured.trouble = Some(error.to_string().into()),
         }
+
         let before = self.last_cpu.replace((now, cpu.clone()));
         let (since, before) = before.unwrap_or((now, BTreeMap::new()));
         // A container that is new or was restarted has no share yet.
-        let took = |(name, time): (&ServiceName, &Duration)| {
+        let used_cpu = |(name, time): (&ServiceName, &Duration)| {
             Some((name.clone(), time.checked_sub(*before.get(name)?).unwrap_or_default()))
         };
-        let took: BTreeMap<ServiceName, Duration> = cpu.iter().filter_map(took).collect();
+        let used_cpu: BTreeMap<ServiceName, Duration> = cpu.iter().filter_map(used_cpu).collect();
+
         let filler = self.filler_cpu.1.saturating_sub(self.filler_cpu.0);
         self.filler_cpu.0 = self.filler_cpu.1;
         let elapsed = now.saturating_duration_since(since);
         let power = if self.shared {
-            let busy = filler + took.values().sum::<Duration>();
+            let busy = filler + used_cpu.values().sum::<Duration>();
             let watts = self.idle_w + cpu_watts(self.range_w(declared_w), busy, elapsed, cores);
             Ok((!elapsed.is_zero()).then_some(Power { watts, busy, measured: false }))
         } else {
             self.sample(declared_w, now)
         };
+
         match power {
             Ok(Some(power)) => {
                 if self.rapl.is_some() && !self.shared && !power.measured {
                     measured.trouble = Some(Diagnosis::new(COUNTERS_DOUBTED, COUNTERS_HINT));
                 }
-                (measured.is_known, measured.is_metered) = (true, power.measured);
+                measured.is_known = true;
+                measured.is_metered = power.measured;
                 measured.power_w = power.watts;
                 measured.busy_cores = power.busy.as_secs_f64() / elapsed.as_secs_f64().max(0.001);
-                measured.service_w = service_watts((power.watts - self.idle_w).max(0.0), power.busy, &took);
+                measured.service_w =
+                    service_watts((power.watts - self.idle_w).max(0.0), power.busy, &used_cpu);
             }
             Ok(None) => measured.power_w = self.idle_w,
-            Err(why) => measured.trouble = Some(why.to_string().into()),
+            Err(error) => measured.trouble = Some(error.to_string().into()),
         }
         measured
     }
 
-    /// What full load adds to the idle power, W.
+    /// Returns what full load adds to the idle power.
     fn range_w(&self, declared_w: f64) -> f64 {
         (declared_w - self.idle_w).max(0.0)
     }
 
-    /// The power since the last call; `None` at the first call.
+    /// Returns the power since the last call, or `None` at the first call.
     pub fn sample(&mut self, declared_w: f64, now: Instant) -> Result<Option<Power>, PowerError> {
-        let counters = self.rapl.as_ref().map_or(Ok(vec![]), Rapl::counters)?;
-        let look = EnergySample { at: now, counters, ticks: Ticks::read(&self.procfs.join("stat"))? };
-        let before = self.last.replace(look);
+        let counters = match &self.rapl {
+            Some(rapl) => rapl.counters()?,
+            None => vec![],
+        };
+        let sample = EnergySample { at: now, counters, ticks: Ticks::read(&self.procfs.join("stat"))? };
+        let before = self.last.replace(sample);
         let (Some(before), Some(after)) = (before, &self.last) else { return Ok(None) };
+
         let seconds = now.saturating_duration_since(before.at).as_secs_f64();
         let (busy, all) = after.ticks.since(&before.ticks);
         if seconds <= 0.0 || all == 0 {
             return Ok(None);
         }
+
         let busy_time = Duration::from_secs_f64(busy as f64 / TICKS_PER_S);
         let counted_w =
             self.rapl.as_ref().map(|rapl| rapl.joules(&before.counters, &after.counters) / seconds);
         let busy_share = busy as f64 / all as f64;
+
         let range_w = self.range_w(declared_w);
         let is_doubted =
             counted_w.is_some_and(|w| self.check.doubts(busy_share, w, range_w)) && self.is_checked;
-        Ok(Some(match counted_w.filter(|_| !is_doubted) {
-            Some(counted_w) => {
+        Ok(Some(match counted_w {
+            Some(counted_w) if !is_doubted => {
                 if busy_share < REST_SHARE_MAX {
                     self.counted_at_rest_w =
                         Some(self.counted_at_rest_w.map_or(counted_w, |w| w.min(counted_w)));
@@ -304,7 +316,7 @@ impl PowerMeter {
                 let watts = counted_w + (self.idle_w - self.counted_at_rest_w.unwrap_or(0.0)).max(0.0);
                 Power { watts, busy: busy_time, measured: true }
             }
-            None => {
+            _ => {
                 let watts = self.idle_w + range_w * busy_share;
                 Power { watts, busy: busy_time, measured: false }
             }
@@ -313,7 +325,7 @@ impl PowerMeter {
 }
 
 fn memory_free_bytes(path: &Path) -> Result<u64, PowerError> {
-    let memory = Meminfo::from_file(path).map_err(|why| unreadable(path, why))?;
+    let memory = Meminfo::from_file(path).map_err(|error| unreadable(path, error))?;
     let garbage = || PowerError::Garbage { path: path.display().to_string(), text: "no MemAvailable".into() };
     memory.mem_available.ok_or_else(garbage)
 }
@@ -327,13 +339,13 @@ struct Ticks {
 impl Ticks {
     fn read(path: &Path) -> Result<Self, PowerError> {
         let stats = KernelStats::from_file(path, procfs::current_system_info());
-        let cpu = stats.map_err(|why| unreadable(path, why))?.total;
+        let cpu = stats.map_err(|error| unreadable(path, error))?.total;
         // Stolen time is heat of another machine.
         let busy = cpu.user + cpu.nice + cpu.system + cpu.irq.unwrap_or(0) + cpu.softirq.unwrap_or(0);
         Ok(Self { busy, idle: cpu.idle + cpu.iowait.unwrap_or(0) })
     }
 
-    /// Busy ticks and all ticks since an earlier reading.
+    /// Returns the busy ticks and all ticks since an earlier reading.
     fn since(&self, before: &Self) -> (u64, u64) {
         let busy = self.busy.saturating_sub(before.busy);
         (busy, busy + self.idle.saturating_sub(before.idle))
@@ -360,20 +372,21 @@ pub fn service_watts(
     cpu.iter().map(|(name, time)| (name.clone(), share(time))).collect()
 }
 
-/// Whether the energy counters follow the load. Filler gets cores until they show the wanted power, so one that stands
-/// still would let it take the whole machine.
+/// Checks that the energy counters follow the load. Filler gets cores until they show the wanted power, so a counter
+/// that stands still would let it take the whole machine.
 #[derive(Debug, Default)]
 struct CounterCheck {
-    /// The least share of busy cores, and the least power, W, that were seen.
+    /// The least share of busy cores that was seen, and the least power in watts.
     least: Option<(f64, f64)>,
     is_doubted: bool,
 }
 
 impl CounterCheck {
-    /// `range_w` is what full load adds to the idle power, as declared.
+    /// Returns whether the counters are in doubt now. `range_w` is what full load adds to the idle power, as declared.
     fn doubts(&mut self, busy_share: f64, counted_w: f64, range_w: f64) -> bool {
         let (share, watts) = self.least.unwrap_or((busy_share, counted_w));
         let least = *self.least.insert((share.min(busy_share), watts.min(counted_w)));
+
         let (quiet_share, quiet_w) = if least.0 <= QUIET_MAX { least } else { (0.0, 0.0) };
         let load = busy_share - quiet_share;
         if load >= LOAD_MIN {
@@ -407,6 +420,7 @@ mod tests {
         let cpu = |time| BTreeMap::from([(mail.clone(), time)]);
         let mut meter = PowerMeter::new(dir.path(), dir.path()).with_idle(20.0);
         write_ticks(dir.path(), 0, 0);
+
         assert!(!meter.measure_at(begun, 100.0, &cpu(Duration::ZERO)).is_known);
         write_ticks(dir.path(), 100, 300);
         let measured = meter.measure_at(begun + SECOND, 100.0, &cpu(SECOND));
@@ -427,14 +441,16 @@ mod tests {
             write_ticks(dir.path(), busy, idle);
             meter.sample(100.0, begun + second * SECOND).unwrap().map(|power| power.watts)
         };
+
         assert_eq!(watts(0, 0, 0, 0), None);
         assert_eq!(watts(1, 30, 200, 0), Some(42.0), "not yet seen at rest");
         assert_eq!(watts(2, 34, 200, 200), Some(12.0));
         assert_eq!(watts(3, 64, 400, 200), Some(38.0));
     }
 
-    /// Loads a machine of 10 to 160 W until the meter shows a limit of 50 W. The counters show what these make of the
-    /// watts above idle. Returns the most that it really took once it had settled, and the last trouble.
+    /// Loads a machine of 10 to 160 W until the meter shows a limit of 50 W. `package` and `psys` turn the watts above
+    /// idle into what the counters show. Returns the most that the machine really took once settled, and the last
+    /// error.
     fn limited(package: fn(f64) -> f64, psys: fn(f64) -> f64, least_share: f64) -> (f64, Option<String>) {
         let dir = tempfile::tempdir().unwrap();
         let begun = Instant::now();
@@ -448,6 +464,7 @@ mod tests {
                 fs::write(zone.join("energy_uj"), format!("{:.0}", joules * 1e6)).unwrap();
             }
         };
+
         let mut joules = [1.0; 2];
         let mut busy = 0;
         let mut share = least_share;
@@ -456,12 +473,14 @@ mod tests {
         count(joules);
         let mut meter = PowerMeter::new(dir.path(), dir.path()).with_idle(10.0);
         meter.check_counters(true);
+
         for second in 0..60 {
             joules = [joules[0] + package(150.0 * share), joules[1] + psys(150.0 * share)];
             busy += (1000.0 * share) as u64;
             count(joules);
             write_ticks(dir.path(), busy, 1000 * u64::from(second + 1) - busy);
             let measured = meter.measure_at(begun + second * SECOND, 160.0, &BTreeMap::new());
+
             if second >= 30 {
                 most_w = most_w.max(10.0 + 150.0 * share);
             }
@@ -484,10 +503,11 @@ mod tests {
             (|_| 30.0, |_| 0.0, 0.0, true),
             (|_| 30.0, |_| 0.0, 0.1, true),
         ];
-        for (case, (package, psys, least_share, is_told)) in cases.into_iter().enumerate() {
+
+        for (case, (package, psys, least_share, is_reported)) in cases.into_iter().enumerate() {
             let (most_w, trouble) = limited(package, psys, least_share);
             assert!((most_w - 50.0).abs() < 1.0, "case {case}: {most_w} W");
-            assert_eq!(trouble.as_deref(), is_told.then_some(COUNTERS_DOUBTED), "case {case}");
+            assert_eq!(trouble.as_deref(), is_reported.then_some(COUNTERS_DOUBTED), "case {case}");
         }
     }
 

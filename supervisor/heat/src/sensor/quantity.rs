@@ -11,7 +11,7 @@ pub(super) enum Quantity {
     Co2,
     Humidity,
     Power,
-    /// Its watts, or true while it is on.
+    /// A plug's watts, or true while it is on.
     Plug,
     Price,
     /// True while a window is open.
@@ -19,7 +19,7 @@ pub(super) enum Quantity {
     Presence,
 }
 
-/// In °C, ppm, %, W or euros for a kWh.
+/// A reading. Numbers are in °C, ppm, %, W or euros for a kWh.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum SensorValue {
     Number(f64),
@@ -59,11 +59,12 @@ const HUNDREDTHS: [&str; 17] = [
     "ore", "rp", "gr",
 ];
 
-/// What a unit measures, if that is any of our quantities, and how it becomes ours. `None`: it is no known unit.
+/// Returns which of our quantities a unit measures, if any, and how to convert it. Returns `None` for an unknown unit.
 pub(super) fn unit(name: &str) -> Option<(Option<Quantity>, Conversion)> {
     let bare = |c: char| c.is_whitespace() || "°º˚[]()".contains(c);
     let name = name.to_lowercase().replace(bare, "").replace("per", "/").replace('_', "/");
     let degrees = ["degrees", "degree", "deg", "grad"].iter().find_map(|word| name.strip_prefix(word));
+
     let (quantity, conversion) =
         match (degrees.unwrap_or(&name).trim_start_matches('/'), name.rsplit_once('/')) {
             (_, Some((currency, amount @ ("kwh" | "mwh")))) => {
@@ -101,7 +102,7 @@ impl Quantity {
         }
     }
 
-    /// What its numbers measure.
+    /// Returns the quantity that this one's numbers measure.
     fn as_number(self) -> Self {
         if self == Self::Plug { Self::Power } else { self }
     }
@@ -110,7 +111,7 @@ impl Quantity {
         matches!(self, Self::Open | Self::Presence)
     }
 
-    /// Where devices put it in their JSON, the best key first.
+    /// Returns the keys under which devices put this quantity in their JSON, the best first.
     pub(super) fn usual_keys(self) -> &'static [&'static str] {
         match self {
             Self::Temperature => &["temperature"],
@@ -132,7 +133,7 @@ impl Quantity {
         }
     }
 
-    /// How much a path looks like that of this quantity; 0: not at all.
+    /// Rates how much a path looks like a path to this quantity, from 0 (not at all) to 3.
     pub(super) fn likeness(self, path: &str) -> u8 {
         let (like, better, worse) = match self {
             Self::Temperature => {
@@ -153,6 +154,7 @@ impl Quantity {
             Self::Open => ("contact window open door", "contact", "count"),
             Self::Presence => ("occup presen motion", "occup", "time sensitiv"),
         };
+
         let name = plain(path);
         match [like, better, worse].map(|words| has_any(&name, words)) {
             [false, ..] => 0,
@@ -168,16 +170,16 @@ impl Quantity {
         paths
     }
 
-    /// A number in our unit. A unit that the sensor has `said` replaces a declared one; other factors apply after it.
+    /// Converts a number to our unit. A `stated_unit` replaces a declared unit, and other factors apply after it.
     pub(super) fn convert(
         self,
         number: f64,
-        said: Option<&str>,
+        stated_unit: Option<&str>,
         declared: &[Conversion],
     ) -> Result<f64, Flaw> {
         let apply = |number: f64, (factor, offset): Conversion| number * factor + offset;
         let factor: f64 = declared.iter().map(|(factor, _)| factor.abs()).product();
-        let number = match said.and_then(|name| Some((name, unit(name)?))) {
+        let number = match stated_unit.and_then(|name| Some((name, unit(name)?))) {
             None => declared.iter().copied().fold(number, apply),
             // A factor as small as that of the unit has the unit in it.
             Some((_, (Some(Self::Price), conversion))) if self == Self::Price => {
@@ -189,6 +191,11 @@ impl Quantity {
             }
             Some((name, _)) => return Err(Flaw::Garbage(format!("its unit is {name}").into())),
         };
+        self.check_plausible(number)
+    }
+
+    /// Returns the number, which is in our unit, unless it is implausible.
+    fn check_plausible(self, number: f64) -> Result<f64, Flaw> {
         let (plausible, name) = match self {
             Self::Temperature => (-60.0..=150.0, "°C"),
             Self::Co2 => (100.0..=50_000.0, "ppm"),
@@ -197,6 +204,7 @@ impl Quantity {
             // What is plausible depends on the message's currency.
             Self::Price => return Ok(number),
         };
+
         let hint = match self {
             Self::Temperature if (230.0..330.0).contains(&number) => {
                 Some("add `unit: K` if it is in kelvins")
@@ -208,16 +216,17 @@ impl Quantity {
             text: format!("{} {name} is not plausible", (number * 1e3).round() / 1e3),
             hint: hint.map(String::from),
         };
-        match plausible.contains(&number) {
-            true => Ok(number),
-            false if self == Self::Temperature && number > 0.0 && number.is_finite() => {
-                Err(Flaw::TooHot(number, diagnosis()))
-            }
-            false => Err(Flaw::Garbage(diagnosis())),
+
+        if plausible.contains(&number) {
+            Ok(number)
+        } else if self == Self::Temperature && number > 0.0 && number.is_finite() {
+            Err(Flaw::TooHot(number, diagnosis()))
+        } else {
+            Err(Flaw::Garbage(diagnosis()))
         }
     }
 
-    /// What is left of a declared conversion without the unit in it: `unit: kW` with `factor: -1` is stored as -1000.
+    /// Removes the unit from a declared conversion. For example, `unit: kW` with `factor: -1` is stored as -1000.
     fn without_unit(self, (factor, offset): Conversion) -> Conversion {
         let units: &[Conversion] = match self {
             Self::Temperature => &[FAHRENHEIT, KELVIN, MILLI],

@@ -18,38 +18,39 @@ use thermidor_model::spec::{EnvValue, Heats, HomeHeating, PriceSpec, RadiatorSpe
 use thermidor_radiator::leader::now;
 
 /// How long to wait for the first temperature, which decides where new services start.
-const FIRST_MAX: Duration = Duration::from_millis(500);
+const FIRST_READING_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the sensors say now. `None`: not declared, not yet heard, or one of the troubles says why not.
+/// The sensors' present values. A value is `None` if it is not declared, has not arrived yet, or has a problem.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Readings {
-    /// Room or water, °C.
+    /// The temperature of the room or the water.
     pub temperature_c: Option<f64>,
-    /// That temperature comes from a plug, and may be the plug's own.
+    /// Whether that temperature comes from a plug, and may be the plug's own.
     pub may_measure_plug: bool,
     pub outdoor_c: Option<f64>,
     pub case_c: Option<f64>,
     pub air: Air,
     pub anybody_home: Option<bool>,
-    /// What the whole house sends to the grid, W; negative while it buys.
+    /// The power that the whole house sends to the grid. It is negative while the house buys.
     pub surplus_w: Option<f64>,
     pub plug: Option<PlugReport>,
-    /// What a plug says that the computer takes, W.
+    /// The computer's power as a plug reports it.
     pub meter_w: Option<f64>,
-    /// Declared or read.
+    /// The prices, whether declared or read.
     pub prices: Prices,
     pub chip_hot: bool,
     pub on_battery: bool,
-    /// Each in words that stay the same for as long as it lasts.
-    pub troubles: Vec<SensorTrouble>,
-    /// The same about topics that have had no value yet, but have not failed: `stale` has not passed since their start.
-    pub awaited: Vec<SensorTrouble>,
-    /// About values that are used all the same, so their sensors have not failed.
-    pub doubts: Vec<SensorTrouble>,
+    /// The sensors that have failed. Each text stays the same for as long as the failure lasts.
+    #[deprecated = "troubles=>problems"]
+    pub troubles: Vec<SensorProblem>,
+    /// The topics that have had no value yet, but have not failed, because `stale` has not passed since their start.
+    pub awaited: Vec<SensorProblem>,
+    /// The doubts about values that are used all the same, so their sensors have not failed.
+    pub doubts: Vec<SensorProblem>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub struct SensorTrouble {
+pub struct SensorProblem {
     pub sensor: SensorRole,
     pub diagnosis: Diagnosis,
 }
@@ -85,8 +86,8 @@ impl SensorRole {
         }
     }
 
-    /// The longest pause between two questions to a URL or a command.
-    fn pause(self) -> Duration {
+    /// The longest time between two requests to a URL or a command.
+    fn poll_interval(self) -> Duration {
         Duration::from_secs(match self {
             Self::Temperature | Self::Case | Self::Surplus => 5,
             Self::Window | Self::InRoom | Self::AtHome | Self::Plug | Self::Meter => 10,
@@ -95,7 +96,7 @@ impl SensorRole {
         })
     }
 
-    /// In home.yaml.
+    /// Returns the sensor's key in home.yaml.
     pub fn key(self) -> &'static str {
         match self {
             Self::Temperature => "sensor",
@@ -113,13 +114,13 @@ impl SensorRole {
         }
     }
 
-    /// The text begins with the sensor's key, unless it is about the temperature.
-    fn trouble(self, why: impl Into<Diagnosis>) -> SensorTrouble {
-        let mut diagnosis = why.into();
+    /// Makes a problem whose text begins with the sensor's key, unless it is about the temperature.
+    fn problem(self, reason: impl Into<Diagnosis>) -> SensorProblem {
+        let mut diagnosis = reason.into();
         if self != Self::Temperature {
             diagnosis = diagnosis.context(format_args!("`{}`", self.key()));
         }
-        SensorTrouble { sensor: self, diagnosis }
+        SensorProblem { sensor: self, diagnosis }
     }
 }
 
@@ -129,11 +130,11 @@ pub struct Sensors {
     pub uses_doubted_price: bool,
     sysfs: PathBuf,
     running: BTreeMap<SensorRole, Arc<RunningSensor>>,
-    /// There is one while a sensor needs it.
+    /// The connection to the broker, while a sensor needs one.
     broker: Option<(Login, Broker)>,
     machine: Option<MachineWatch>,
     nights: NightWatch,
-    collected: Instant,
+    collected_at: Instant,
 }
 
 impl Sensors {
@@ -149,18 +150,18 @@ impl Sensors {
             broker: None,
             machine: None,
             nights: NightWatch::default(),
-            collected: Instant::now(),
+            collected_at: Instant::now(),
         }
     }
 
-    /// For `thermidor sensor test`. It keeps the sensors running, so replace it after each reading.
+    /// Returns the list for `thermidor sensor test`. It keeps the sensors running, so replace it after each reading.
     pub fn list(&self, readings: &Readings, believed_c: Option<f64>) -> SensorList {
         SensorList { running: self.running.clone(), readings: readings.clone(), believed_c }
     }
 
-    /// Follows the declaration and returns the latest readings. It waits only after starting a sensor, for half a second
-    /// at most. Chips and battery are read while `makes_heat`, and after that until they allow heat again. `open`
-    /// returns the value of a secret.
+    /// Follows the declaration and returns the latest readings. It waits only after starting a sensor, for half a
+    /// second at most. Chips and battery are read while `makes_heat`, and after that until they allow heat again.
+    /// `open` returns the value of a secret.
     pub async fn read(
         &mut self,
         home: &HomeHeating,
@@ -170,6 +171,7 @@ impl Sensors {
     ) -> Readings {
         let mut readings = Readings::default();
         let started = self.follow(home, radiator, open, &mut readings.troubles);
+
         let is_held_back =
             self.machine.as_ref().is_some_and(|watch| watch.state() != MachineState::default());
         let starts_watch = makes_heat && self.machine.is_none();
@@ -178,43 +180,46 @@ impl Sensors {
         } else if !makes_heat && !is_held_back {
             self.machine = None;
         }
+
         if started || starts_watch {
             let first = async {
                 for role in [SensorRole::Temperature, SensorRole::Case] {
-                    if let Some(sensor) = self.running.get(&role).filter(|_| started) {
-                        sensor.heard().await;
+                    if started && let Some(sensor) = self.running.get(&role) {
+                        sensor.wait_for_first().await;
                     }
                 }
                 if let Some(watch) = &self.machine {
-                    watch.heard().await;
+                    watch.wait_for_first().await;
                 }
             };
-            if tokio::time::timeout(FIRST_MAX, first).await.is_err() {
+            if tokio::time::timeout(FIRST_READING_TIMEOUT, first).await.is_err() {
                 tracing::debug!("a sensor has not answered yet");
             }
         }
+
         self.collect(home, radiator, &mut readings);
         readings
     }
 
-    /// Starts and ends sensors; whether one was started.
+    /// Starts and ends sensors, and returns whether any was started.
     fn follow(
         &mut self,
         home: &HomeHeating,
         radiator: &RadiatorSpec,
         open: impl Fn(&SecretName) -> anyhow::Result<String>,
-        troubles: &mut Vec<SensorTrouble>,
+        problems: &mut Vec<SensorProblem>,
     ) -> bool {
         let mut before = std::mem::take(&mut self.running);
         let mut started = false;
         for (role, spec) in declared(home, radiator) {
             let setup = match setup(spec, home, &open) {
                 Ok(setup) => setup,
-                Err(why) => {
-                    troubles.push(role.trouble(format!("can't ask the sensor: {why:#}")));
+                Err(reason) => {
+                    problems.push(role.problem(format!("can't ask the sensor: {reason:#}")));
                     continue;
                 }
             };
+
             let sensor =
                 before.remove(&role).filter(|sensor| *sensor.setup() == setup).unwrap_or_else(|| {
                     started = true;
@@ -222,13 +227,14 @@ impl Sensors {
                     Arc::new(RunningSensor::start(
                         setup,
                         role.quantity(),
-                        role.pause(),
+                        role.poll_interval(),
                         broker,
                         self.sysfs.clone(),
                     ))
                 });
             self.running.insert(role, sensor);
         }
+
         if self.running.values().all(|sensor| sensor.setup().login.is_none()) {
             self.broker = None;
         }
@@ -241,30 +247,42 @@ impl Sensors {
         self.broker.get_or_insert_with(connect).1.clone()
     }
 
-    fn collect(&mut self, home: &HomeHeating, radiator: &RadiatorSpec, readings: &mut Readings) {
+    /// Returns the running sensors' values, and adds their problems and doubts to `readings`.
+    fn latest_values(
+        &self,
+        home: &HomeHeating,
+        readings: &mut Readings,
+    ) -> BTreeMap<SensorRole, SensorValue> {
         let mut values = BTreeMap::new();
         let adds_fees = matches!(home.energy.price, Some(PriceSpec::Read { add: Some(_), .. }));
         for (role, sensor) in &self.running {
-            let (value, trouble) = sensor.latest();
+            let (value, problem) = sensor.latest();
             let doubts = sensor.doubts();
             readings.may_measure_plug |= *role == SensorRole::Temperature && doubts.in_plug.is_some();
-            if let (Some(why), Some(_)) = (doubts.diagnosis(adds_fees), &value) {
+            if let (Some(reason), Some(_)) = (doubts.diagnosis(adds_fees), &value) {
                 if *role == SensorRole::Price && !self.uses_doubted_price {
-                    readings.troubles.push(role.trouble(why));
+                    readings.troubles.push(role.problem(reason));
                     continue;
                 }
-                readings.doubts.push(role.trouble(why));
+                readings.doubts.push(role.problem(reason));
             }
 
             let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
-            list.extend(trouble.map(|why| role.trouble(why)));
+            list.extend(problem.map(|reason| role.problem(reason)));
             values.extend(value.map(|value| (*role, value)));
         }
+
+        values
+    }
+
+    fn collect(&mut self, home: &HomeHeating, radiator: &RadiatorSpec, readings: &mut Readings) {
+        let mut values = self.latest_values(home, readings);
         let number = |role: SensorRole| values.get(&role).and_then(SensorValue::number);
         let truth = |role: SensorRole| values.get(&role).and_then(SensorValue::truth);
+
         // Where a limit applies, even a reading that nobody believes stops the heat.
         let too_hot = |role: SensorRole| number(role).and(self.running.get(&role)?.too_hot_c());
-        let of_tank = too_hot(SensorRole::Temperature).filter(|_| radiator.heats != Heats::Room);
+        let of_tank = if radiator.heats == Heats::Room { None } else { too_hot(SensorRole::Temperature) };
         readings.temperature_c = of_tank.or(number(SensorRole::Temperature));
         readings.outdoor_c = number(SensorRole::Outdoor);
         readings.case_c = too_hot(SensorRole::Case).or(number(SensorRole::Case));
@@ -277,38 +295,48 @@ impl Sensors {
         readings.anybody_home = truth(SensorRole::AtHome);
         readings.surplus_w = number(SensorRole::Surplus);
         readings.meter_w = number(SensorRole::Meter).map(|watts| watts.max(0.0));
+
         if truth(SensorRole::Meter).is_some() {
             readings
                 .troubles
-                .push(SensorRole::Meter.trouble("the plug reports no watts, only whether it is on"));
+                .push(SensorRole::Meter.problem("the plug reports no watts, only whether it is on"));
         }
-        let passed = std::mem::replace(&mut self.collected, Instant::now()).elapsed();
+
+        let passed = std::mem::replace(&mut self.collected_at, Instant::now()).elapsed();
         if home.energy.surplus_lacks_sign {
-            let trouble = self.nights.observe(readings.surplus_w, now().minute_of_day, passed);
-            readings.surplus_w.take_if(|_| trouble.is_some());
-            readings.troubles.extend(trouble.map(|why| SensorRole::Surplus.trouble(why)));
+            let problem = self.nights.observe(readings.surplus_w, now().minute_of_day, passed);
+            if let Some(reason) = problem {
+                readings.surplus_w = None;
+                readings.troubles.push(SensorRole::Surplus.problem(reason));
+            }
         } else {
             self.nights = NightWatch::default();
         }
+
         let switched = truth(SensorRole::Plug).map(PlugReport::Switched);
         readings.plug = number(SensorRole::Plug).map(PlugReport::Watts).or(switched);
-        readings.prices = match (&home.energy.price, values.remove(&SensorRole::Price)) {
-            (Some(PriceSpec::Fixed { usual, hours }), _) => {
-                Prices::Daily { usual: *usual, hours: hours.clone() }
-            }
-            (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Number(price))) => {
-                Prices::Daily { usual: price + add.unwrap_or(0.0), hours: Vec::new() }
-            }
-            (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Slots(mut slots))) => {
-                for slot in &mut slots {
-                    slot.price += add.unwrap_or(0.0);
-                }
-                Prices::Published(slots)
-            }
-            _ => Prices::Unknown,
-        };
+        readings.prices = prices(home.energy.price.as_ref(), values.remove(&SensorRole::Price));
+
         let machine = self.machine.as_ref().map(MachineWatch::state).unwrap_or_default();
-        (readings.chip_hot, readings.on_battery) = (machine.chip_hot, machine.on_battery);
+        readings.chip_hot = machine.chip_hot;
+        readings.on_battery = machine.on_battery;
+    }
+}
+
+/// Returns the declared prices, or those that were read, plus the declared surcharge.
+fn prices(spec: Option<&PriceSpec>, value: Option<SensorValue>) -> Prices {
+    match (spec, value) {
+        (Some(PriceSpec::Fixed { usual, hours }), _) => Prices::Daily { usual: *usual, hours: hours.clone() },
+        (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Number(price))) => {
+            Prices::Daily { usual: price + add.unwrap_or(0.0), hours: Vec::new() }
+        }
+        (Some(PriceSpec::Read { add, .. }), Some(SensorValue::Slots(mut slots))) => {
+            for slot in &mut slots {
+                slot.price += add.unwrap_or(0.0);
+            }
+            Prices::Published(slots)
+        }
+        _ => Prices::Unknown,
     }
 }
 
@@ -349,6 +377,7 @@ fn setup(
         conversions.insert(0, (*factor, *offset));
         spec = sensor.as_ref();
     }
+
     let login = match spec {
         SensorSpec::Mqtt { .. } => {
             Some(Login::of(home.mqtt.as_ref().context("home.yaml has no `mqtt:`")?, open)?)
@@ -370,6 +399,7 @@ fn request_headers(
     if let Some(name) = token {
         filled.insert(AUTHORIZATION, bearer_header(&open(name)?).with_context(|| one_line(name))?);
     }
+
     for (name, value) in headers {
         let value = match value {
             EnvValue::Plain(text) => HeaderValue::from_str(text)?,

@@ -1,11 +1,11 @@
-//! Reads a sensor in a task of its own. A sensor that hangs must not delay the radiator's reports: without them the home
-//! would start no service there, not even after a failure.
+//! Reads a sensor in a task of its own. A sensor that hangs must not delay the radiator's reports: without them the
+//! home would start no service there, not even after a failure.
 
 use super::doubts::ReadingDoubts;
 use super::error::{Flaw, SensorError};
-use super::external::{self, ANSWER_MAX};
-use super::latest::{HeardMessage, LatestReading, since_boot};
-use super::payload::{PayloadReader, SaidValue};
+use super::external::{self, RESPONSE_BYTES_MAX};
+use super::latest::{LatestReading, ReceivedMessage, since_boot};
+use super::payload::{ParsedValue, PayloadReader};
 use super::quantity::{Conversion, Quantity, SensorValue};
 use super::sysfs;
 use crate::mqtt::{Broker, Link, Login, MESSAGE_MAX, Message};
@@ -21,13 +21,13 @@ use thermidor_model::spec::SensorSpec;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Pause between two readings of a file with a temperature, and the shortest of all.
-const FILE_EVERY: Duration = Duration::from_millis(500);
+/// The time between two readings of a file with a temperature. No sensor is polled more often.
+const FILE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Pause between two readings of another file, or of the kernel.
-const LOCAL_EVERY: Duration = Duration::from_secs(2);
+/// The time between two readings of another file, or of the kernel.
+const LOCAL_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long a reading of the kernel counts, s.
+/// How long a reading of the kernel counts.
 const KERNEL_STALE_S: u64 = 30;
 
 /// So many bytes of the last message are kept for `thermidor sensor test`.
@@ -35,15 +35,16 @@ const KEPT_MAX: usize = 4096;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
+
 const PRICE_BACKOFF: Backoff = Backoff::from_secs(15, 3600);
 
-/// The stamp in an answer may be this old whatever `stale` is: a server repeats what a device told it at its last change.
-const ASKED_AGE_MAX: Duration = Duration::from_secs(2 * 3600);
+/// A response's stamp may be this old whatever `stale` is, because a server repeats a device's last change.
+const RESPONSE_AGE_MAX: Duration = Duration::from_secs(2 * 3600);
 
-/// A sensor's declaration with its secrets opened; another one restarts it.
+/// A sensor's declaration with its secrets opened. The sensor is restarted when this changes.
 #[derive(Clone, PartialEq)]
 pub(super) struct SensorSetup {
-    /// Neither converted nor simulated.
+    /// The source, which is neither converted nor simulated.
     pub(super) source: SensorSpec,
     pub(super) conversions: Vec<Conversion>,
     pub(super) headers: HeaderMap,
@@ -51,7 +52,7 @@ pub(super) struct SensorSetup {
 }
 
 impl SensorSetup {
-    /// The source as messages name it, and how long its readings count.
+    /// Returns the source as messages name it, and how long its readings count.
     fn name_and_stale(&self) -> (String, Duration) {
         let (name, stale_s) = match &self.source {
             SensorSpec::Http { url, stale_s, .. } => (external::shown_url(url), *stale_s),
@@ -76,15 +77,15 @@ pub(super) struct RunningSensor {
 }
 
 impl RunningSensor {
-    /// A URL or a command is asked again after `pause` at most. A topic needs its `broker`.
+    /// Starts to read a sensor. A URL or a command is polled after `interval` at most. A topic needs its `broker`.
     pub(super) fn start(
         setup: SensorSetup,
         quantity: Quantity,
-        pause: Duration,
+        interval: Duration,
         broker: Option<Broker>,
         sysfs: PathBuf,
     ) -> Self {
-        let (tell, latest) = watch::channel(LatestReading::default());
+        let (sender, latest) = watch::channel(LatestReading::default());
         let (path, topic) = match &setup.source {
             SensorSpec::Http { path, .. } => (path.clone(), String::new()),
             SensorSpec::Mqtt { topic, path, .. } => (path.clone(), topic.clone()),
@@ -92,11 +93,12 @@ impl RunningSensor {
         };
         let reader = PayloadReader { quantity, path, topic, conversions: setup.conversions.clone() };
         let (from, stale) = setup.name_and_stale();
-        let task = SensorTask { reader, setup: setup.clone(), from, stale, tell };
+        let task = SensorTask { reader, setup: setup.clone(), from, stale, sender };
+
         let link = broker.as_ref().map(Broker::link);
         let task = match broker {
             Some(broker) => thermidor_worker::spawn(task.listen(broker)),
-            None => thermidor_worker::spawn(task.poll(pause, sysfs)),
+            None => thermidor_worker::spawn(task.poll(interval, sysfs)),
         };
         Self { setup, latest, link, started: since_boot(), task }
     }
@@ -106,26 +108,29 @@ impl RunningSensor {
     }
 
     /// Waits for the first reading or failure.
-    pub(super) async fn heard(&self) {
+    pub(super) async fn wait_for_first(&self) {
         let mut latest = self.latest.clone();
-        if latest.wait_for(LatestReading::is_heard).await.is_err() {
+        if latest.wait_for(LatestReading::has_result).await.is_err() {
             tracing::warn!("a sensor's task has ended");
         }
     }
 
-    /// The value and the trouble. Neither: the first reading is under way.
+    /// Returns the value and the error. Both are `None` while the first reading is under way.
     pub(super) fn latest(&self) -> (Option<SensorValue>, Option<Diagnosis>) {
         let latest = self.latest.borrow();
         let now = since_boot();
-        let (value, trouble) = latest.at(now);
+        let (value, error) = latest.at(now);
         if value.is_some() {
-            return (value, trouble);
+            return (value, error);
         }
+
         let (from, stale) = self.setup.name_and_stale();
-        let trouble = match self.link.as_ref().map(|link| link.borrow().clone()) {
-            Some(Link::Down(why)) => Some(why),
-            _ if trouble.is_some() => trouble,
-            _ if latest.is_heard() => Some(SensorError::Stale { from, stale_s: stale.as_secs() }.diagnosis()),
+        let error = match self.link.as_ref().map(|link| link.borrow().clone()) {
+            Some(Link::Down(reason)) => Some(reason),
+            _ if error.is_some() => error,
+            _ if latest.has_result() => {
+                Some(SensorError::Stale { from, stale_s: stale.as_secs() }.diagnosis())
+            }
             Some(_) if now > self.started + stale => Some(Diagnosis::new(
                 format!("{from} has had no message"),
                 "check its name, and let the device retain its messages",
@@ -135,15 +140,15 @@ impl RunningSensor {
             }
             _ => None,
         };
-        (None, trouble)
+        (None, error)
     }
 
-    /// The source as messages name it, and its last message.
-    pub(super) fn last_message(&self) -> (String, Option<HeardMessage>) {
-        (self.setup.name_and_stale().0, self.latest.borrow().heard.clone())
+    /// Returns the source as messages name it, and its last message.
+    pub(super) fn last_message(&self) -> (String, Option<ReceivedMessage>) {
+        (self.setup.name_and_stale().0, self.latest.borrow().received.clone())
     }
 
-    /// A temperature that is too high to be believed, since the last that was, °C.
+    /// Returns a temperature that is too high to be believed, if one has come since the last good reading.
     pub(super) fn too_hot_c(&self) -> Option<f64> {
         self.latest.borrow().too_hot_c
     }
@@ -152,7 +157,7 @@ impl RunningSensor {
         self.latest.borrow().doubts.clone()
     }
 
-    /// Whether it is a topic whose first value may still come in time.
+    /// Whether the sensor is a topic whose first value may still come in time.
     pub(super) fn is_awaited(&self) -> bool {
         self.link.as_ref().is_some_and(|link| link.borrow().is_up())
             && self.latest.borrow().has_had_no_value()
@@ -171,53 +176,61 @@ struct SensorTask {
     setup: SensorSetup,
     from: String,
     stale: Duration,
-    tell: watch::Sender<LatestReading>,
+    sender: watch::Sender<LatestReading>,
 }
 
 /// A value, and how long it counts from now.
 type CountingValue = (SensorValue, Duration);
 
 impl SensorTask {
-    async fn poll(self, pause_max: Duration, sysfs: PathBuf) {
-        let is_asked = matches!(self.setup.source, SensorSpec::Http { .. } | SensorSpec::Command { .. });
-        let pause_max = match (&self.setup.source, self.reader.quantity) {
-            _ if is_asked => pause_max,
-            (SensorSpec::File { .. }, Quantity::Temperature) => FILE_EVERY,
-            _ => LOCAL_EVERY,
+    async fn poll(self, interval_max: Duration, sysfs: PathBuf) {
+        let is_external = matches!(self.setup.source, SensorSpec::Http { .. } | SensorSpec::Command { .. });
+        let interval_max = match (&self.setup.source, self.reader.quantity) {
+            _ if is_external => interval_max,
+            (SensorSpec::File { .. }, Quantity::Temperature) => FILE_POLL_INTERVAL,
+            _ => LOCAL_POLL_INTERVAL,
         };
-        let usual = (self.stale / 2).min(pause_max).max(FILE_EVERY);
+        let usual = (self.stale / 2).min(interval_max).max(FILE_POLL_INTERVAL);
+
         let mut client = None;
-        let mut retry = PRICE_BACKOFF.first;
+        let mut retry_delay = PRICE_BACKOFF.first;
         loop {
-            let outcome = self.ask(&mut client, &sysfs).await;
+            let outcome = self.read_once(&mut client, &sysfs).await;
             // Public servers of prices limit how often they are asked.
-            let pause = match &outcome {
-                Ok((SensorValue::Slots(_), _)) if !is_asked => MINUTE,
-                Ok((SensorValue::Slots(_), left)) if *left > HOUR * 12 => HOUR * 3,
-                Ok((SensorValue::Slots(_), left)) => (*left).clamp(MINUTE * 15, HOUR),
-                Err(_) if is_asked && self.reader.quantity == Quantity::Price => retry,
+            let interval = match &outcome {
+                Ok((SensorValue::Slots(_), _)) if !is_external => MINUTE,
+                Ok((SensorValue::Slots(_), remaining)) if *remaining > HOUR * 12 => HOUR * 3,
+                Ok((SensorValue::Slots(_), remaining)) => (*remaining).clamp(MINUTE * 15, HOUR),
+                Err(_) if is_external && self.reader.quantity == Quantity::Price => retry_delay,
                 _ => usual,
             };
-            retry = if outcome.is_ok() { PRICE_BACKOFF.first } else { PRICE_BACKOFF.after(retry) };
+            retry_delay =
+                if outcome.is_ok() { PRICE_BACKOFF.first } else { PRICE_BACKOFF.after(retry_delay) };
             self.record(outcome);
-            match is_asked {
-                // One that is slow to answer gets its whole pause.
-                true => tokio::time::sleep(pause).await,
-                false => tick(pause).await,
+
+            if is_external {
+                // A source that is slow to respond still gets its whole delay.
+                tokio::time::sleep(interval).await;
+            } else {
+                tick(interval).await;
             }
         }
     }
 
-    async fn ask(
+    async fn read_once(
         &self,
         client: &mut Option<reqwest::Client>,
         root: &Path,
     ) -> Result<CountingValue, SensorError> {
-        let max_bytes = if self.reader.quantity == Quantity::Price { MESSAGE_MAX } else { ANSWER_MAX };
+        let max_bytes =
+            if self.reader.quantity == Quantity::Price { MESSAGE_MAX } else { RESPONSE_BYTES_MAX };
         let (bytes, age) = match &self.setup.source {
             SensorSpec::Http { url, .. } => {
-                let made = client.clone().map_or_else(|| external::client(&self.setup.headers), Ok)?;
-                (external::http(client.insert(made), url, max_bytes).await?, Duration::ZERO)
+                let client = match client {
+                    Some(client) => client,
+                    None => client.insert(external::client(&self.setup.headers)?),
+                };
+                (external::http(client, url, max_bytes).await?, Duration::ZERO)
             }
             SensorSpec::Command { argv, .. } => {
                 let output = external::command(argv, max_bytes).await;
@@ -233,20 +246,21 @@ impl SensorTask {
                 (text.into_bytes(), Duration::ZERO)
             }
         };
-        let said = self.understand(&bytes, &mut BTreeMap::new()).map_err(|flaw| self.unusable(flaw))?;
-        if let Some(stamped) = said.age {
-            self.left(stamped, self.stale.max(ASKED_AGE_MAX))?;
+
+        let parsed = self.parse(&bytes, &mut BTreeMap::new()).map_err(|flaw| self.unusable(flaw))?;
+        if let Some(stamped) = parsed.age {
+            self.remaining(stamped, self.stale.max(RESPONSE_AGE_MAX))?;
         }
-        self.counting(said.value, age)
+        self.with_lifetime(parsed.value, age)
     }
 
-    /// What a command that has failed wrote to standard error stands in for its message.
+    /// Keeps what a failed command wrote to standard error, in place of its last message.
     fn keep_stderr(&self, error: &SensorError) {
         let SensorError::Ended { stderr, .. } = error else { return };
         let text = String::from_utf8_lossy(&stderr[..stderr.len().min(KEPT_MAX)]).into_owned();
         let place = Err(Flaw::Absent("the command has failed".into()));
-        self.tell.send_if_modified(|latest| {
-            latest.heard = Some(HeardMessage { text, at: since_boot(), place });
+        self.sender.send_if_modified(|latest| {
+            latest.received = Some(ReceivedMessage { text, at: since_boot(), place });
             false
         });
     }
@@ -270,21 +284,21 @@ impl SensorTask {
                     }
                     if !is_known || self.reader.quantity.is_truth() {
                         last = hash;
-                        let outcome = self.hear(&message, &mut places);
+                        let outcome = self.handle_message(&message, &mut places);
                         self.record(outcome);
                     }
                 }
                 Ok(()) = link.changed() => {
                     let is_up = link.borrow_and_update().is_up();
                     if !is_up && self.reader.quantity.is_truth() {
-                        self.tell.send_modify(|latest| latest.limit(since_boot().saturating_add(self.stale)));
+                        self.sender.send_modify(|latest| latest.limit(since_boot().saturating_add(self.stale)));
                     }
                 }
             }
         }
     }
 
-    fn hear(
+    fn handle_message(
         &self,
         message: &Message,
         places: &mut BTreeMap<String, Duration>,
@@ -292,56 +306,61 @@ impl SensorTask {
         if message.oversized {
             return Err(SensorError::Long { from: self.from.clone(), max_bytes: MESSAGE_MAX });
         }
-        let said = self.understand(&message.payload, places);
-        if self.reader.quantity.is_truth() && said.is_err() {
-            self.tell.send_modify(|latest| latest.limit(since_boot().saturating_add(self.stale)));
+
+        let parsed = self.parse(&message.payload, places);
+        if self.reader.quantity.is_truth() && parsed.is_err() {
+            self.sender.send_modify(|latest| latest.limit(since_boot().saturating_add(self.stale)));
         }
-        match said.map_err(|flaw| self.unusable(flaw))? {
-            // It is published when it changes, so it holds for as long as a change would be heard.
-            SaidValue { value: value @ SensorValue::Truth(_), age: None, .. } => Ok((value, Duration::MAX)),
-            SaidValue { value, age, .. } => self.counting(value, age.unwrap_or_default()),
+
+        match parsed.map_err(|flaw| self.unusable(flaw))? {
+            // Such a value is published when it changes, so it holds for as long as a change would be received.
+            ParsedValue { value: value @ SensorValue::Truth(_), age: None, .. } => Ok((value, Duration::MAX)),
+            ParsedValue { value, age, .. } => self.with_lifetime(value, age.unwrap_or_default()),
         }
     }
 
-    /// `places` has where and when recent messages had a temperature: all thermometers of a bridge may share a topic.
-    fn understand(&self, bytes: &[u8], places: &mut BTreeMap<String, Duration>) -> Result<SaidValue, Flaw> {
-        let said = self.reader.read(bytes, unix_ms()).and_then(|said| {
-            let is_nested = self.reader.quantity == Quantity::Temperature && said.place.contains('.');
-            places.retain(|_, heard| since_boot() < heard.saturating_add(self.stale));
-            if is_nested && (places.len() < 2 || places.contains_key(&said.place)) {
-                places.insert(said.place.clone(), since_boot());
+    /// Parses a message, and keeps it as the last one. `places` has where and when recent messages had a temperature,
+    /// because all thermometers of a bridge may share a topic.
+    fn parse(&self, bytes: &[u8], places: &mut BTreeMap<String, Duration>) -> Result<ParsedValue, Flaw> {
+        let parsed = self.reader.read(bytes, unix_ms()).and_then(|parsed| {
+            let is_nested = self.reader.quantity == Quantity::Temperature && parsed.place.contains('.');
+            places.retain(|_, received| since_boot() < received.saturating_add(self.stale));
+            if is_nested && (places.len() < 2 || places.contains_key(&parsed.place)) {
+                places.insert(parsed.place.clone(), since_boot());
             }
             let paths: Vec<String> = places.keys().map(|place| place.replace('`', "")).collect();
-            if paths.len() > 1 { Err(Flaw::ambiguous("its messages have", paths)) } else { Ok(said) }
+            if paths.len() > 1 { Err(Flaw::ambiguous("its messages have", paths)) } else { Ok(parsed) }
         });
+
         let needs_sign = self.reader.quantity == Quantity::Power && self.reader.conversions.is_empty();
-        let said = said.map_err(|flaw| flaw.with_line(&self.setup.source, needs_sign));
+        let parsed = parsed.map_err(|flaw| flaw.with_line(&self.setup.source, needs_sign));
+
         let text = String::from_utf8_lossy(&bytes[..bytes.len().min(KEPT_MAX)]).into_owned();
-        let place = said.as_ref().map(|said| said.place.clone()).map_err(Flaw::clone);
-        self.tell.send_if_modified(|latest| {
-            latest.heard = Some(HeardMessage { text, at: since_boot(), place });
-            if let Ok(said) = &said {
-                latest.doubts.clone_from(&said.doubts);
+        let place = parsed.as_ref().map(|parsed| parsed.place.clone()).map_err(Flaw::clone);
+        self.sender.send_if_modified(|latest| {
+            latest.received = Some(ReceivedMessage { text, at: since_boot(), place });
+            if let Ok(parsed) = &parsed {
+                latest.doubts.clone_from(&parsed.doubts);
             }
             false
         });
-        said
+        parsed
     }
 
-    /// A list of prices counts to its end, anything else until it is stale.
-    fn counting(&self, value: SensorValue, age: Duration) -> Result<CountingValue, SensorError> {
-        let left = match &value {
+    /// Adds how long a value counts: a list of prices until its end, and anything else until it is stale.
+    fn with_lifetime(&self, value: SensorValue, age: Duration) -> Result<CountingValue, SensorError> {
+        let remaining = match &value {
             SensorValue::Slots(slots) => {
-                let left_ms = slots.last().and_then(|last| last.until_ms.checked_sub(unix_ms()));
+                let remaining_ms = slots.last().and_then(|last| last.until_ms.checked_sub(unix_ms()));
                 let ended = || self.unusable(Flaw::Absent("all of its prices are for the past".into()));
-                Duration::from_millis(left_ms.ok_or_else(ended)?)
+                Duration::from_millis(remaining_ms.ok_or_else(ended)?)
             }
-            _ => self.left(age, self.stale)?,
+            _ => self.remaining(age, self.stale)?,
         };
-        Ok((value, left))
+        Ok((value, remaining))
     }
 
-    fn left(&self, age: Duration, age_max: Duration) -> Result<Duration, SensorError> {
+    fn remaining(&self, age: Duration, age_max: Duration) -> Result<Duration, SensorError> {
         age_max
             .checked_sub(age)
             .ok_or_else(|| SensorError::Stale { from: self.from.clone(), stale_s: age_max.as_secs() })
@@ -352,8 +371,8 @@ impl SensorTask {
     }
 
     fn record(&self, outcome: Result<CountingValue, SensorError>) {
-        self.tell.send_modify(|latest| match outcome {
-            Ok((value, left)) => latest.accept(value, since_boot().saturating_add(left)),
+        self.sender.send_modify(|latest| match outcome {
+            Ok((value, remaining)) => latest.accept(value, since_boot().saturating_add(remaining)),
             Err(error) => latest.fail(error),
         });
     }

@@ -7,8 +7,8 @@ use thermidor_host::durable_file::read_if_there;
 use thermidor_model::spec::SensorSpec;
 use thermidor_regulator::simulation::Room;
 
-/// File in the data folder that changes a simulated room while it runs: `{"outdoor_c": -5, "target_c": 21}`, where
-/// each field is optional.
+/// The file in the data folder that changes a simulated room while it runs, such as
+/// `{"outdoor_c": -5, "target_c": 21}`. Each field is optional.
 pub const CONTROL_FILE: &str = "sim.json";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -16,7 +16,7 @@ pub const CONTROL_FILE: &str = "sim.json";
 pub struct Control {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdoor_c: Option<f64>,
-    /// Replaces the declared target, °C.
+    /// A target that replaces the declared one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_c: Option<f64>,
 }
@@ -39,7 +39,7 @@ pub struct SimulatedRoom {
 }
 
 impl SimulatedRoom {
-    /// `None` for a real sensor. `data` is the radiator's data folder, which has the [`CONTROL_FILE`].
+    /// Returns `None` for a real sensor. `data` is the radiator's data folder, which has the [`CONTROL_FILE`].
     pub fn of(spec: &SensorSpec, data: &Path) -> Option<Self> {
         let SensorSpec::Simulated { start_c, loss_w_per_k, capacity_kj_per_k, outdoor_c, speed } = *spec
         else {
@@ -56,9 +56,9 @@ impl SimulatedRoom {
         Self { room, declared_outdoor_c: outdoor_c, control, speed, control_path, last: None }
     }
 
-    /// Simulates the room until `now` with the radiator's measured power; returns its temperature, °C.
+    /// Simulates the room until `now` with the radiator's measured power, and returns its temperature in °C.
     pub fn advance(&mut self, now: Instant, heat_w: f64) -> f64 {
-        self.obey();
+        self.read_control();
         let seconds = self.last.map_or(0.0, |last| now.saturating_duration_since(last).as_secs_f64());
         self.last = Some(now);
         let heat_w = if heat_w.is_finite() { heat_w.max(0.0) } else { 0.0 };
@@ -70,18 +70,18 @@ impl SimulatedRoom {
         self.control.outdoor_c.unwrap_or(self.declared_outdoor_c)
     }
 
-    /// The target that the control file sets, °C.
+    /// The target that the control file sets.
     pub fn target_c(&self) -> Option<f64> {
         self.control.target_c
     }
 
-    /// How many times faster than real time it runs.
+    /// How many times faster than real time the room runs.
     pub fn speed(&self) -> f64 {
         self.speed
     }
 
     /// Reads the control file; an invalid or half written one changes nothing.
-    fn obey(&mut self) {
+    fn read_control(&mut self) {
         match Control::read(&self.control_path) {
             Ok(control) => self.control = control,
             Err(error) => {

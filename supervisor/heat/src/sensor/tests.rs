@@ -23,17 +23,18 @@ fn a_simulated_room_gains_the_measured_watts_and_nothing_without() {
     let dir = tempfile::tempdir().unwrap();
     let begun = Instant::now();
     let mut warmed = room(dir.path(), 60.0);
-    let mut left = room(dir.path(), 60.0);
+    let mut unheated = room(dir.path(), 60.0);
     for second in 0..=120 {
         warmed.advance(begun + Duration::from_secs(second), 87.0);
-        left.advance(begun + Duration::from_secs(second), 0.0);
+        unheated.advance(begun + Duration::from_secs(second), 0.0);
     }
+
     let end = begun + Duration::from_secs(120);
     let gain = warmed.advance(end, 87.0) - 15.0;
     let expected = 87.0 * 120.0 * 60.0 / 2.4e6;
     assert!((gain / expected - 1.0).abs() < 0.1, "{gain} instead of {expected}");
-    assert_eq!(left.advance(end, 0.0), 15.0);
-    assert_eq!(left.advance(end + Duration::from_secs(9), f64::NAN), 15.0, "nonsense is no heat");
+    assert_eq!(unheated.advance(end, 0.0), 15.0);
+    assert_eq!(unheated.advance(end + Duration::from_secs(9), f64::NAN), 15.0, "nonsense is no heat");
 }
 
 #[test]
@@ -49,21 +50,24 @@ fn a_control_file_changes_the_weather_and_the_target_of_a_simulated_room() {
     let mut sensor = SimulatedRoom::of(&spec, dir.path()).unwrap();
     assert_eq!(sensor.advance(Instant::now(), 0.0), 20.0);
     assert_eq!(sensor.outdoor_c(), 5.0);
+
     let control = Control { outdoor_c: Some(-10.0), target_c: Some(22.0) };
     let path = dir.path().join(CONTROL_FILE);
     fs::write(&path, serde_json::to_vec(&control).unwrap()).unwrap();
     sensor.advance(Instant::now(), 0.0);
     let seen = |s: &SimulatedRoom| (s.outdoor_c(), s.target_c());
     assert_eq!(seen(&sensor), (-10.0, Some(22.0)));
+
     fs::write(&path, "{\"outdoor_c\": -1").unwrap();
     sensor.advance(Instant::now(), 0.0);
     assert_eq!(seen(&sensor), (-10.0, Some(22.0)), "half a file changes nothing");
+
     fs::remove_file(&path).unwrap();
     sensor.advance(Instant::now(), 0.0);
     assert_eq!(seen(&sensor), (5.0, None));
 }
 
-/// Declared full power of the tested radiators, W.
+/// The declared full power of the tested radiators.
 const DECLARED_W: f64 = 200.0;
 
 fn zone(sysfs: &Path, name: &str, uj: u64) {
@@ -88,15 +92,17 @@ fn energy_counters_are_summed_over_packages_and_wrap() {
     let mut meter = PowerMeter::new(dir.path(), dir.path());
     let begun = Instant::now();
     assert_eq!(meter.sample(DECLARED_W, begun).unwrap(), None);
+
     zone(dir.path(), "intel-rapl:0", 19_000_000);
     zone(dir.path(), "intel-rapl:1", 10_000_000);
     stat(dir.path(), 300, 1000);
     let power = meter.sample(DECLARED_W, begun + Duration::from_secs(2)).unwrap().unwrap();
     assert!((power.watts - 15.0).abs() < 1e-6 && power.measured, "{power:?}");
     assert_eq!(power.busy, Duration::from_secs(2));
+
     fs::write(dir.path().join("class/powercap/intel-rapl:1/energy_uj"), "x").unwrap();
-    let said = meter.sample(DECLARED_W, begun + Duration::from_secs(3)).unwrap_err().to_string();
-    assert!(said.ends_with("does not contain a number: `x`"), "{said}");
+    let error = meter.sample(DECLARED_W, begun + Duration::from_secs(3)).unwrap_err().to_string();
+    assert!(error.ends_with("does not contain a number: `x`"), "{error}");
 }
 
 #[test]
@@ -111,6 +117,7 @@ fn each_watt_is_counted_once() {
                 .unwrap();
         }
     };
+
     let measured = || {
         stat(dir.path(), 100, 900);
         let mut meter = PowerMeter::new(dir.path(), dir.path());
@@ -121,8 +128,10 @@ fn each_watt_is_counted_once() {
         stat(dir.path(), 200, 900);
         meter.sample(DECLARED_W, begun + Duration::from_secs(1)).unwrap().unwrap().watts
     };
+
     spends(0);
     assert_eq!(measured(), 12.0, "the package has the cores, but not the memory");
+
     let psys = |uj| {
         zone(dir.path(), "intel-rapl:1", uj);
         fs::write(dir.path().join("class/powercap/intel-rapl:1/name"), "psys\n").unwrap();
@@ -131,6 +140,7 @@ fn each_watt_is_counted_once() {
     assert_eq!(measured(), 12.0, "the machine's counter stands still");
     psys(5);
     assert_eq!(measured(), 12.0, "the machine's counter shows less than its parts");
+
     let mut meter = PowerMeter::new(dir.path(), dir.path());
     let begun = Instant::now();
     meter.sample(DECLARED_W, begun).unwrap();
@@ -148,11 +158,13 @@ fn without_counters_busy_cores_times_declared_power() {
     let mut meter = PowerMeter::new(dir.path(), dir.path());
     let begun = Instant::now();
     assert!(meter.sample(DECLARED_W, begun).unwrap_err().to_string().starts_with("can't read"));
+
     stat(dir.path(), 100, 100);
     assert_eq!(meter.sample(DECLARED_W, begun).unwrap(), None);
     stat(dir.path(), 125, 175);
     let power = meter.sample(DECLARED_W, begun + Duration::from_secs(1)).unwrap().unwrap();
     assert_eq!((power.watts, power.measured), (50.0, false));
+
     fs::write(dir.path().join("stat"), "cpu  a b\n").unwrap();
     assert!(meter.sample(DECLARED_W, begun + Duration::from_secs(2)).is_err());
 }
@@ -164,10 +176,12 @@ fn a_service_has_the_watts_of_its_share_of_the_busy_time() {
         [(name("mail"), Duration::from_millis(500)), (name("search"), Duration::from_secs(1))].into();
     let watts = service_watts(80.0, Duration::from_secs(4), &cpu);
     assert_eq!((watts[&name("mail")], watts[&name("search")]), (10.0, 20.0));
+
     let watts = service_watts(80.0, Duration::ZERO, &cpu);
     assert!((watts.values().sum::<f64>() - 80.0).abs() < 1e-9, "never more than there is");
     let idle = [(name("mail"), Duration::ZERO)].into();
     assert_eq!(service_watts(80.0, Duration::ZERO, &idle)[&name("mail")], 0.0);
+
     assert_eq!(cpu_watts(200.0, Duration::from_secs(1), Duration::from_secs(2), 2), 50.0);
     assert_eq!(cpu_watts(200.0, Duration::from_secs(9), Duration::ZERO, 2), 0.0);
     assert_eq!(cpu_watts(200.0, Duration::from_secs(9), Duration::from_secs(1), 2), 200.0);
@@ -182,13 +196,16 @@ fn a_machine_is_measured_with_its_services_and_its_memory() {
     // Of two lines with one name, the last counts.
     let memory = fs::read_to_string("/proc/meminfo").unwrap() + "MemAvailable:    2048 kB\n";
     fs::write(dir.path().join("meminfo"), memory).unwrap();
+
     let begun = Instant::now();
     let mut meter = PowerMeter::new(dir.path(), dir.path());
     let first = meter.measure_at(begun, DECLARED_W, &cpu(1000));
     assert_eq!((first.power_w, first.memory_free_bytes, first.trouble), (0.0, 2 << 20, None));
+
     stat(dir.path(), 200, 200);
     let next = meter.measure_at(begun + Duration::from_secs(1), DECLARED_W, &cpu(1500));
     assert_eq!((next.power_w, next.service_w[&mail]), (100.0, 50.0));
+
     fs::remove_file(dir.path().join("stat")).unwrap();
     let lost = meter.measure_at(begun + Duration::from_secs(2), DECLARED_W, &cpu(2000));
     assert!(lost.power_w == 0.0 && lost.trouble.unwrap().text.ends_with("stat"));
@@ -203,10 +220,12 @@ fn on_a_shared_machine_only_the_own_services_count() {
     let begun = Instant::now();
     let mut meter = PowerMeter::new(dir.path(), dir.path()).shared(true);
     meter.measure_at(begun, DECLARED_W, &cpu(1000));
+
     stat(dir.path(), 300, 100);
     let own = meter.measure_at(begun + Duration::from_secs(1), DECLARED_W, &cpu(1500));
     let expected = DECLARED_W * 0.5 / f64::from(own.cores);
     assert!((own.power_w - expected).abs() < 1e-9 && own.power_w == own.service_w[&mail], "{own:?}");
+
     let none = meter.measure_at(begun + Duration::from_secs(2), DECLARED_W, &BTreeMap::new());
     assert_eq!((none.power_w, none.service_w.len()), (0.0, 0));
     let restarted = meter.measure_at(begun + Duration::from_secs(3), DECLARED_W, &cpu(10));

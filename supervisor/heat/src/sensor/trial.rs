@@ -1,4 +1,4 @@
-//! `thermidor sensor test`: what each sensor has said last, and what was understood.
+//! `thermidor sensor test`, which shows each sensor's last message, and what was understood of it.
 
 use super::latest::since_boot;
 use super::quantity::{Quantity, SensorValue};
@@ -27,15 +27,15 @@ impl MemberCall for ShowSensors {
     type Answer = Vec<SensorTest>;
 }
 
-/// How long a radiator may take to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// How long a radiator may take to respond.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The sensors of this radiator, and its last readings.
 #[derive(Default)]
 pub struct SensorList {
     pub(super) running: BTreeMap<SensorRole, Arc<RunningSensor>>,
     pub(super) readings: Readings,
-    /// What the regulator takes for the temperature of its room or tank, °C.
+    /// What the regulator takes for the temperature of its room or tank.
     pub(super) believed_c: Option<f64>,
 }
 
@@ -43,30 +43,34 @@ impl SensorList {
     pub fn tests(&self) -> Vec<SensorTest> {
         let troubles = || self.readings.troubles.iter().chain(&self.readings.awaited);
         let running = self.running.iter().map(|(role, sensor)| {
-            let (source, heard) = sensor.last_message();
+            let (source, received) = sensor.last_message();
             let (value, _) = sensor.latest();
-            let place = heard.as_ref().map(|heard| heard.place.clone());
-            let trouble = troubles().find(|trouble| trouble.sensor == *role);
+            let place = received.as_ref().map(|received| received.place.clone());
+            let problem = troubles().find(|problem| problem.sensor == *role);
             let doubt = self.readings.doubts.iter().find(|doubt| doubt.sensor == *role);
-            let read_c = self.readings.temperature_c.filter(|_| *role == SensorRole::Temperature);
-            let doubted = read_c.filter(|_| read_c != self.believed_c).map(|c| {
+
+            // The regulator may disbelieve a temperature that the sensor has delivered.
+            let read_c = if *role == SensorRole::Temperature { self.readings.temperature_c } else { None };
+            let doubted = read_c.filter(|c| Some(*c) != self.believed_c).map(|c| {
                 format!(
                     "{c:.1} °C is not believed: it is impossible, has jumped, or does not follow the heating"
                 )
             });
             let value = if doubted.is_some() { self.believed_c.map(SensorValue::Number) } else { value };
+
             SensorTest {
                 key: role.key().to_owned(),
                 source,
-                age_s: heard.as_ref().map(|heard| since_boot().saturating_sub(heard.at).as_secs()),
-                message: heard.map(|heard| heard.text),
-                value: value.map(|value| self.words(role.quantity(), &value)),
+                age_s: received.as_ref().map(|received| since_boot().saturating_sub(received.at).as_secs()),
+                message: received.map(|received| received.text),
+                value: value.map(|value| self.describe(role.quantity(), &value)),
                 field: place.clone().and_then(Result::ok).filter(|place| !place.is_empty()),
                 ignored: place.and_then(Result::err).map(|flaw| flaw.to_string()).or(doubted),
-                trouble: trouble.map(|trouble| trouble.diagnosis.to_string()),
+                trouble: problem.map(|problem| problem.diagnosis.to_string()),
                 warning: doubt.map(|doubt| doubt.diagnosis.to_string()),
             }
         });
+
         let unstarted = troubles().filter(|trouble| !self.running.contains_key(&trouble.sensor));
         let unstarted = unstarted.map(|trouble| SensorTest {
             key: trouble.sensor.key().to_owned(),
@@ -76,7 +80,7 @@ impl SensorList {
         running.chain(unstarted).collect()
     }
 
-    fn words(&self, quantity: Quantity, value: &SensorValue) -> String {
+    fn describe(&self, quantity: Quantity, value: &SensorValue) -> String {
         let either = |truth: &bool, yes: &str, no: &str| if *truth { yes } else { no }.to_owned();
         match (quantity, value) {
             (Quantity::Open, SensorValue::Truth(truth)) => either(truth, "open", "closed"),
@@ -84,7 +88,7 @@ impl SensorList {
                 either(truth, "somebody is there", "nobody is there")
             }
             (_, SensorValue::Truth(truth)) => either(truth, "on", "off"),
-            (Quantity::Price, _) | (_, SensorValue::Slots(_)) => price_words(&self.readings.prices),
+            (Quantity::Price, _) | (_, SensorValue::Slots(_)) => describe_prices(&self.readings.prices),
             (Quantity::Temperature, SensorValue::Number(celsius)) => format!("{celsius:.1} °C"),
             (Quantity::Co2, SensorValue::Number(ppm)) => format!("{ppm:.0} ppm"),
             (Quantity::Humidity, SensorValue::Number(percent)) => format!("{percent:.0} %"),
@@ -97,10 +101,11 @@ impl SensorList {
     }
 }
 
-fn price_words(prices: &Prices) -> String {
+fn describe_prices(prices: &Prices) -> String {
     let clock = now();
     let price = prices.at(clock.unix_ms, clock.minute_of_day);
     let present = price.map_or("no price for now".to_owned(), |price| format!("{price:.3} €/kWh now"));
+
     let Prices::Published(slots) = prices else { return present };
     let (low, high) =
         slots.iter().fold((f64::MAX, f64::MIN), |(low, high), it| (low.min(it.price), high.max(it.price)));
@@ -108,22 +113,24 @@ fn price_words(prices: &Prices) -> String {
     format!("{present}; {} prices of {low:.3} to {high:.3} €/kWh, for {hours:.1} more hours", slots.len())
 }
 
-/// Asks one radiator, or all that are declared. It needs no leader.
+/// Queries the sensors of one radiator, or of all that are declared. It needs no leader.
+#[deprecated = "ask=>query_sensors"]
 pub async fn ask(
     node: &Node,
     state: &State,
     only: Option<RadiatorName>,
 ) -> Result<Vec<RadiatorSensors>, CommandError> {
     let declared = state.spec().into_iter().flat_map(|home| home.radiators.keys());
-    let asked = match only {
+    let radiators = match only {
         Some(name) => vec![(member(state, &name)?, name)],
         None => declared.filter_map(|name| Some((state.node(name)?, name.clone()))).collect(),
     };
-    let answers = asked.into_iter().map(|(id, radiator)| async move {
-        match call(node, id, &ShowSensors, slowness::stretched(ANSWER_MAX)).await {
+
+    let responses = radiators.into_iter().map(|(id, radiator)| async move {
+        match call(node, id, &ShowSensors, slowness::stretched(REQUEST_TIMEOUT)).await {
             Ok(sensors) => RadiatorSensors { radiator, sensors, error: None },
-            Err(why) => RadiatorSensors { radiator, sensors: Vec::new(), error: Some(why.to_string()) },
+            Err(error) => RadiatorSensors { radiator, sensors: Vec::new(), error: Some(error.to_string()) },
         }
     });
-    Ok(join_all(answers).await)
+    Ok(join_all(responses).await)
 }

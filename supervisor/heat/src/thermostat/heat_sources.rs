@@ -20,31 +20,31 @@ use thermidor_services::recipe::boinc::{self, BoincAccount};
 use thermidor_services::recipe::worker::Work;
 
 /// The least time between two rounds of filler; the thermostat's ticks make it 2 s.
-const ROUND_MIN: Duration = Duration::from_millis(1750);
+const ROUND_INTERVAL_MIN: Duration = Duration::from_millis(1750);
 
 /// An `on` may still be on its way to the element for this long.
-const SWITCHING_MAX: Duration = Duration::from_secs(6);
+const SWITCHING_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// When this is dropped, filler ends and the element is switched off.
+/// The computer and the element of this radiator. When this is dropped, filler ends and the element is switched off.
 pub struct HeatSources {
     node: Node,
     shared: SharedObserved,
     meter: PowerMeter,
-    /// What the meter was made for: a simulated room, and the idle power in W.
+    /// The settings of `meter`: whether the room is simulated, and the idle power in watts.
     metered: (bool, f64),
     filler: Filler,
     element: Element,
-    /// As declared, W.
+    /// The element's declared power.
     element_w: f64,
-    /// `None`: the plug reports nothing, and is taken to do what it is told.
+    /// `None` if the plug reports nothing. It is then taken to obey its commands.
     plug: Option<PlugReport>,
     plug_check: PlugCheck,
-    /// When the element was last asked to be on.
-    wished_at: Option<Instant>,
+    /// When the element was last requested to be on.
+    on_requested_at: Option<Instant>,
     round_at: Option<Instant>,
-    /// What the computer's own plug reports, W. That is too slow to steer filler by.
+    /// The power that the computer's own plug reports. It comes too slowly to steer filler by.
     pub meter_w: Option<f64>,
-    /// Of the last round.
+    /// The measurement of the last round.
     measured: Measured,
     filling: Filling,
 }
@@ -61,7 +61,7 @@ impl HeatSources {
             element_w: 0.0,
             plug: None,
             plug_check: PlugCheck::default(),
-            wished_at: None,
+            on_requested_at: None,
             round_at: None,
             meter_w: None,
             measured: Measured::default(),
@@ -80,25 +80,26 @@ impl HeatSources {
         }
     }
 
-    /// W
+    /// Returns the heat that is given now, in watts.
     pub fn given(&self) -> ByClass {
         let report = self.plug.unwrap_or(PlugReport::Switched(self.element.state().on));
         ByClass { element: report.given_w(self.element_w), ..metered(self.filling.given, self.meter_w) }
     }
 
-    /// The machine as the home hears of it.
+    /// Returns the machine's measurement as it is reported to the home.
     pub fn reported(&self) -> Measured {
         let mut machine = self.measured.clone();
         if let Some(meter_w) = self.meter_w {
             let factor = meter_w / machine.power_w.max(1.0);
             machine.service_w.values_mut().for_each(|watts| *watts *= factor);
-            (machine.power_w, machine.is_metered) = (meter_w, true);
+            machine.power_w = meter_w;
+            machine.is_metered = true;
         }
         machine
     }
 
-    /// Takes what the plug reports now, after so much time. While that is unknown, so is whether it obeys.
-    pub fn note_plug(&mut self, room: Option<&HeatedRoom>, report: Option<PlugReport>, passed: Duration) {
+    /// Records what the plug reports after `passed`. Without a report, it is unknown whether the plug obeys.
+    pub fn record_plug(&mut self, room: Option<&HeatedRoom>, report: Option<PlugReport>, passed: Duration) {
         self.plug = report;
         match report {
             Some(report) => self.plug_check.observe(self.element.state().on, report, self.element_w, passed),
@@ -115,15 +116,15 @@ impl HeatSources {
         self.element.state()
     }
 
-    pub fn meter_trouble(&self) -> Option<&Diagnosis> {
+    pub fn meter_error(&self) -> Option<&Diagnosis> {
         self.measured.trouble.as_ref()
     }
 
-    pub fn filler_troubles(&self) -> &[String] {
+    pub fn filler_errors(&self) -> &[String] {
         &self.filling.troubles
     }
 
-    /// If a round was due, returns the time over which it has measured.
+    /// Makes filler and element follow a decision. If a round was due, returns the time over which it has measured.
     pub async fn follow(
         &mut self,
         state: &State,
@@ -131,24 +132,24 @@ impl HeatSources {
         decision: &Decision,
     ) -> Option<Duration> {
         // The plug of a superseded home is its successor's.
-        let element = room
-            .and_then(|room| room.spec.heating.element.as_ref())
-            .filter(|_| state.superseded_by().is_none());
+        let declared = room.and_then(|room| room.spec.heating.element.as_ref());
+        let element = if state.superseded_by().is_none() { declared } else { None };
         let mqtt = state.spec().and_then(|home| home.heating.mqtt.as_ref());
         self.element.follow(element, mqtt, |name: &SecretName| open_named(&self.node, state, name));
         self.element_w = element.map_or(0.0, |element| element.power_w);
 
         let now = Instant::now();
         let mut measured_for = None;
-        if self.round_at.is_none_or(|at| now - at >= ROUND_MIN) {
+        if self.round_at.is_none_or(|at| now - at >= ROUND_INTERVAL_MIN) {
             measured_for = self.round_at.replace(now).map(|at| now - at);
             self.round(state, room, decision).await;
         }
-        // Never on while nothing would switch it off after this process.
+
+        // The element is never on while nothing would switch it off after this process has died.
         let on = decision.element_on && self.filling.element_is_watched;
         self.element.set(on);
         if on {
-            self.wished_at = Some(now);
+            self.on_requested_at = Some(now);
         }
         measured_for
     }
@@ -161,13 +162,15 @@ impl HeatSources {
     }
 
     pub fn element_may_be_on(&self) -> bool {
-        self.element.state().maybe_on || self.wished_at.is_some_and(|at| at.elapsed() < SWITCHING_MAX)
+        self.element.state().maybe_on
+            || self.on_requested_at.is_some_and(|at| at.elapsed() < SWITCHING_TIMEOUT)
     }
 
     async fn round(&mut self, state: &State, room: Option<&HeatedRoom>, decision: &Decision) {
         let running = self.running(state);
         self.measure(state, room, &running);
         let Some(home) = state.spec() else { return };
+
         let may_be_on = decision.element_on || self.element_may_be_on();
         let wanted = Wanted {
             home,
@@ -178,7 +181,7 @@ impl HeatSources {
             measured: &self.measured,
             running,
             workers: self.workers(state, home),
-            element: self.element.switch().filter(|_| may_be_on).cloned(),
+            element: if may_be_on { self.element.switch().cloned() } else { None },
         };
         self.filling = self.filler.follow(wanted).await;
     }
@@ -190,9 +193,11 @@ impl HeatSources {
             self.meter = PowerMeter::of_this_machine().shared(metered.0).with_idle(metered.1);
             self.metered = metered;
         }
+
         let time = |pid| cgroup_of(pid).and_then(|group| group.cpu_ns()).ok().map(Duration::from_nanos);
         let cpu: BTreeMap<ServiceName, Duration> =
             running.iter().filter_map(|service| Some((service.name.clone(), time(service.pid)?))).collect();
+
         self.meter.check_counters(room.is_some_and(|room| has_filler(state, self.node.id(), &room.spec)));
         self.meter.count_filler(self.filler.cpu());
         self.measured = self.meter.measure(room.map_or(0.0, |room| room.spec.power_w), &cpu);
@@ -235,14 +240,15 @@ impl HeatSources {
             }
             FillerSpec::Service(_) | FillerSpec::Load => None,
         };
-        // They are confined as services are.
-        let lack = self.shared.lock().missing_rules.as_ref().map(|missing| missing.failure().text);
+
+        // Workers are confined as services are, so none runs while the rules for that are missing.
+        let rules_error = self.shared.lock().missing_rules.as_ref().map(|missing| missing.failure().text);
         let workers = home.heating.filler.iter().filter_map(work);
-        workers.map(|(name, work)| (name, lack.clone().map_or(work, Err))).collect()
+        workers.map(|(name, work)| (name, rules_error.clone().map_or(work, Err))).collect()
     }
 }
 
-/// The classes share what a meter shows as they share the estimate.
+/// Divides what a meter shows among the classes, in the proportions of the estimate.
 fn metered(estimate: ByClass, meter_w: Option<f64>) -> ByClass {
     let Some(meter_w) = meter_w else { return estimate };
     let factor = meter_w / estimate.total().max(1.0);

@@ -1,5 +1,5 @@
-//! What the regulator has learned of its room or tank, in a file of the data folder. Nothing waits for the disk while the
-//! daemon runs.
+//! What the regulator has learned of its room or tank, in a file of the data folder. Nothing waits for the disk while
+//! the daemon runs.
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
@@ -16,18 +16,18 @@ const FILE: &str = "heating.json";
 const VERSION: u32 = 1;
 
 /// The least time between two writes, unless the memory is urgent: memory cards wear out.
-const WRITE_EVERY: Duration = Duration::from_secs(6 * 3600);
+const WRITE_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
-/// The pause after a write that has failed.
-const AGAIN: Duration = Duration::from_secs(60);
+/// The delay after a write that has failed.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// How long a damaged file is reported.
-const DAMAGE_SHOWN: Duration = Duration::from_secs(600);
+const DAMAGE_REPORT_DURATION: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct StoredMemory {
     version: u32,
-    /// With another name, or another tank, it is another place.
+    /// The memory is valid only for the same radiator and the same kind of room or tank.
     radiator: RadiatorName,
     heats: Heats,
     memory: Memory,
@@ -47,7 +47,7 @@ impl StoredMemory {
     }
 }
 
-/// The latest memory is written when this is dropped.
+/// The file of the regulator's memory. The latest memory is written when this is dropped.
 pub struct MemoryFile {
     path: PathBuf,
     written: Option<StoredMemory>,
@@ -71,45 +71,55 @@ impl MemoryFile {
                 path.display()
             )
         });
+
         let written = read.unwrap_or_default();
         let latest = written.clone();
         Self { path, written, latest, writing: None, write_at: now, opened: now, damage, failure: None }
     }
 
-    /// What is known of this place.
+    /// Returns what is known of this room or tank.
     pub fn recall(&self, radiator: &RadiatorName, heats: Heats) -> Memory {
         let same =
             self.latest.as_ref().filter(|stored| stored.radiator == *radiator && stored.heats == heats);
         same.map(|stored| stored.memory.clone()).unwrap_or_default()
     }
 
-    /// Takes the latest memory, and begins to write it if that is due. Returns the trouble with the file.
+    /// Takes the latest memory, and begins to write it if that is due. Returns the file's error, if it has one.
     pub async fn keep(&mut self, radiator: &RadiatorName, heats: Heats, memory: Memory) -> Option<String> {
         let now = Instant::now();
         if let Some(task) = self.writing.take_if(|task| task.is_finished()) {
             match task.await.unwrap_or_else(|e| Err(io::Error::other(e))) {
-                Ok(stored) => (self.written, self.failure) = (Some(stored), None),
+                Ok(stored) => {
+                    self.written = Some(stored);
+                    self.failure = None;
+                }
                 Err(e) => {
                     self.failure = Some(format!("can't write {}: {e}", self.path.display()));
-                    self.write_at = now + AGAIN;
+                    self.write_at = now + RETRY_DELAY;
                 }
             }
         }
+
         let is_urgent = memory.is_urgent(self.written.as_ref().map_or(&Memory::default(), |w| &w.memory));
         if self.latest.is_some() || self.damage.is_some() || memory != Memory::default() {
             self.latest = Some(StoredMemory { version: VERSION, radiator: radiator.clone(), heats, memory });
         }
+
         let is_due = now >= self.write_at || (is_urgent && self.failure.is_none());
-        if let Some(stored) = self.unwritten().filter(|_| is_due).cloned() {
+        if is_due && let Some(stored) = self.unwritten().cloned() {
             let path = self.path.clone();
             self.writing = Some(tokio::task::spawn_blocking(move || stored.write(&path)));
-            self.write_at = now + WRITE_EVERY;
+            self.write_at = now + WRITE_INTERVAL;
         }
-        self.failure.clone().or_else(|| self.damage.clone().filter(|_| now - self.opened < DAMAGE_SHOWN))
+
+        let shown_damage =
+            if now - self.opened < DAMAGE_REPORT_DURATION { self.damage.as_ref() } else { None };
+        self.failure.as_ref().or(shown_damage).cloned()
     }
 
     fn unwritten(&self) -> Option<&StoredMemory> {
-        self.latest.as_ref().filter(|_| self.latest != self.written && self.writing.is_none())
+        let needs_write = self.latest != self.written && self.writing.is_none();
+        if needs_write { self.latest.as_ref() } else { None }
     }
 }
 
@@ -132,12 +142,12 @@ mod tests {
         RadiatorName::new("ballon").unwrap()
     }
 
-    /// Also waits for the write.
+    /// Keeps a memory, and waits for the write.
     async fn keep(file: &mut MemoryFile, memory: &Memory) -> Option<String> {
         loop {
-            let trouble = file.keep(&ballon(), TANK, memory.clone()).await;
+            let error = file.keep(&ballon(), TANK, memory.clone()).await;
             if file.writing.is_none() {
-                return trouble;
+                return error;
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
@@ -150,16 +160,19 @@ mod tests {
         let mut file = MemoryFile::open(dir.path());
         assert_eq!(keep(&mut file, &Memory::default()).await, None);
         assert!(!dir.path().join(FILE).exists(), "nothing was learned");
+
         for at_ms in [1000, 2000] {
             keep(&mut file, &Memory { disinfected_ms: Some(at_ms), ..Memory::default() }).await;
             assert_eq!(on_disk().disinfected_ms(), Some(at_ms));
         }
+
         let mut cautious = on_disk();
         cautious.ramps.caution = 1.25;
         keep(&mut file, &cautious).await;
         assert_ne!(on_disk(), cautious);
         assert_eq!(file.recall(&ballon(), TANK), cautious);
         assert_eq!(file.recall(&ballon(), Heats::Water { tank_l: 500.0 }), Memory::default());
+
         drop(file);
         assert_eq!(on_disk(), cautious);
     }
@@ -190,8 +203,8 @@ mod tests {
     async fn a_damaged_file_is_reported_and_replaced() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FILE), "{\"vers").unwrap();
-        let trouble = keep(&mut MemoryFile::open(dir.path()), &Memory::default()).await.unwrap();
-        assert!(trouble.contains(FILE) && trouble.contains("damaged"), "{trouble}");
+        let error = keep(&mut MemoryFile::open(dir.path()), &Memory::default()).await.unwrap();
+        assert!(error.contains(FILE) && error.contains("damaged"), "{error}");
         assert_eq!(keep(&mut MemoryFile::open(dir.path()), &Memory::default()).await, None);
     }
 
@@ -199,8 +212,7 @@ mod tests {
     async fn a_write_that_fails_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let mut file = MemoryFile::open(&dir.path().join("missing"));
-        let trouble =
-            keep(&mut file, &Memory { disinfected_ms: Some(1), ..Memory::default() }).await.unwrap();
-        assert!(trouble.starts_with("can't write"), "{trouble}");
+        let error = keep(&mut file, &Memory { disinfected_ms: Some(1), ..Memory::default() }).await.unwrap();
+        assert!(error.starts_with("can't write"), "{error}");
     }
 }

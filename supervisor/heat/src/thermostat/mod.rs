@@ -1,4 +1,4 @@
-//! This radiator's control loop: sensors -> regulator -> filler and element. It needs only the state that is here, so it
+//! This radiator's control loop: sensors -> regulator -> filler and element. It needs only the local state, so it
 //! goes on without a leader. The reporter takes its last result, and does not wait for the next.
 
 mod heat_sources;
@@ -41,13 +41,13 @@ use thermidor_services::docker::Engine;
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::{Notify, watch};
 
-/// The longest pause between two steps.
-const STEP_MAX: Duration = Duration::from_secs(2);
+/// The longest time between two steps.
+const STEP_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// How long a daemon that stops waits for the element's plug. After that the watch goes on trying.
-const CLOSING_MAX: Duration = Duration::from_secs(6);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The daemon's side of the thermostat.
+/// The handle with which the daemon stops the thermostat.
 #[derive(Default)]
 pub struct ThermostatStop(watch::Sender<()>);
 
@@ -56,7 +56,7 @@ impl ThermostatStop {
     /// takes the network and the containers away, among which may be the plug's broker.
     pub async fn end_heat(&self) {
         self.0.send_replace(());
-        if tokio::time::timeout(CLOSING_MAX, self.0.closed()).await.is_err() {
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.0.closed()).await.is_err() {
             tracing::warn!("the element may still be on");
         }
     }
@@ -73,15 +73,15 @@ pub struct Thermostat {
     room: Option<HeatedRoom>,
     sources: HeatSources,
     house: HouseShare,
-    /// What the last decision has asked of the house.
-    wish: Draw,
+    /// What the last decision has requested of the house.
+    requested_draw: Draw,
     memory: MemoryFile,
-    memory_trouble: Option<String>,
+    memory_error: Option<String>,
     off_marker: OffMarker,
     energy: EnergyRecorder,
     latest: watch::Sender<Option<Measurements>>,
     step_now: Arc<Notify>,
-    /// Last, so that it closes when all else is dropped.
+    /// This is the last field, so that the channel closes only when all others are dropped.
     stop: watch::Receiver<()>,
 }
 
@@ -101,7 +101,7 @@ impl Thermostat {
         let report_interval = Duration::from_millis(node.state().borrow().timing.report_ms);
         Self {
             declaration,
-            interval: report_interval.min(STEP_MAX),
+            interval: report_interval.min(STEP_INTERVAL_MAX),
             off_marker,
             data: paths.data.clone(),
             sensors: Sensors::of_this_machine(),
@@ -112,9 +112,9 @@ impl Thermostat {
                 Filler::new(engine, paths.clone()).sharing(heat.clone()),
             ),
             house: HouseShare::default(),
-            wish: Draw::default(),
+            requested_draw: Draw::default(),
             memory: MemoryFile::open(&paths.data),
-            memory_trouble: None,
+            memory_error: None,
             energy: EnergyRecorder::new(node.clone(), paths.data.clone(), heat.clone()),
             latest: watch::channel(None).0,
             step_now: Arc::default(),
@@ -134,7 +134,7 @@ impl Thermostat {
         self.sources.meter_w = readings.meter_w;
         self.heat.lock().sensors = self.sensors.list(&readings, decision.temperature_c);
         if let Some(passed) = self.sources.follow(state, self.room.as_ref(), &decision).await {
-            self.sources.note_plug(self.room.as_ref(), readings.plug, passed);
+            self.sources.record_plug(self.room.as_ref(), readings.plug, passed);
             self.record(state, passed, &readings, &decision).await;
         }
 
@@ -146,9 +146,9 @@ impl Thermostat {
             faults: &decision.faults,
             element: self.sources.element_state(),
             plug: self.sources.plug_fault(),
-            memory_file: self.memory_trouble.as_deref(),
-            meter: self.sources.meter_trouble(),
-            filler: self.sources.filler_troubles(),
+            memory_file: self.memory_error.as_deref(),
+            meter: self.sources.meter_error(),
+            filler: self.sources.filler_errors(),
             is_declared: self.room.is_some(),
         };
         Measurements {
@@ -168,8 +168,9 @@ impl Thermostat {
         if declared == self.room.as_ref().map(|room| (&room.name, &room.spec)) {
             return;
         }
+
         let before = self.room.take();
-        self.memory_trouble = None;
+        self.memory_error = None;
         match declared {
             Some((name, spec)) => {
                 let stored = self.memory.recall(name, spec.heats);
@@ -179,7 +180,7 @@ impl Thermostat {
         }
     }
 
-    /// The default decision makes no heat.
+    /// Reads the sensors and asks the regulator. Without a declaration it returns the default, which makes no heat.
     async fn decide(&mut self, state: &State) -> (Readings, Decision) {
         let (Some(home), Some(room)) = (state.spec(), &mut self.room) else { return Default::default() };
         let node = &self.node;
@@ -187,24 +188,31 @@ impl Thermostat {
         let open = |name: &SecretName| open_named(node, state, name);
         self.sensors.uses_doubted_price = state.inherited_heating.price;
         let readings = self.sensors.read(&home.heating, &room.spec, makes_heat, open).await;
-        // The home's state is read last: what is no longer unstored is in it, though maybe not in that of this step.
+
+        // The home's state is read last and afresh, because a switch that was just stored may be missing from `state`.
         let unstored = self.heat.lock().unstored_heat_off;
         room.heat_off =
             unstored.unwrap_or_else(|| node.state().borrow().overrides.heat_off.contains(&room.name));
+
+        // The element may be on only while the house's limit leaves room for it.
         let given = self.sources.given();
         let element_w = self.sources.heat().element_w;
         let holds = self.sources.element_may_be_on();
-        let own = Draw { computer_w: given.total() - given.element, element_w, holds, ..self.wish };
+        let own = Draw { computer_w: given.total() - given.element, element_w, holds, ..self.requested_draw };
         room.house_is_full = !house_allows_element(
             &mut self.house,
             (state, &self.heat),
             (&room.name, own),
             readings.surplus_w,
         );
+
         let mut decision = room.decide(state, now(), &readings, self.sources.heat());
-        self.wish.wants = decision.element_on || decision.element_waits;
-        self.wish.is_urgent = matches!(decision.activity, Activity::FrostProtection | Activity::Fallback);
-        self.wish.may_freeze = self.wish.is_urgent && room.regulator.may_freeze();
+        self.requested_draw.wants = decision.element_on || decision.element_waits;
+        self.requested_draw.is_urgent =
+            matches!(decision.activity, Activity::FrostProtection | Activity::Fallback);
+        self.requested_draw.may_freeze = self.requested_draw.is_urgent && room.regulator.may_freeze();
+
+        // A superseded home makes no heat.
         if state.superseded_by().is_some() {
             decision = Decision {
                 computer_w: 0.0,
@@ -225,6 +233,7 @@ impl Thermostat {
         let has_no_keys = home.heating == HomeHeating::default()
             && home.radiators.values().all(|spec| spec.heating == RadiatorHeating::default());
         let learns = !has_no_keys || has_filler(state, self.node.id(), &room.spec);
+
         let clock = now();
         let energy = EnergySample {
             seconds: passed.as_secs_f64(),
@@ -235,10 +244,12 @@ impl Thermostat {
             feed_in: home.heating.energy.feed_in,
             co2_g_per_kwh: home.heating.energy.co2_g_per_kwh,
         };
+
         let machine = self.sources.reported();
         if machine.is_metered || !room.spec.heating.is_power_guessed {
             self.energy.record(&energy, &machine.service_w);
         }
+
         let sample = HistoryPoint {
             at_ms: clock.unix_ms,
             temperature_c: decision.temperature_c,
@@ -249,9 +260,9 @@ impl Thermostat {
             activity: decision.activity,
         };
         self.heat.lock().history.record(&room.name, &sample, passed.as_secs_f64());
+
         if learns && room.simulated.is_none() {
-            self.memory_trouble =
-                self.memory.keep(&room.name, room.spec.heats, room.regulator.memory()).await;
+            self.memory_error = self.memory.keep(&room.name, room.spec.heats, room.regulator.memory()).await;
         }
     }
 
@@ -310,8 +321,8 @@ impl Worker for Thermostat {
     }
 }
 
-/// This radiator's part in `energy.limit`. The news of the others come with the rounds of `heater_watch`. Whether the
-/// element may be on. In `own`, `holds` is whether it still may be. The others are told from now on.
+/// Returns whether `energy.limit` lets the element be on, and shares this radiator's draw with the others from now on.
+/// Their draws come with the rounds of `heater_watch`. In `own`, `holds` is whether the element may still be on.
 fn house_allows_element(
     share: &mut HouseShare,
     (state, heat): (&State, &SharedHeat),
@@ -323,6 +334,7 @@ fn house_allows_element(
         facts.draw = None;
         return true;
     };
+
     let others = state.members.values().filter(|member| member.role == Role::Radiator && member.name != *me);
     let others = others.filter_map(|member| {
         let draw = facts.draws.others.get(&member.name).copied().flatten();
@@ -330,6 +342,7 @@ fn house_allows_element(
         (!is_unplugged).then(|| (member.name.clone(), draw))
     });
     let round = DrawRound { asked_s: facts.draws.asked_s, others: others.collect() };
+
     let allows = share.allows(house, (me, own), &round, surplus_w, boottime_ns() as f64 / 1e9);
     facts.draw = Some(Draw { holds: own.holds || share.holds(), ..own });
     allows

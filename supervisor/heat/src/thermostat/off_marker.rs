@@ -36,8 +36,8 @@ impl OffMarker {
                 durable_file::remove_if_there(&path).map(drop)
             }
         };
-        if let Err(e) = tokio::task::spawn_blocking(write).await.unwrap_or_else(|e| Err(io::Error::other(e)))
-        {
+        let written = tokio::task::spawn_blocking(write).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+        if let Err(e) = written {
             tracing::warn!("can't note in {} whether the heat is off: {e}", self.path.display());
         }
     }

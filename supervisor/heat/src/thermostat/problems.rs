@@ -2,7 +2,7 @@
 //! household hears of it once, however its details change.
 
 use crate::element::{ElementState, PlugFault};
-use crate::sensor::{Readings, SensorRole, SensorTrouble};
+use crate::sensor::{Readings, SensorProblem, SensorRole};
 use thermidor_model::heat::{Diagnosis, Disbelief, Doubt, HeatFault};
 use thermidor_model::problem::heater_aspect::MAY_BE_ON;
 use thermidor_model::problem::{Delays, Severity};
@@ -12,7 +12,7 @@ use thermidor_regulator::FROST_C;
 /// The all-clear is late, because a sensor with a weak battery comes and goes.
 const FAULT_DELAYS: Delays = Delays { begin_ms: 10_000, end_ms: 3_600_000 };
 
-/// For what leaves no room cold or hot, and often passes by itself.
+/// The delays of a problem that leaves no room cold or hot, and often passes by itself.
 const MINOR_DELAYS: Delays = Delays { begin_ms: 24 * 3_600_000, ..FAULT_DELAYS };
 
 /// All that one step of the thermostat has found wrong.
@@ -36,12 +36,12 @@ impl Findings<'_> {
             problem.about(ProblemSubject::Radiator { name: radiator.to_owned() }).without_command()
         };
         let delays = if self.is_declared { FAULT_DELAYS } else { MINOR_DELAYS };
-        let mut all =
-            Vec::from_iter(self.failures(radiator).into_iter().map(|it| here(it).notified_after(delays)));
+        let mut all: Vec<_> =
+            self.failures(radiator).into_iter().map(|it| here(it).notified_after(delays)).collect();
         all.extend(self.shortcomings().map(|it| here(it).notified_after(MINOR_DELAYS)));
 
         let notice =
-            |trouble: &SensorTrouble| Problem { severity: Severity::Notice, ..here(of_sensor(trouble)) };
+            |trouble: &SensorProblem| Problem { severity: Severity::Notice, ..here(of_sensor(trouble)) };
         for trouble in &self.readings.awaited {
             // A sensor that had failed before a restart is not cured until it has given a reading.
             let problem = notice(trouble);
@@ -51,20 +51,21 @@ impl Findings<'_> {
                 all.push(problem.with_aspect(format!("{}-awaited", trouble.sensor.key())));
             }
         }
+
         for doubt in &self.readings.doubts {
             all.push(notice(doubt).with_aspect(format!("{}-doubted", doubt.sensor.key())));
         }
         all
     }
 
-    /// What is worth a message.
+    /// Returns the problems that are worth a message.
     fn failures(&self, radiator: &str) -> Vec<Problem> {
         let mut all = Vec::new();
-        for trouble in &self.readings.troubles {
+        for problem in &self.readings.troubles {
             let hint = format!(
                 "check the sensor's battery and connection, then run `thermidor sensor test {radiator}`"
             );
-            all.push(or_hint(of_sensor(trouble), &hint));
+            all.push(or_hint(of_sensor(problem), &hint));
         }
         all.extend(self.faults.iter().copied().map(of_fault));
 
@@ -77,33 +78,33 @@ impl Findings<'_> {
                     "check that the heater's plug has power and a connection, and `element:` in home.yaml",
                 )
             };
-            all.push(heat(aspect, text).with_hint(hint));
+            all.push(heat_problem(aspect, text).with_hint(hint));
         }
         all.extend(self.plug.map(of_plug));
 
         if let Some(text) = self.memory_file {
             let hint =
                 "check that the radiator's disk works and has free space; it learns anew what was lost";
-            all.push(heat("memory-file", text).with_hint(hint));
+            all.push(heat_problem("memory-file", text).with_hint(hint));
         }
         all
     }
 
-    /// What only makes the heat less exact or less useful.
+    /// Returns the problems that only make the heat less exact or less useful.
     fn shortcomings(&self) -> impl Iterator<Item = Problem> {
         let meter = self.meter.map(|diagnosis| {
             let problem = diagnosis.problem(ProblemCode::Heat).with_aspect("power");
             or_hint(problem, "check that the daemon may read the file that is named")
         });
         let filler = self.filler.iter().map(|text| {
-            heat("filler", text)
+            heat_problem("filler", text)
                 .with_hint("check `filler:` in home.yaml, and the radiator's container engine")
         });
         meter.into_iter().chain(filler)
     }
 }
 
-fn heat(aspect: &str, text: &str) -> Problem {
+fn heat_problem(aspect: &str, text: &str) -> Problem {
     Problem::new(ProblemCode::Heat, text).with_aspect(aspect)
 }
 
@@ -111,7 +112,7 @@ fn or_hint(problem: Problem, hint: &str) -> Problem {
     if problem.hint.is_some() { problem } else { problem.with_hint(hint) }
 }
 
-fn of_sensor(trouble: &SensorTrouble) -> Problem {
+fn of_sensor(trouble: &SensorProblem) -> Problem {
     let code = if trouble.sensor == SensorRole::Price { ProblemCode::Price } else { ProblemCode::Heat };
     trouble.diagnosis.problem(code).with_aspect(trouble.sensor.key())
 }
@@ -119,16 +120,18 @@ fn of_sensor(trouble: &SensorTrouble) -> Problem {
 fn of_plug(fault: PlugFault) -> Problem {
     match fault {
         PlugFault::StillHeats => {
-            heat(MAY_BE_ON, "the heater is switched off, but its plug reports that it still heats")
+            heat_problem(MAY_BE_ON, "the heater is switched off, but its plug reports that it still heats")
                 .advise(": ", "unplug it")
         }
-        PlugFault::GivesNoHeat => heat("no-heat", "the heater is switched on, but its plug reports no heat")
-            .advise(": ", "check its cable, its own switch and its thermostat"),
+        PlugFault::GivesNoHeat => {
+            heat_problem("no-heat", "the heater is switched on, but its plug reports no heat")
+                .advise(": ", "check its cable, its own switch and its thermostat")
+        }
     }
 }
 
 fn of_fault(fault: HeatFault) -> Problem {
-    let advised = |aspect: &str, text: &str, hint: &str| heat(aspect, text).advise(": ", hint);
+    let advised = |aspect: &str, text: &str, hint: &str| heat_problem(aspect, text).advise(": ", hint);
     match fault {
         HeatFault::Disbelieved(Disbelief::Impossible) => advised(
             "impossible",
@@ -178,7 +181,7 @@ fn of_fault(fault: HeatFault) -> Problem {
             advised("frost", &text, "heat it another way")
         }
         HeatFault::DisinfectionOverdue => {
-            heat("disinfection", "the tank's disinfection is overdue: it needs an hour at 60 °C")
+            heat_problem("disinfection", "the tank's disinfection is overdue: it needs an hour at 60 °C")
                 .advise("; ", "check its sensor, limits and element")
         }
         HeatFault::CaseTooHot { stop_c, stops_element } => {
@@ -211,8 +214,8 @@ mod tests {
         }
     }
 
-    fn trouble(sensor: SensorRole) -> SensorTrouble {
-        SensorTrouble { sensor, diagnosis: "no answer".into() }
+    fn trouble(sensor: SensorRole) -> SensorProblem {
+        SensorProblem { sensor, diagnosis: "no answer".into() }
     }
 
     #[test]

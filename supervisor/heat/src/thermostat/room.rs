@@ -9,7 +9,7 @@ use thermidor_model::{RadiatorName, State};
 use thermidor_planner::placement::Now;
 use thermidor_regulator::{LastSwitch, Memory, Regulator, SurplusTurn, surplus_share};
 
-/// The heat of the last moments, W, with the meanings that [`Inputs`] gives these names.
+/// The heat of the last moments, with the meanings that [`Inputs`] gives these names.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct GivenHeat {
     pub computer_w: f64,
@@ -24,17 +24,17 @@ pub struct HeatedRoom {
     pub spec: RadiatorSpec,
     pub regulator: Regulator,
     pub simulated: Option<SimulatedRoom>,
-    /// This radiator's share, W.
+    /// This radiator's share of the house's surplus.
     pub surplus_w: f64,
     /// Whether a person has switched its heat off.
     pub heat_off: bool,
-    /// `energy.limit` leaves no room for its element.
+    /// Whether `energy.limit` leaves no room for the radiator's element.
     pub house_is_full: bool,
-    stepped: Instant,
+    stepped_at: Instant,
 }
 
 impl HeatedRoom {
-    /// `stored` is what is known of a real room. A simulated one goes on from `before` if it is the same.
+    /// `stored` is what is known of a real room. A simulated room continues from `before` if it is the same room.
     pub fn new(
         name: &RadiatorName,
         spec: &RadiatorSpec,
@@ -66,19 +66,21 @@ impl HeatedRoom {
             surplus_w: 0.0,
             heat_off: false,
             house_is_full: false,
-            stepped: Instant::now(),
+            stepped_at: Instant::now(),
         }
     }
 
     pub fn decide(&mut self, state: &State, now: Now, readings: &Readings, given: GivenHeat) -> Decision {
         let GivenHeat { computer_w, steady_w, reachable_w, element_w, element_fault } = given;
         let at = Instant::now();
-        let seconds = (at - std::mem::replace(&mut self.stepped, at)).as_secs_f64();
+        let seconds = (at - std::mem::replace(&mut self.stepped_at, at)).as_secs_f64();
+
         if let Some(home) = state.spec() {
             let own_w = computer_w - steady_w + element_w;
             let turn = SurplusTurn::of(home, &self.name);
             self.surplus_w = surplus_share(self.surplus_w, readings.surplus_w, own_w, seconds, turn);
         }
+
         let member = state.node(&self.name).and_then(|node| state.members.get(&node));
         let mut inputs = Inputs {
             unix_ms: now.unix_ms,
@@ -106,6 +108,8 @@ impl HeatedRoom {
             prices: &readings.prices,
             surplus_w: self.surplus_w,
         };
+
+        // A simulated room replaces the sensors, and may run faster than real time.
         if let Some(room) = &mut self.simulated {
             inputs.temperature_c = Some(room.advance(at, computer_w + element_w));
             inputs.outdoor_c = Some(room.outdoor_c());
@@ -159,6 +163,7 @@ mod tests {
             assert_eq!(decision.target_c, Some(21.0));
             decision.temperature_c.unwrap().round()
         };
+
         let mut room = declare(None, 250.0, 10.0);
         assert_eq!([decide(&mut room), decide(&mut room)], [10.0, 15.0]);
         let mut room = declare(Some(room), 300.0, 10.0);

@@ -9,8 +9,8 @@ mod units;
 
 use super::doubts::ReadingDoubts;
 use super::error::Flaw;
-use super::leaves::{has_any, leaves, listed, plain};
-use super::payload::SaidValue;
+use super::leaves::{has_any, leaves, list_names, plain};
+use super::payload::ParsedValue;
 use super::quantity::{Conversion, Quantity, SensorValue};
 use super::stamp::time_ms;
 use fields::EntryFields;
@@ -30,25 +30,25 @@ pub(super) use units::{of_key as unit_of_key, stated_in as unit_stated_in};
 /// The longest that a price without an end lasts.
 const HOUR_MS: u64 = 3_600_000;
 
-/// A list with a lower mean is more likely that of an exchange than that of a household, euros a kWh.
+/// A list with a lower mean, in euros a kWh, more likely comes from an exchange than from a household's tariff.
 const RETAIL_MEAN_MIN: f64 = 0.15;
 
 /// More lists than this are not joined.
 const LISTS_MAX: usize = 16;
 
-/// So many entries may repeat a start with another price: local times do in the night when summer time ends.
+/// This many entries may repeat a start with another price, as local times do when summer time ends.
 const REPEATS_MAX: usize = 4;
 
 /// The end, if there is one, and the price, by the start.
 type DatedPrices = BTreeMap<UnixMs, (Option<UnixMs>, f64)>;
 
-/// The prices in the last of `chain` in the order of time, and where they were found; `None`: it has no list. `chain`
-/// begins with the whole message, and `steps` lead along it. `field` names the price in each entry, unless it is empty.
+/// Returns the prices in the last of `chain` in the order of time, or `None` if it has no list. `chain` begins with
+/// the whole message, and `steps` lead along it. `field` names the price in each entry, unless it is empty.
 pub(super) fn slots(
     (chain, steps): (&[&Value], &[String]),
     field: &[String],
     declared: &[Conversion],
-) -> Result<Option<SaidValue>, Flaw> {
+) -> Result<Option<ParsedValue>, Flaw> {
     let lists = shapes::lists(chain, steps);
     let ambiguous = || {
         let names = lists.iter().map(|list| list.steps.join("."));
@@ -57,9 +57,10 @@ pub(super) fn slots(
     if lists.len() > LISTS_MAX {
         return Err(ambiguous());
     }
+
     let mut all = DatedPrices::new();
     let mut places = Vec::new();
-    // Lists that agree are one: today and tomorrow, and both together.
+    // Lists that agree are joined, such as those of today, of tomorrow, and of both days.
     for list in &lists {
         let (prices, place) = read(list, field, declared)?;
         for (from_ms, (end_ms, price)) in prices {
@@ -69,6 +70,19 @@ pub(super) fn slots(
         }
         places.push(place);
     }
+
+    let Some(list) = lists.first() else { return Ok(None) };
+    let slots = to_slots(&all);
+    let tax = list_tax_doubt(list, field, declared, &slots)?;
+    if slots.is_empty() {
+        return Err(Flaw::Absent("its list has no price".into()));
+    }
+    let doubts = ReadingDoubts { tax, ..ReadingDoubts::default() };
+    Ok(Some(ParsedValue { value: SensorValue::Slots(slots), age: None, place: list_names(places), doubts }))
+}
+
+/// Gives each price an end, which is never later than the next price's start.
+fn to_slots(all: &DatedPrices) -> Vec<PriceSlot> {
     let mut slots: Vec<PriceSlot> = Vec::new();
     let nexts = all.keys().skip(1).copied().map(Some).chain([None]);
     for ((&from_ms, &(end_ms, price)), next_ms) in all.iter().zip(nexts) {
@@ -81,29 +95,33 @@ pub(super) fn slots(
             slots.push(PriceSlot { from_ms, until_ms, price });
         }
     }
-    let place = listed(places);
-    let mut doubts = ReadingDoubts::default();
-    if let Some(list) = lists.first() {
-        let fields = EntryFields::of(list, field)?;
-        if field.is_empty() && declared.is_empty() {
-            doubts.tax = tax_doubt(&list.entries[0], &fields.price, |name| list.path_of(name));
-        }
-        let unit = units::of(list, &fields, !declared.is_empty())?;
-        if doubts.tax.is_none() && is_wholesale(&fields.price, unit.as_deref()) {
-            doubts.tax = Some(Diagnosis::new("these are wholesale prices", SURCHARGE_HINT));
-        }
-        if doubts.tax.is_none() && is_too_cheap(&slots) {
-            doubts.tax = Some(Diagnosis::new(
-                "these prices are so low that they seem to lack fees and tax",
-                SURCHARGE_HINT,
-            ));
-        }
+    slots
+}
+
+/// Returns why a list's prices seem to lack tax or fees, if they do.
+fn list_tax_doubt(
+    list: &PriceList<'_>,
+    field: &[String],
+    declared: &[Conversion],
+    slots: &[PriceSlot],
+) -> Result<Option<Diagnosis>, Flaw> {
+    let fields = EntryFields::of(list, field)?;
+    let mut doubt = None;
+    if field.is_empty() && declared.is_empty() {
+        doubt = tax_doubt(&list.entries[0], &fields.price, |name| list.path_of(name));
     }
-    match (lists.is_empty(), slots.is_empty()) {
-        (true, _) => Ok(None),
-        (_, true) => Err(Flaw::Absent("its list has no price".into())),
-        _ => Ok(Some(SaidValue { value: SensorValue::Slots(slots), age: None, place, doubts })),
+
+    let unit = units::of(list, &fields, !declared.is_empty())?;
+    if doubt.is_none() && is_wholesale(&fields.price, unit.as_deref()) {
+        doubt = Some(Diagnosis::new("these are wholesale prices", SURCHARGE_HINT));
     }
+    if doubt.is_none() && is_too_cheap(slots) {
+        doubt = Some(Diagnosis::new(
+            "these prices are so low that they seem to lack fees and tax",
+            SURCHARGE_HINT,
+        ));
+    }
+    Ok(doubt)
 }
 
 /// A single price says nothing: it may be that of a cheap hour.
@@ -126,12 +144,14 @@ fn read(
     let fields = EntryFields::of(list, field)?;
     let unit = units::of(list, &fields, !declared.is_empty())?;
     let zone = if fields.start.to_lowercase().contains("utc") { TimeZone::UTC } else { time_zone::get() };
+
     let mut prices = DatedPrices::new();
     let mut repeats = 0;
     for entry in list.entries.iter() {
         let entry = leaves(entry);
         let value = |path: &str| entry.iter().find(|leaf| leaf.path() == path).map(|leaf| leaf.value);
         let time = |path: &str| time_ms(value(path)?, &zone).map(on_the_minute);
+
         let from_ms =
             time(&fields.start).ok_or_else(|| Flaw::Garbage("a price has no valid start".into()))?;
         // Hours whose price is not known yet are null.
@@ -140,6 +160,7 @@ fn read(
         let (_, first) = prices.entry(from_ms).or_insert((fields.end.as_deref().and_then(time), price));
         repeats += usize::from(*first != price);
     }
+
     if repeats > REPEATS_MAX.min(prices.len() / 2) {
         return Err(Flaw::Garbage(Diagnosis::new(
             "it has several prices for the same time",

@@ -1,4 +1,4 @@
-//! Finds the lists of prices in JSON, and gives all their shapes that of an array of entries.
+//! Finds the lists of prices in JSON, and turns each of their shapes into an array of entries.
 
 use crate::sensor::leaves::{KEY_MAX, children, has_any, plain};
 use crate::sensor::stamp::is_time;
@@ -7,50 +7,56 @@ use std::borrow::Cow;
 
 const DEPTH_MAX: usize = 12;
 
-/// The most values that are copied from columns into entries, in all lists of a message. A copy takes hundreds of times
-/// the memory of its text.
+/// The most values that are copied from columns into entries, in all lists of a message. A copy takes hundreds of
+/// times the memory of its text.
 const CELLS_MAX: usize = 50_000;
 
 pub(super) struct PriceList<'a> {
     pub steps: Vec<String>,
-    /// What holds it, the outermost first.
+    /// The objects and arrays that hold the list, the outermost first.
     pub around: Vec<&'a Value>,
     /// Objects or arrays, each with a time and a price. There is at least one.
     pub entries: Cow<'a, [Value]>,
 }
 
 impl PriceList<'_> {
-    /// The `path:` that names a field of its entries.
+    /// Returns the `path:` that names a field of the list's entries.
     pub fn path_of(&self, field: &str) -> String {
         [self.steps.as_slice(), &[field.to_owned()]].concat().join(".")
     }
 }
 
-/// The lists in the last of `chain`, to which `steps` lead.
+/// Returns the lists in the last of `chain`, to which `steps` lead.
 pub(super) fn lists<'a>(chain: &[&'a Value], steps: &[String]) -> Vec<PriceList<'a>> {
-    let mut room = CELLS_MAX;
-    lists_within(chain, steps, &mut room)
+    let mut cell_budget = CELLS_MAX;
+    lists_within(chain, steps, &mut cell_budget)
 }
 
 pub(in crate::sensor) fn is_list(json: &Value) -> bool {
-    let mut room = CELLS_MAX;
-    entries(json, &mut room).is_some()
+    let mut cell_budget = CELLS_MAX;
+    entries(json, &mut cell_budget).is_some()
 }
 
-fn lists_within<'a>(chain: &[&'a Value], steps: &[String], room: &mut usize) -> Vec<PriceList<'a>> {
-    let Some(json) = chain.last().filter(|_| steps.len() < DEPTH_MAX) else { return Vec::new() };
-    if let Some(entries) = entries(json, room) {
+fn lists_within<'a>(chain: &[&'a Value], steps: &[String], cell_budget: &mut usize) -> Vec<PriceList<'a>> {
+    if steps.len() >= DEPTH_MAX {
+        return Vec::new();
+    }
+    let Some(json) = chain.last() else { return Vec::new() };
+    if let Some(entries) = entries(json, cell_budget) {
         return vec![PriceList { steps: steps.to_vec(), around: chain.to_vec(), entries }];
     }
+
     let inner = children(json).into_iter().filter(|(key, value)| {
         (value.is_object() || value.is_array()) && !has_any(&plain(key), "aggregate gas")
     });
     inner
-        .flat_map(|(key, value)| lists_within(&[chain, &[value]].concat(), &[steps, &[key]].concat(), room))
+        .flat_map(|(key, value)| {
+            lists_within(&[chain, &[value]].concat(), &[steps, &[key]].concat(), cell_budget)
+        })
         .collect()
 }
 
-fn entries<'a>(json: &'a Value, room: &mut usize) -> Option<Cow<'a, [Value]>> {
+fn entries<'a>(json: &'a Value, cell_budget: &mut usize) -> Option<Cow<'a, [Value]>> {
     match json {
         Value::Array(items) => {
             let first = children(items.first()?);
@@ -58,12 +64,14 @@ fn entries<'a>(json: &'a Value, room: &mut usize) -> Option<Cow<'a, [Value]>> {
             let has_start = first.iter().any(|(key, value)| key == "start" || is_time(value));
             (has_start && !holds_list).then_some(Cow::Borrowed(items))
         }
-        Value::Object(fields) => by_time(fields).or_else(|| side_by_side(fields, room)).map(Cow::Owned),
+        Value::Object(fields) => {
+            by_time(fields).or_else(|| side_by_side(fields, cell_budget)).map(Cow::Owned)
+        }
         _ => None,
     }
 }
 
-/// `{ "2027-01-01T00:00": 0.3 }`
+/// Reads the shape `{ "2027-01-01T00:00": 0.3 }`.
 fn by_time(fields: &Map<String, Value>) -> Option<Vec<Value>> {
     let entry = |(time, value): (&String, &Value)| {
         let mut entry = if value.is_object() { value.clone() } else { json!({ "amount": value }) };
@@ -75,13 +83,14 @@ fn by_time(fields: &Map<String, Value>) -> Option<Vec<Value>> {
     (!entries.is_empty() && 2 * entries.len() >= fields.len()).then_some(entries)
 }
 
-/// `{ "time": [...], "price": [...] }`
-fn side_by_side(fields: &Map<String, Value>, room: &mut usize) -> Option<Vec<Value>> {
+/// Reads the shape `{ "time": [...], "price": [...] }`.
+fn side_by_side(fields: &Map<String, Value>, cell_budget: &mut usize) -> Option<Vec<Value>> {
     let columns = fields.iter().filter_map(|(key, value)| Some((key, value.as_array()?)));
     let (_, times) = columns.clone().find(|(_, column)| column.first().is_some_and(is_time))?;
     let columns: Vec<_> =
         columns.filter(|(key, column)| column.len() == times.len() && key.len() <= KEY_MAX).collect();
-    *room = room.checked_sub(columns.len() * times.len())?;
+    *cell_budget = cell_budget.checked_sub(columns.len() * times.len())?;
+
     let entry =
         |at: usize| columns.iter().map(|(key, column)| ((*key).clone(), column[at].clone())).collect();
     (columns.len() > 1).then(|| (0..times.len()).map(|at| Value::Object(entry(at))).collect())

@@ -18,6 +18,7 @@ fn read(shape: &str, path: &str, factor: Option<f64>) -> Result<Vec<(u64, u64, f
             .replace(&format!("#{name}"), &seconds.to_string())
             .replace(&format!("%{name}"), &format!("{seconds}000"));
     }
+
     let conversions = Vec::from_iter(factor.map(|factor| (factor, 0.0)));
     let reader =
         PayloadReader { quantity: Quantity::Price, path: path.into(), topic: String::new(), conversions };
@@ -25,6 +26,7 @@ fn read(shape: &str, path: &str, factor: Option<f64>) -> Result<Vec<(u64, u64, f
     else {
         return Err("it is no list".into());
     };
+
     let minute = |ms: u64| (ms / 1000 - A_S) / 60;
     Ok(slots
         .iter()
@@ -75,7 +77,7 @@ fn lists_are_recognised_by_their_shape_with_the_unit_of_their_message_or_publish
 
 #[test]
 fn what_is_open_is_refused_with_the_line_that_settles_it() {
-    for (shape, said, path, factor) in [
+    for (shape, hint, path, factor) in [
         (r#"[{"from":$A,"rate":3},{"from":$B,"rate":1}]"#, "does not say the unit", "", Some(0.1)),
         (r#"[{"start":$A,"price":300},{"start":$B,"price":100}]"#, "add `factor: 0.001`", "", Some(0.001)),
         (
@@ -91,10 +93,11 @@ fn what_is_open_is_refused_with_the_line_that_settles_it() {
             None,
         ),
     ] {
-        let why = read(shape, "", None).unwrap_err();
-        assert!(why.contains(said), "{shape}: {why}");
+        let error = read(shape, "", None).unwrap_err();
+        assert!(error.contains(hint), "{shape}: {error}");
         assert_eq!(read(shape, path, factor), expected(), "{shape}");
     }
+
     assert!(
         read("[[#A,#B,0.3],[#A,#B,0.1]]", "", None).unwrap_err().contains("several prices for the same time")
     );
@@ -135,6 +138,7 @@ fn a_list_that_is_too_cheap_for_a_household_needs_add() {
                 format!(r#"{{"start":"2027-01-01T{hour}:00:00Z","end":"2027-01-01T{end}:00:00Z","value":{price}}}"#)
             });
             let text = shape.replace("LIST", &entries.join(","));
+
             let doubts = reader.read(text.as_bytes(), 0).unwrap().doubts;
             assert_eq!(
                 doubts.clone().diagnosis(false).is_some_and(|it| it.to_string().contains("`add: 0`")),

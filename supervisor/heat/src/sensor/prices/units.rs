@@ -1,4 +1,5 @@
-//! The unit of a list of prices: what the message says, or what its publisher documents. The size of a number says nothing.
+//! The unit of a list of prices, from the message or from its publisher's documentation. The size of a number is no
+//! evidence.
 
 use super::fields::{EntryFields, PLAIN_PRICES};
 use super::shapes::PriceList;
@@ -32,10 +33,10 @@ const PUBLISHERS: [(&[&str], &str); 13] = [
     (&["TariffUsage"], KWH),
 ];
 
-/// With one of these and a plain price it is the format of evcc or Tibber.
+/// An entry with one of these starts and a plain price has the format of evcc or Tibber.
 const PLAIN_STARTS: [&str; 4] = ["start", "startsAt", "start_time", "start_timestamp"];
 
-/// `None`: it is unknown, and the declared factor tells.
+/// Returns the unit of a list's prices, or `None` if it is unknown and the declared factor stands for it.
 pub(super) fn of(
     list: &PriceList<'_>,
     fields: &EntryFields,
@@ -47,6 +48,7 @@ pub(super) fn of(
         price.iter().flat_map(|leaf| leaf.around.iter().rev()).find_map(|object| stated_in(object));
     let stated = in_entry.or_else(|| of_key(&fields.price).map(String::from));
     let stated = stated.or_else(|| list.around.iter().rev().find_map(|object| stated_in(object)));
+
     match stated.or_else(|| of_publisher(list, fields).map(String::from)) {
         None if !has_factor => Err(Flaw::Garbage(Diagnosis::new(
             "it does not say the unit of its prices",
@@ -60,6 +62,7 @@ pub(in crate::sensor) fn stated_in(object: &Value) -> Option<String> {
     if object["price_in_cents"] == true && object["unit"] != "MWh" {
         return Some(CENTS.to_owned());
     }
+
     let named = children(object).into_iter().filter(|(key, _)| has_any(&plain(key), "unit uom"));
     let texts: Vec<&str> =
         named.filter_map(|(_, value)| value.as_str().or(value["price"].as_str())).collect();
@@ -70,14 +73,18 @@ pub(in crate::sensor) fn stated_in(object: &Value) -> Option<String> {
     whole.map(|text| (*text).to_owned()).or(apart)
 }
 
-/// `price_ct_per_kwh`, `EUR_per_kWh`. `kwh` alone does not tell euros from cents.
+/// Returns the unit in a key such as `price_ct_per_kwh` or `EUR_per_kWh`. `kwh` alone may mean euros or cents.
 pub(in crate::sensor) fn of_key(key: &str) -> Option<&'static str> {
     let name = plain(key);
-    match name.contains("kwh") {
-        _ if name.contains("mwh") => Some(MWH),
-        _ if has_any(&name, "cent ctper ctkwh pence") || name.ends_with("pricect") => Some(CENTS),
-        true if has_any(&name, "eur chf gbp usd sek nok dkk pln czk") || name == "priceperkwh" => Some(KWH),
-        _ => None,
+    let has_currency = has_any(&name, "eur chf gbp usd sek nok dkk pln czk");
+    if name.contains("mwh") {
+        Some(MWH)
+    } else if has_any(&name, "cent ctper ctkwh pence") || name.ends_with("pricect") {
+        Some(CENTS)
+    } else if name.contains("kwh") && (has_currency || name == "priceperkwh") {
+        Some(KWH)
+    } else {
+        None
     }
 }
 
@@ -86,13 +93,14 @@ fn of_publisher(list: &PriceList<'_>, fields: &EntryFields) -> Option<&'static s
     let has = |key: &&str| list.around.iter().chain([&first]).any(|object| object.get(*key).is_some());
     let is_area =
         |key: &String| key.len() <= 4 && key.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit());
+
     match PUBLISHERS.iter().find(|(keys, _)| keys.iter().all(has)) {
         Some((_, unit)) => Some(unit),
-        // Home Assistant's action for Nord Pool.
+        // This is Home Assistant's action for Nord Pool.
         None if has(&"service_response") && has(&"end") && list.steps.last().is_some_and(is_area) => {
             Some(MWH)
         }
-        // evcc by MQTT.
+        // This is what evcc sends by MQTT.
         None if fields.end.as_deref() == Some("1") && fields.price == "2" && first[0].is_u64() => Some(KWH),
         None => (PLAIN_STARTS.contains(&fields.start.as_str())
             && PLAIN_PRICES.contains(&fields.price.as_str()))
