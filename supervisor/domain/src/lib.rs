@@ -12,4 +12,4 @@ mod tries;
 mod upkeep;
 mod zone;
 
-pub use upkeep::run;
+pub use upkeep::SiteKeeper;

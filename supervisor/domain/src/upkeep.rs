@@ -5,17 +5,19 @@ use crate::certificates::{self, PendingCertificate, Standing};
 use crate::duties::Duties;
 use crate::records::{self, RecordError};
 use crate::tries::Tries;
+use anyhow::Context as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRETS, certificate_secret};
 use thermidor_model::{Command, Problem, ProblemCode, State};
 use thermidor_radiator::command_support::{current_state, record};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::{Instant, sleep_until};
-use tracing::warn;
 
 /// How often the home's address is asked for. No round is later, also because the clock may be set.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(300);
@@ -42,21 +44,91 @@ const CODES: [ProblemCode; 4] = [
     ProblemCode::SiteCertificateAwaited,
 ];
 
-/// Runs for as long as the daemon lives, and sleeps while this radiator has no duties.
-pub async fn run(node: Node, shared: SharedObserved) {
-    let mut upkeep = Upkeep { node: &node, shared: &shared, memory: Memory::default() };
-    let mut states = node.state();
-    loop {
-        let duties = Duties::of(&states.borrow(), node.id());
-        upkeep.memory.start_over(duties.as_ref());
-        upkeep.report();
+/// Keeps the DNS records and certificates of the home's sites. It sleeps while this radiator has no duties.
+pub struct SiteKeeper {
+    upkeep: Upkeep,
+    states: StateWatch,
+    duties: Option<Duties>,
+    /// The state before the last round. A change of its secrets begins the next round.
+    before: Arc<State>,
+    next_round: Instant,
+}
+
+impl SiteKeeper {
+    pub fn new(node: Node, shared: SharedObserved) -> Self {
+        let states = node.state();
+        Self {
+            upkeep: Upkeep { node, shared, memory: Memory::default() },
+            before: states.borrow(),
+            states,
+            duties: None,
+            next_round: Instant::now(),
+        }
+    }
+
+    /// Takes up the present duties, and makes all of them due.
+    fn start_over(&mut self) {
+        self.duties = Duties::of(&self.states.borrow(), self.upkeep.node.id());
+        self.upkeep.memory.start_over(self.duties.as_ref());
+        self.upkeep.report();
+        self.next_round = Instant::now();
+    }
+}
+
+impl Worker for SiteKeeper {
+    fn name(&self) -> &'static str {
+        "domain-sites"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn start(&mut self) {
+        self.start_over();
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(duties) = &self.duties else { return Ok(()) };
+        let me = self.upkeep.node.id();
+        self.before = self.states.borrow();
 
         // An order that is cut short here is placed again.
-        let has_changed = states.wait_for(|state| Duties::of(state, node.id()) != duties);
-        tokio::select! {
-            changed = has_changed => if changed.is_err() { return },
-            () = Box::pin(upkeep.carry_out(duties.as_ref())) => {}
+        let has_changed = self.states.wait_for(|state| Duties::of(state, me) != self.duties);
+        let outcome = tokio::select! {
+            changed = has_changed => {
+                if changed.is_ok() {
+                    self.start_over();
+                }
+                return Ok(());
+            }
+            outcome = Box::pin(self.upkeep.round(duties)) => outcome,
+        };
+
+        self.next_round = match &outcome {
+            Ok(next) => *next,
+            Err(_) => Instant::now() + ROUND_RETRY_DELAY,
+        };
+        self.upkeep.report();
+        outcome.context("can't look after the names of the sites yet")?;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let me = self.upkeep.node.id();
+        let has_duties = self.duties.is_some();
+        let has_other_duties = |state: &State| Duties::of(state, me) != self.duties;
+        let has_other_secrets = |state: &State| has_duties && state.secrets != self.before.secrets;
+
+        let has_changed = self.states.wait_for(|state| has_other_duties(state) || has_other_secrets(state));
+        let state = tokio::select! {
+            state = has_changed => state?,
+            () = sleep_until(self.next_round), if has_duties => return Ok(()),
+        };
+        if has_other_duties(&state) {
+            self.start_over();
         }
+        Ok(())
     }
 }
 
@@ -92,13 +164,13 @@ impl Memory {
     }
 }
 
-struct Upkeep<'a> {
-    node: &'a Node,
-    shared: &'a SharedObserved,
+struct Upkeep {
+    node: Node,
+    shared: SharedObserved,
     memory: Memory,
 }
 
-impl Upkeep<'_> {
+impl Upkeep {
     fn report(&self) {
         let problems = Vec::from_iter(self.memory.all().filter_map(|tries| tries.problem.as_ref()));
         let mut shared = self.shared.lock();
@@ -108,28 +180,9 @@ impl Upkeep<'_> {
         }
     }
 
-    /// Never returns.
-    async fn carry_out(&mut self, duties: Option<&Duties>) {
-        let Some(duties) = duties else { return std::future::pending().await };
-        let mut states = self.node.state();
-        loop {
-            let before = states.borrow();
-            let next = self.round(duties).await.unwrap_or_else(|why| {
-                warn!("can't look after the names of the sites yet: {why:#}");
-                Instant::now() + ROUND_RETRY_DELAY
-            });
-            self.report();
-
-            tokio::select! {
-                Ok(_) = states.wait_for(|state| state.secrets != before.secrets) => {}
-                () = sleep_until(next) => {}
-            }
-        }
-    }
-
     /// Returns when the next one is due.
     async fn round(&mut self, duties: &Duties) -> anyhow::Result<Instant> {
-        let node = self.node;
+        let node = &self.node.clone();
         let began = Instant::now();
         let state = current_state(node).await?;
         // Otherwise a record that was added a moment ago would look like one that no site needs.
@@ -155,7 +208,7 @@ impl Upkeep<'_> {
             return;
         }
 
-        let node = self.node;
+        let node = &self.node;
         let right = &mut self.memory.right;
         let keeping = async {
             let wanted = records::wanted(state, duties, site).await?;
@@ -190,7 +243,7 @@ impl Upkeep<'_> {
             // A person may remove a certificate, to get a new one.
             let is_removed =
                 !tries.is_failing() && !state.secrets.contains_key(&certificate_secret(&site.name));
-            match certificates::standing(self.node, state, duties, &site.name) {
+            match certificates::standing(&self.node, state, duties, &site.name) {
                 Standing::GoodUntil(at_ms) => {
                     tries.problem = None;
                     renewals.push(Instant::now() + Duration::from_millis(at_ms.saturating_sub(unix_ms())));
@@ -209,11 +262,11 @@ impl Upkeep<'_> {
         // All answers are written first, so that they wait for the name servers together.
         let mut begun = Vec::new();
         for (site, standing) in due {
-            begun.push((site, standing, PendingCertificate::begin(self.node, state, duties, site).await));
+            begun.push((site, standing, PendingCertificate::begin(&self.node, state, duties, site).await));
         }
         let deadline = Instant::now() + PUBLICATION_MAX;
         for (site, standing, pending) in begun {
-            let outcome = async { pending?.finish(self.node, duties, site, deadline).await }.await;
+            let outcome = async { pending?.finish(&self.node, duties, site, deadline).await }.await;
             let tries = self.memory.certificates.entry(site.name.clone()).or_default();
             match outcome {
                 // A clock that is far ahead makes each new certificate look due.
@@ -238,7 +291,7 @@ impl Upkeep<'_> {
             if !tries.is_due() {
                 continue;
             }
-            match records::remove(self.node, state, name, own).await {
+            match records::remove(&self.node, state, name, own).await {
                 Ok(()) => *tries = Tries::default(),
                 Err(why) => {
                     let text = format!("the home can't remove its DNS record of {name}: {why}");
@@ -252,9 +305,9 @@ impl Upkeep<'_> {
             let Some(of) = name.strip_prefix(SITE_CERTIFICATE_SECRETS) else { continue };
             // A site may come back, and an authority gives only a few certificates a week for one name.
             let is_good =
-                matches!(certificates::standing(self.node, state, duties, of), Standing::GoodUntil(_));
+                matches!(certificates::standing(&self.node, state, duties, of), Standing::GoodUntil(_));
             if !is_good && duties.lan_sites().all(|site| site.name != of) {
-                record(self.node, Command::SetSecret { name: name.clone(), sealed: None }).await?;
+                record(&self.node, Command::SetSecret { name: name.clone(), sealed: None }).await?;
             }
         }
         Ok(())

@@ -18,7 +18,9 @@ use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
 use thermidor_model::{Command, Outcome, Problem, ProblemCode, ServiceName};
 use thermidor_radiator::home_keys;
+use thermidor_raft::StateWatch;
 use thermidor_services::recipe::mail_filter::SigningKey;
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -59,36 +61,64 @@ impl DkimFailure {
     }
 }
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut applied = parts.node.state();
-    let mut taken: BTreeMap<ServiceName, TakenDkimStep> = BTreeMap::new();
-    loop {
-        let state = applied.borrow_and_update();
-        let mut wakes = Vec::new();
+/// Takes the next step for the DKIM keys of each mail service that is active here.
+pub(super) struct DkimKeeper {
+    parts: MailParts,
+    states: StateWatch,
+    last_steps: BTreeMap<ServiceName, TakenDkimStep>,
+    /// When the first step is due again. `None` if no service here signs its mail.
+    next_due: Option<Instant>,
+}
+
+impl DkimKeeper {
+    pub fn new(parts: MailParts) -> Self {
+        Self { states: parts.node.state(), parts, last_steps: BTreeMap::new(), next_due: None }
+    }
+}
+
+impl Worker for DkimKeeper {
+    fn name(&self) -> &'static str {
+        "mail-dkim"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let parts = &self.parts;
+        let state = self.states.borrow_and_update();
+        let mut due_times = Vec::new();
         let mut problems = Vec::new();
+
         for (service, settings, step) in steps_here(parts, &state) {
-            let last = taken.remove(service).filter(|last| last.kind == discriminant(&step));
+            let last = self.last_steps.remove(service).filter(|last| last.kind == discriminant(&step));
             let newest = match last {
                 Some(last) if last.again > Instant::now() && !matches!(step, DkimStep::Wait { .. }) => last,
                 last => take(parts, service, settings, step, last.and_then(|last| last.failure)).await,
             };
-            wakes.push(newest.again);
+            due_times.push(newest.again);
+
             if let Some(failure) = &newest.failure {
                 let problem = problem(&state, service, &failure.why);
-                // It may have begun before this daemon did, or on another radiator.
+                // The problem may have begun before this daemon did, or on another radiator.
                 if failure.is_reported || state.is_reported(&problem.id()) {
                     problems.push(problem);
                 }
             }
-            taken.insert(service.clone(), newest);
+            self.last_steps.insert(service.clone(), newest);
         }
-        parts.shared.lock().set_problems(ProblemCode::MailSignature, problems);
 
-        let wake = wakes.into_iter().min();
+        parts.shared.lock().set_problems(ProblemCode::MailSignature, problems);
+        self.next_due = due_times.into_iter().min();
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let Some(due) = self.next_due else { return Ok(self.states.changed().await?) };
         tokio::select! {
-            Ok(()) = applied.changed() => {}
-            () = tokio::time::sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
-            else => std::future::pending::<()>().await,
+            changed = self.states.changed() => Ok(changed?),
+            () = tokio::time::sleep_until(due) => Ok(()),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::daemon_parts::MailParts;
 use super::dns::lookup::mx_hosts;
-use super::turns::{LastTroubles, next_turn, record};
+use super::turns::{LastTroubles, Turn, Turns, record};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
@@ -10,23 +10,52 @@ use thermidor_model::ServiceName;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::former_hosts::{FormerHostsChange, FormerHostsRecord};
 use thermidor_model::spec::MailSpec;
+use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
 const LOOK_EVERY: Duration = Duration::from_secs(600);
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut troubles = LastTroubles::new();
-    loop {
-        let (state, services) =
-            next_turn(parts, LOOK_EVERY, |state, service, _| !state.former_mail_hosts(service).is_empty())
-                .await;
+/// Records which former host names of mail are still in MX records.
+pub(super) struct FormerHostsMonitor {
+    parts: MailParts,
+    turns: Turns,
+    errors: LastTroubles<ServiceName>,
+}
+
+impl FormerHostsMonitor {
+    pub fn new(parts: MailParts) -> Self {
+        let turns =
+            Turns::new(&parts, LOOK_EVERY, |state, service, _| !state.former_mail_hosts(service).is_empty());
+        Self { parts, turns, errors: LastTroubles::new() }
+    }
+}
+
+impl Worker for FormerHostsMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-former-hosts"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.turns.interval()
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
+
         for (service, settings) in services {
             let Some(records) = state.mail.get(&service) else { continue };
-            let looked = look(parts, &service, &settings, &records.former_hosts).await;
-            if let Some(why) = troubles.news(service.clone(), looked) {
+            let looked = look(&self.parts, &service, &settings, &records.former_hosts).await;
+            if let Some(why) = self.errors.news(service.clone(), looked) {
                 warn!(%service, "it keeps its former host names, since its MX records are not known: {why}");
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

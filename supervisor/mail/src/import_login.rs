@@ -2,7 +2,7 @@
 
 use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
-use super::turns::{next_turn, record};
+use super::turns::{Turn, Turns, record};
 use std::net::SocketAddr;
 use std::time::Duration;
 use thermidor_api::CommandError;
@@ -12,6 +12,7 @@ use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::PeopleChange;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe::mail::ImportClient;
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -22,18 +23,47 @@ const CLOSE_EVERY: Duration = Duration::from_secs(30);
 const ASK_EVERY: Duration = Duration::from_millis(300);
 const TAKEN_MAX: Duration = Duration::from_secs(20);
 
-pub(super) async fn run(parts: &MailParts) {
-    loop {
-        let (state, due) =
-            next_turn(parts, CLOSE_EVERY, |state, service, _| first_end_ms(state, service).is_some()).await;
-        for (service, _) in due {
+/// Closes the login for imports to the radiators whose admission has run out.
+pub(super) struct ImportLoginCloser {
+    parts: MailParts,
+    turns: Turns,
+}
+
+impl ImportLoginCloser {
+    pub fn new(parts: MailParts) -> Self {
+        let turns =
+            Turns::new(&parts, CLOSE_EVERY, |state, service, _| first_end_ms(state, service).is_some());
+        Self { parts, turns }
+    }
+}
+
+impl Worker for ImportLoginCloser {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-import-login"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.turns.interval()
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
+
+        for (service, _) in services {
             if first_end_ms(&state, &service).is_some_and(|end_ms| end_ms <= unix_ms())
                 && let Err(e) =
-                    record(parts, &service, MailChange::People(PeopleChange::DismissImporters)).await
+                    record(&self.parts, &service, MailChange::People(PeopleChange::DismissImporters)).await
             {
                 warn!(%service, "can't close the login for imports yet: {e:#}");
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

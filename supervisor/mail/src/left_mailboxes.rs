@@ -3,36 +3,68 @@
 
 use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
-use super::turns::{LastTroubles, next_turn, record};
+use super::turns::{LastTroubles, Turn, Turns, record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::PeopleChange;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe::mail::is_account;
+use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut troubles = LastTroubles::new();
-    let mut searched_epochs = BTreeMap::new();
-    loop {
-        let (state, services) = next_turn(parts, POLL_INTERVAL, |_, _, _| true).await;
+/// Searches each mail service for mailboxes without an account, once in each of its epochs.
+pub(super) struct LeftMailboxFinder {
+    parts: MailParts,
+    turns: Turns,
+    errors: LastTroubles<ServiceName>,
+    searched_epochs: BTreeMap<ServiceName, Option<u64>>,
+}
+
+impl LeftMailboxFinder {
+    pub fn new(parts: MailParts) -> Self {
+        let turns = Turns::new(&parts, POLL_INTERVAL, |_, _, _| true);
+        Self { parts, turns, errors: LastTroubles::new(), searched_epochs: BTreeMap::new() }
+    }
+}
+
+impl Worker for LeftMailboxFinder {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-left-mailboxes"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.turns.interval()
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
+
         for (service, _) in services {
             let epoch = state.services.get(&service).map(|known| known.epoch);
-            if searched_epochs.get(&service) == Some(&epoch) || !parts.shared.lock().is_running(&service) {
+            if self.searched_epochs.get(&service) == Some(&epoch)
+                || !self.parts.shared.lock().is_running(&service)
+            {
                 continue;
             }
 
-            let outcome = report(parts, &state, &service).await;
+            let outcome = report(&self.parts, &state, &service).await;
             if outcome.is_ok() {
-                searched_epochs.insert(service.clone(), epoch);
+                self.searched_epochs.insert(service.clone(), epoch);
             }
-            if let Some(why) = troubles.news(service.clone(), outcome) {
+            if let Some(why) = self.errors.news(service.clone(), outcome) {
                 warn!(%service, "can't look for the mailboxes of removed accounts: {why}");
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

@@ -41,27 +41,27 @@ use thermidor_api::mail::MailRequest;
 use thermidor_api::{CommandError, EncodedAnswer};
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Report;
+use thermidor_worker::Workers;
 use tokio::sync::watch;
 
-/// Each task sleeps until the state has work for it.
-pub async fn run(parts: MailParts, reports: watch::Receiver<Option<Report>>) {
-    tokio::select! {
-        () = acme::run(&parts) => {}
-        () = Box::pin(acme::account::run(&parts)) => {}
-        () = dkim::run(&parts) => {}
-        () = dns::run(&parts) => {}
-        () = former_hosts::run(&parts) => {}
-        () = holding::run(&parts) => {}
-        () = import_login::run(&parts) => {}
-        () = imports::run(&parts) => {}
-        () = Box::pin(left_mailboxes::run(&parts)) => {}
-        () = Box::pin(own_certificate::run(&parts)) => {}
-        () = pages::run(&parts) => {}
-        () = webmail::run(&parts) => {}
-        () = relays::run(&parts) => {}
-        () = search_index::run(&parts, reports) => {}
-        () = send_limit::run(&parts) => {}
-    }
+/// Starts the workers for mail. Each sleeps until the state has work for it.
+pub fn spawn_workers(workers: &Workers, parts: MailParts, reports: watch::Receiver<Option<Report>>) {
+    workers.spawn(acme::CertificateCopier::new(parts.clone()));
+    workers.spawn(acme::account::AcmeAccountKeeper::new(parts.clone()));
+    workers.spawn(dkim::DkimKeeper::new(parts.clone()));
+    workers.spawn(dns::DnsKeeper::new(parts.clone()));
+    workers.spawn(former_hosts::FormerHostsMonitor::new(parts.clone()));
+    workers.spawn(holding::HoldRequester::new(parts.clone()));
+    workers.spawn(holding::HoldRequestReceiver::new(parts.clone()));
+    workers.spawn(import_login::ImportLoginCloser::new(parts.clone()));
+    workers.spawn(imports::ImportRunner::new(parts.clone()));
+    workers.spawn(left_mailboxes::LeftMailboxFinder::new(parts.clone()));
+    workers.spawn(own_certificate::CertificateIssuer::new(parts.clone()));
+    workers.spawn(pages::FormServer::new(parts.clone()));
+    workers.spawn(webmail::WebmailMonitor::new(parts.clone()));
+    workers.spawn(relays::RelayMonitor::new(parts.clone()));
+    workers.spawn(search_index::IndexerPacer::new(parts.clone(), reports));
+    workers.spawn(send_limit::SendLimitMonitor::new(parts));
 }
 
 pub async fn answer(

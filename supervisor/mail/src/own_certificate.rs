@@ -5,11 +5,12 @@ use crate::turns::LastTroubles;
 use anyhow::Context as _;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
-use thermidor_host::ticks::tick;
 use thermidor_model::mail::own_certificate::{CertificateFacts, CertificateStep, OwnCertificate, own_secret};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::web_config::{authority, ensure_authority, record_unless_stale};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
 /// How often the active radiator looks whether a certificate is due for renewal.
@@ -17,30 +18,56 @@ const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut applied = parts.node.state();
-    let mut troubles = LastTroubles::new();
-    let started = Instant::now();
-    loop {
-        let state = applied.borrow_and_update();
-        let hosts = hosts(&state, parts);
-        let mut pause = RENEWAL_CHECK_INTERVAL;
+/// Issues and renews the certificates that the home's root signs for mail.
+pub(super) struct CertificateIssuer {
+    parts: MailParts,
+    states: StateWatch,
+    errors: LastTroubles<String>,
+    started: Instant,
+    /// `None` while no host needs a certificate from this radiator.
+    interval: Option<Duration>,
+}
+
+impl CertificateIssuer {
+    pub fn new(parts: MailParts) -> Self {
+        Self {
+            states: parts.node.state(),
+            parts,
+            errors: LastTroubles::new(),
+            started: Instant::now(),
+            interval: None,
+        }
+    }
+}
+
+impl Worker for CertificateIssuer {
+    fn name(&self) -> &'static str {
+        "mail-own-certificates"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.interval
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        let hosts = hosts(&state, &self.parts);
+        self.interval = if hosts.is_empty() { None } else { Some(RENEWAL_CHECK_INTERVAL) };
+
         for (service, host) in &hosts {
-            let outcome = tend(parts, &state, service, host, started.elapsed()).await;
+            let outcome = tend(&self.parts, &state, service, host, self.started.elapsed()).await;
             if outcome.is_err() {
-                pause = RETRY_DELAY;
+                self.interval = Some(RETRY_DELAY);
             }
-            if let Some(why) = troubles.news(host.clone(), outcome) {
+            if let Some(why) = self.errors.news(host.clone(), outcome) {
                 warn!(%service, "can't make the certificate for {host} yet: {why}");
             }
         }
-        drop(state);
+        Ok(())
+    }
 
-        tokio::select! {
-            Ok(()) = applied.changed() => {}
-            () = tick(pause), if !hosts.is_empty() => {}
-            else => std::future::pending::<()>().await,
-        }
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.states.changed().await?)
     }
 }
 

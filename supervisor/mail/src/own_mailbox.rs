@@ -43,7 +43,9 @@ pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> Mailbox
             let parts = parts.clone();
             let address = format!("{account}@{}", settings.domain);
             // The answer must not wait for a mail server that is moving.
-            tokio::spawn(async move { notify_of_change(&parts, &service, address, client, change).await });
+            thermidor_worker::spawn(async move {
+                notify_of_change(&parts, &service, address, client, change).await
+            });
             outcome
         }
         Err(PasswordRefusal::Wrong) => {

@@ -2,27 +2,52 @@
 
 use super::daemon_parts::MailParts;
 use super::queue::read_queue;
-use super::turns::{LastTroubles, next_turn, record};
+use super::turns::{LastTroubles, Turn, Turns, record};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::mail::queue::MailQueue;
 use thermidor_host::clock::unix_ms;
+use thermidor_model::ServiceName;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::relays::{RelaysChange, RelaysRecord};
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::{RelayUse, mail_domain};
 use thermidor_services::recipe::mail_routes::{ADDRESS_REFUSED, RELAY_FAILS};
+use thermidor_worker::{Stopped, Worker};
 use tracing::{debug, warn};
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut troubles = LastTroubles::new();
-    loop {
-        let (state, services) =
-            next_turn(parts, LOOK_EVERY, |_, _, settings| !settings.features.relays.is_empty()).await;
+/// Reads the queue of each service with a relay, and records refusals and failures that it shows.
+pub(super) struct RelayMonitor {
+    parts: MailParts,
+    turns: Turns,
+    errors: LastTroubles<ServiceName>,
+}
+
+impl RelayMonitor {
+    pub fn new(parts: MailParts) -> Self {
+        let turns = Turns::new(&parts, LOOK_EVERY, |_, _, settings| !settings.features.relays.is_empty());
+        Self { parts, turns, errors: LastTroubles::new() }
+    }
+}
+
+impl Worker for RelayMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-relays"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.turns.interval()
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
+
         for (service, settings) in services {
-            let queue = match read_queue(parts, &service).await {
+            let queue = match read_queue(&self.parts, &service).await {
                 Ok(queue) => queue,
                 // It is starting or stopping, which `status` shows.
                 Err(e) => {
@@ -30,18 +55,24 @@ pub(super) async fn run(parts: &MailParts) {
                     continue;
                 }
             };
+
             let known = state.mail.get(&service).map(|records| records.relays.clone()).unwrap_or_default();
             let reroutes = settings.features.relays.iter().any(|relay| relay.used_for == RelayUse::Refused);
             let recorded = async {
                 for change in changes(&known, &queue, reroutes, unix_ms()) {
-                    record(parts, &service, MailChange::Relays(change)).await?;
+                    record(&self.parts, &service, MailChange::Relays(change)).await?;
                 }
                 anyhow::Ok(())
             };
-            if let Some(why) = troubles.news(service.clone(), recorded.await) {
+            if let Some(why) = self.errors.news(service.clone(), recorded.await) {
                 warn!(%service, "can't record what the queue shows yet: {why}");
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

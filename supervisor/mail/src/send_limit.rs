@@ -2,7 +2,7 @@
 //! which is read from here: a command in the container every few seconds would keep an idle radiator busy.
 
 use super::daemon_parts::MailParts;
-use super::turns::{LastTroubles, next_turn, propose};
+use super::turns::{LastTroubles, Turn, Turns, propose};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -14,21 +14,52 @@ use thermidor_model::event::Fact;
 use thermidor_model::mail::send_limit::LimitRefusal;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_services::recipe::mail::{DATA, refusal_file};
+use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 const LINE_MAX: u64 = 200;
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut troubles = LastTroubles::new();
-    loop {
-        let (state, services) = next_turn(parts, LOOK_EVERY, |_, _, _| true).await;
+/// Records an event when an account has reached its `send_limit`.
+pub(super) struct SendLimitMonitor {
+    parts: MailParts,
+    turns: Turns,
+    errors: LastTroubles<ServiceName>,
+}
+
+impl SendLimitMonitor {
+    pub fn new(parts: MailParts) -> Self {
+        let turns = Turns::new(&parts, LOOK_EVERY, |_, _, _| true);
+        Self { parts, turns, errors: LastTroubles::new() }
+    }
+}
+
+impl Worker for SendLimitMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-send-limit"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.turns.interval()
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
+
         for (service, _) in services {
-            if let Some(why) = troubles.news(service.clone(), report(parts, &state, &service).await) {
+            if let Some(why) = self.errors.news(service.clone(), report(&self.parts, &state, &service).await)
+            {
                 warn!(%service, "can't report accounts that have reached their `send_limit`: {why}");
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

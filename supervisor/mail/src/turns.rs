@@ -4,37 +4,74 @@ use super::daemon_parts::MailParts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_host::ticks::tick;
 use thermidor_model::mail::MailChange;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::state::State;
-use thermidor_model::{Command, ServiceName};
+use thermidor_model::{Command, NodeId, ServiceName};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::home_keys;
+use thermidor_raft::StateWatch;
+use thermidor_worker::Stopped;
 
-/// Waits for the next tick, and then until a service that `has_work` is active here. Returns those services.
-pub(super) async fn next_turn(
-    parts: &MailParts,
-    every: Duration,
-    has_work: fn(&State, &ServiceName, &MailSpec) -> bool,
-) -> (Arc<State>, Vec<(ServiceName, MailSpec)>) {
-    tick(every).await;
-    let mut applied = parts.node.state();
-    loop {
-        let state = applied.borrow_and_update();
-        let mut due = Vec::new();
-        for (name, settings) in state.mail_services() {
-            if state.is_active_on(name, parts.node.id()) && has_work(&state, name, settings) {
-                due.push((name.clone(), settings.clone()));
+/// Whether a worker has something to do for a mail service.
+type HasWork = fn(&State, &ServiceName, &MailSpec) -> bool;
+
+/// The schedule of a worker that polls the mail services which are active here and have work for it.
+///
+/// While there is no such service, the worker has no timer, and waits for a change of the state.
+pub(super) struct Turns {
+    states: StateWatch,
+    me: NodeId,
+    interval: Duration,
+    has_work: HasWork,
+    is_idle: bool,
+}
+
+/// What one round of a worker is about.
+pub(super) struct Turn {
+    pub state: Arc<State>,
+    /// The services that have work. There is at least one.
+    pub services: Vec<(ServiceName, MailSpec)>,
+}
+
+impl Turns {
+    pub(super) fn new(parts: &MailParts, interval: Duration, has_work: HasWork) -> Self {
+        Self { states: parts.node.state(), me: parts.node.id(), interval, has_work, is_idle: false }
+    }
+
+    pub(super) fn interval(&self) -> Option<Duration> {
+        if self.is_idle { None } else { Some(self.interval) }
+    }
+
+    /// Begins a round. Returns `None` if no service has work.
+    pub(super) fn begin(&mut self) -> Option<Turn> {
+        let state = self.states.borrow_and_update();
+        let services = self.services_with_work(&state);
+        self.is_idle = services.is_empty();
+        if self.is_idle { None } else { Some(Turn { state, services }) }
+    }
+
+    /// Returns when an idle worker gets work. For any other worker, only the interval begins a round.
+    pub(super) async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if !self.is_idle {
+            return std::future::pending().await;
+        }
+        loop {
+            self.states.changed().await?;
+            if !self.services_with_work(&self.states.borrow()).is_empty() {
+                return Ok(());
             }
         }
-        if !due.is_empty() {
-            return (state, due);
+    }
+
+    fn services_with_work(&self, state: &State) -> Vec<(ServiceName, MailSpec)> {
+        let mut services = Vec::new();
+        for (name, settings) in state.mail_services() {
+            if state.is_active_on(name, self.me) && (self.has_work)(state, name, settings) {
+                services.push((name.clone(), settings.clone()));
+            }
         }
-        drop(state);
-        if applied.changed().await.is_err() {
-            std::future::pending::<()>().await;
-        }
+        services
     }
 }
 

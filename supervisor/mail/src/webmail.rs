@@ -1,15 +1,15 @@
 //! Asks webmail whether it answers. If it does not, that is a problem to report, but no reason to restart or move mail.
 
 use super::daemon_parts::MailParts;
-use super::turns::next_turn;
+use super::turns::Turns;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
-use thermidor_host::ticks::tick;
 use thermidor_model::spec::mail_sites::WEBMAIL_PORT;
 use thermidor_model::{Problem, ProblemCode, ServiceName};
 use thermidor_services::probe;
+use thermidor_worker::{Stopped, Worker};
 use tokio::net::TcpStream;
 
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -20,18 +20,41 @@ const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// So many failures in a row may be a start.
 const FAILURES_EXCUSED: u32 = 5;
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut failures = BTreeMap::<ServiceName, u32>::new();
-    loop {
-        if failures.is_empty() {
-            next_turn(parts, LOOK_EVERY, |_, _, settings| settings.features.webmail).await;
-        } else {
-            // Also if webmail was turned off or has moved, so that its problem ends.
-            tick(LOOK_AGAIN_EVERY).await;
+/// Probes the webmail of each service that runs here, and reports it after repeated failures.
+pub(super) struct WebmailMonitor {
+    parts: MailParts,
+    turns: Turns,
+    /// How many probes in a row have failed, for each service whose last probe did.
+    failures: BTreeMap<ServiceName, u32>,
+}
+
+impl WebmailMonitor {
+    pub fn new(parts: MailParts) -> Self {
+        let turns = Turns::new(&parts, LOOK_EVERY, |_, _, settings| settings.features.webmail);
+        Self { parts, turns, failures: BTreeMap::new() }
+    }
+}
+
+impl Worker for WebmailMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-webmail"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        if self.failures.is_empty() { self.turns.interval() } else { Some(LOOK_AGAIN_EVERY) }
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        // A failure is followed up even if webmail was turned off or has moved, so that its problem ends.
+        if self.failures.is_empty() && self.turns.begin().is_none() {
+            return Ok(());
         }
-        let before = std::mem::take(&mut failures);
+
+        let before = std::mem::take(&mut self.failures);
         let mut problems = Vec::new();
-        for (service, address) in running_here(parts) {
+        for (service, address) in running_here(&self.parts) {
             let Err(why) = ask(address).await else { continue };
             let count = before.get(&service).map_or(1, |count| count + 1);
             if count > FAILURES_EXCUSED {
@@ -41,9 +64,15 @@ pub(super) async fn run(parts: &MailParts) {
                 );
                 problems.push(problem.about(&service).with_hint(format!("read `thermidor logs {service}`")));
             }
-            failures.insert(service, count);
+            self.failures.insert(service, count);
         }
-        parts.shared.lock().set_problems(ProblemCode::Webmail, problems);
+
+        self.parts.shared.lock().set_problems(ProblemCode::Webmail, problems);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use std::time::Duration;
 use thermidor_gateway::GatewayAccess;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::{tick, within};
+use thermidor_host::ticks::within;
 use thermidor_ingress::{GatewayStatus, IngressStatus, LastBeat};
 use thermidor_machine::replaced_program::running_process;
 use thermidor_model::gateway::{GatewayOffer, GatewaySpec, PORTS_MAX};
@@ -14,8 +14,9 @@ use thermidor_model::spec::VAULT_PORT;
 use thermidor_model::state::State;
 use thermidor_model::{Backoff, Command, Outcome, Problem, ProblemCode};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
 use thermidor_transport::TransportKey;
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -46,47 +47,106 @@ pub fn access(node: &Node, state: &State) -> anyhow::Result<Option<GatewayAccess
     }))
 }
 
-/// Runs as long as the daemon.
-pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
-    let mut applied = node.state();
-    let mut connected_at = Instant::now();
-    let mut record_at = Instant::now();
-    let mut pause = Duration::ZERO;
-    loop {
-        let state = applied.borrow_and_update();
-        // A daemon that has just started knows no declaration yet, and the ingress must keep its lines.
-        let saved = state.spec().map_or(Ok(()), |_| {
-            access(&node, &state)
-                .and_then(|access| Ok(GatewayAccess::save(access.as_ref(), &paths.gateway())?))
-        });
-        let Some(declared) = state.spec().and_then(|spec| spec.gateway.as_ref()) else {
-            let left = saved.err().map(|e| format!("the ingress may still use the former gateway: {e:#}"));
-            shared.lock().set_troubles(ProblemCode::Gateway, left);
-            if applied.changed().await.is_err() {
-                return;
-            }
-            connected_at = Instant::now();
-            continue;
-        };
-        let status =
-            IngressStatus::read(&paths.run).filter(|_| is_ingress_alive(&paths)).and_then(|it| it.gateway);
-        let status = status.filter(|status| status.via == declared.via);
-        if let Some(passage) = status.as_ref().and_then(|status| status.offer.clone()) {
-            connected_at = Instant::now();
-            let offer = GatewayOffer { via: declared.via.clone(), passage, generation: state.generation };
-            let is_new =
-                state.gateway_offer.as_ref() != Some(&offer) && offer.passage.ports.len() <= PORTS_MAX;
-            if is_new && Instant::now() >= record_at {
-                let was_quiet = record_at.elapsed() > RECORD_BACKOFF.max;
-                pause = if was_quiet { RECORD_BACKOFF.first } else { RECORD_BACKOFF.after(pause) };
-                record_at = Instant::now() + pause;
-                record(&node, offer).await;
-            }
+/// Tells the ingress how to reach the gateway, records what the gateway offers, and reports its problems.
+pub struct GatewayMonitor {
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+    states: StateWatch,
+    has_gateway: bool,
+    /// When the ingress was last seen connected to the gateway.
+    connected_at: Instant,
+    /// No offer is recorded before this moment.
+    record_at: Instant,
+    record_delay: Duration,
+}
+
+impl GatewayMonitor {
+    pub fn new(node: Node, paths: Paths, shared: SharedObserved) -> Self {
+        Self {
+            states: node.state(),
+            node,
+            paths,
+            shared,
+            has_gateway: false,
+            connected_at: Instant::now(),
+            record_at: Instant::now(),
+            record_delay: Duration::ZERO,
         }
-        let seen = Seen { unsaved: saved.err(), status, is_away: connected_at.elapsed() > AWAY_MAX };
+    }
+
+    /// Writes the file from which the ingress learns how to reach the gateway.
+    fn save_access(&self, state: &State) -> anyhow::Result<()> {
+        // A daemon that has just started knows no declaration yet, and the ingress must keep its lines.
+        if state.spec().is_none() {
+            return Ok(());
+        }
+        let access = access(&self.node, state)?;
+        Ok(GatewayAccess::save(access.as_ref(), &self.paths.gateway())?)
+    }
+
+    /// What a running ingress reports about the declared gateway.
+    fn read_status(&self, declared: &GatewaySpec) -> Option<GatewayStatus> {
+        let ingress = IngressStatus::read(&self.paths.run)?;
+        if !is_ingress_alive(&self.paths) {
+            return None;
+        }
+        ingress.gateway.filter(|status| status.via == declared.via)
+    }
+
+    async fn record_if_new(&mut self, state: &State, offer: GatewayOffer) {
+        let is_new = state.gateway_offer.as_ref() != Some(&offer) && offer.passage.ports.len() <= PORTS_MAX;
+        if is_new && Instant::now() >= self.record_at {
+            let was_quiet = self.record_at.elapsed() > RECORD_BACKOFF.max;
+            self.record_delay =
+                if was_quiet { RECORD_BACKOFF.first } else { RECORD_BACKOFF.after(self.record_delay) };
+            self.record_at = Instant::now() + self.record_delay;
+            record(&self.node, offer).await;
+        }
+    }
+}
+
+impl Worker for GatewayMonitor {
+    fn name(&self) -> &'static str {
+        "friend-gateway"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.has_gateway.then_some(LOOK_EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        let saved = self.save_access(&state);
+
+        let declared = state.spec().and_then(|spec| spec.gateway.as_ref());
+        self.has_gateway = declared.is_some();
+        let Some(declared) = declared else {
+            let left = saved.err().map(|e| format!("the ingress may still use the former gateway: {e:#}"));
+            self.shared.lock().set_troubles(ProblemCode::Gateway, left);
+            return Ok(());
+        };
+
+        let status = self.read_status(declared);
+        if let Some(passage) = status.as_ref().and_then(|status| status.offer.clone()) {
+            self.connected_at = Instant::now();
+            let offer = GatewayOffer { via: declared.via.clone(), passage, generation: state.generation };
+            self.record_if_new(&state, offer).await;
+        }
+
+        let seen = Seen { unsaved: saved.err(), status, is_away: self.connected_at.elapsed() > AWAY_MAX };
         let problems = problems(&state, declared, &seen).into_iter().map(|it| it.about(&declared.via));
-        shared.lock().set_problems(ProblemCode::Gateway, problems.collect());
-        tick(LOOK_EVERY).await;
+        self.shared.lock().set_problems(ProblemCode::Gateway, problems.collect());
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.has_gateway {
+            return std::future::pending().await;
+        }
+        self.states.changed().await?;
+        self.connected_at = Instant::now();
+        Ok(())
     }
 }
 

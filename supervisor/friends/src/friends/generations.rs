@@ -7,6 +7,7 @@ use super::transport_identity;
 use super::vault_connection::pinned_key;
 use crate::home_backup::{home_backup_radiator, retry_ms};
 use crate::recovery_kit::kit_for;
+use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use thermidor_model::{Backoff, Command, Outcome, ProblemCode};
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_transport::{OwnCertificate, VaultStream, dial_vault};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
@@ -40,35 +42,76 @@ const PROPOSE_MAX: Duration = Duration::from_secs(10);
 /// Friends that have the statement about a generation of ours.
 type DeliveredStatements = BTreeSet<(HomeName, u64)>;
 
-/// Runs as long as the daemon.
-pub async fn run(node: Node, shared: SharedObserved, refused: Arc<Notify>) {
-    let mut absences = Absences::default();
-    let mut left = DeliveredStatements::new();
-    let mut wait = BACKOFF_FIRST;
-    loop {
-        let was_refused = tokio::select! {
-            _ = tokio::time::sleep(wait) => false,
-            _ = refused.notified() => true,
-        };
-        let state = node.state().borrow();
-        let leader = node.leadership().borrow().leader;
+/// Compares this home's generation with what its friends know, and reports the friends that are unreachable.
+pub struct GenerationMonitor {
+    node: Node,
+    shared: SharedObserved,
+    /// Notified when a friend's vault refuses this radiator.
+    refused: Arc<Notify>,
+    /// Whether a refusal has begun the present round.
+    was_refused: bool,
+    absences: Absences,
+    delivered: DeliveredStatements,
+    /// The time until the next round.
+    delay: Duration,
+}
+
+impl GenerationMonitor {
+    pub fn new(node: Node, shared: SharedObserved, refused: Arc<Notify>) -> Self {
+        Self {
+            node,
+            shared,
+            refused,
+            was_refused: false,
+            absences: Absences::default(),
+            delivered: DeliveredStatements::new(),
+            delay: BACKOFF_FIRST,
+        }
+    }
+}
+
+impl Worker for GenerationMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "friend-generations"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.node.state().borrow();
+        let leader = self.node.leadership().borrow().leader;
+
         // One radiator speaks for the home: the one that backs it up, because it has the keys. A radiator that was
         // refused asks why.
-        if !was_refused && home_backup_radiator(&state, leader) != Some(node.id()) {
-            (wait, absences) = (BACKOFF_FIRST, Absences::default());
-            shared.lock().set_problems(ProblemCode::FriendUnreachable, Vec::new());
-            continue;
+        if !self.was_refused && home_backup_radiator(&state, leader) != Some(self.node.id()) {
+            self.delay = BACKOFF_FIRST;
+            self.absences = Absences::default();
+            self.shared.lock().set_problems(ProblemCode::FriendUnreachable, Vec::new());
+            return Ok(());
         }
+
         let backoff = Backoff { first: BACKOFF_FIRST, max: Duration::from_millis(retry_ms(&state)) };
-        wait = match look_at_generations(&node, &state, &mut left, &mut absences).await {
-            Ok(true) => LOOK,
-            Ok(false) => backoff.after(wait),
-            Err(e) => {
-                warn!("can't compare this home's generation with its friends: {e:#}");
-                backoff.after(wait)
-            }
+        let is_settled =
+            look_at_generations(&self.node, &state, &mut self.delivered, &mut self.absences).await;
+        self.delay = if matches!(is_settled, Ok(true)) { LOOK } else { backoff.after(self.delay) };
+        self.shared
+            .lock()
+            .set_problems(ProblemCode::FriendUnreachable, self.absences.problems(&state, Instant::now()));
+
+        is_settled.context("can't compare this home's generation with its friends")?;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.was_refused = tokio::select! {
+            () = tokio::time::sleep(self.delay) => false,
+            () = self.refused.notified() => true,
         };
-        shared.lock().set_problems(ProblemCode::FriendUnreachable, absences.problems(&state, Instant::now()));
+        Ok(())
     }
 }
 

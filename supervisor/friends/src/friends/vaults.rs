@@ -13,7 +13,7 @@ use thermidor_backup::vault_process::{PAIRING_SOCKET, Status, StatusError};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::{next_tick, tick, within};
+use thermidor_host::ticks::{next_tick, within};
 use thermidor_model::friends::{Friend, KIT_CLAIMS_MAX, KitClaim, PublicKey};
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::spec::RecipeSpec;
@@ -22,7 +22,8 @@ use thermidor_model::{Command, Outcome, ServiceName};
 use thermidor_radiator::container_specs::run_folder;
 use thermidor_radiator::member_call::{MemberCall, MemberError, call};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::net::UnixListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -65,34 +66,75 @@ impl Drop for Listening {
     }
 }
 
-/// Runs as long as the daemon.
-pub async fn run(node: Node, paths: Paths, shared: SharedObserved) {
-    let mut listening: BTreeMap<ServiceName, Listening> = BTreeMap::new();
-    let mut ask_at = next_tick(ASK_EVERY);
-    let mut applied = node.state();
-    loop {
-        let state = applied.borrow_and_update();
-        listening.retain(|name, _| vaults(&state).any(|declared| declared == name));
-        for name in vaults(&state) {
-            if listening.get(name).is_none_or(|task| task.0.is_finished()) {
-                match listen(&paths, name) {
+/// Listens for guests at each declared vault, and records what the vault that is active here reports about friends.
+pub struct VaultMonitor {
+    node: Node,
+    paths: Paths,
+    shared: SharedObserved,
+    states: StateWatch,
+    has_vaults: bool,
+    listeners: BTreeMap<ServiceName, Listening>,
+    /// When the vaults are next asked for their status.
+    status_due: Instant,
+}
+
+impl VaultMonitor {
+    pub fn new(node: Node, paths: Paths, shared: SharedObserved) -> Self {
+        Self {
+            states: node.state(),
+            node,
+            paths,
+            shared,
+            has_vaults: false,
+            listeners: BTreeMap::new(),
+            status_due: next_tick(ASK_EVERY),
+        }
+    }
+
+    /// Keeps one running listener for each declared vault.
+    fn update_listeners(&mut self, state: &State) {
+        self.listeners.retain(|name, _| vaults(state).any(|declared| declared == name));
+
+        for name in vaults(state) {
+            if self.listeners.get(name).is_none_or(|task| task.0.is_finished()) {
+                match listen(&self.paths, name) {
                     Ok(listener) => {
-                        let task = tokio::spawn(receive(node.clone(), listener));
-                        listening.insert(name.clone(), Listening(task));
+                        let task = thermidor_worker::spawn(receive(self.node.clone(), listener));
+                        self.listeners.insert(name.clone(), Listening(task));
                     }
                     Err(e) => warn!(service = %name, "can't listen for homes that want to pair: {e}"),
                 }
             }
         }
-        if Instant::now() >= ask_at {
-            ask_at = next_tick(ASK_EVERY);
-            record_friend_status(&node, &paths, &shared, &state).await;
+    }
+}
+
+impl Worker for VaultMonitor {
+    fn name(&self) -> &'static str {
+        "friend-vaults"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.has_vaults.then_some(LOOK)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        self.has_vaults = vaults(&state).next().is_some();
+        self.update_listeners(&state);
+
+        if Instant::now() >= self.status_due {
+            self.status_due = next_tick(ASK_EVERY);
+            record_friend_status(&self.node, &self.paths, &self.shared, &state).await;
         }
-        if vaults(&state).next().is_some() {
-            tick(LOOK).await;
-        } else if applied.changed().await.is_err() {
-            return;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.has_vaults {
+            return std::future::pending().await;
         }
+        Ok(self.states.changed().await?)
     }
 }
 
@@ -111,7 +153,7 @@ async fn receive(node: Node, listener: UnixListener) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let node = node.clone();
-                tokio::spawn(async move {
+                thermidor_worker::spawn(async move {
                     if let Err(e) = receive_guest(&node, stream).await {
                         info!("a pairing failed: {e:#}");
                     }

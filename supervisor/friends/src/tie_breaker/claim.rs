@@ -16,7 +16,9 @@ use thermidor_model::tie_breaker::Round;
 use thermidor_radiator::command_support::record_event;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::{Node, StartOptions};
+use thermidor_raft::{Leadership, Node, StartOptions};
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 /// The pause after a claim that has failed or is undecided. It doubles up to the second one.
@@ -42,36 +44,116 @@ pub enum LastClaim {
     },
 }
 
-impl TieBreaker {
-    pub(super) async fn watch_partner(&self) {
-        let mut leadership = self.node.leadership();
-        let mut retry_delay = CLAIM_RETRY_DELAY;
-        while leadership.wait_for(has_stand_in).await.is_ok() {
-            let situation = self.situation();
-            let next = situation.watch(&self.found.lock());
-            let pause = match next {
-                Watch::Wait(pause) => {
-                    retry_delay = CLAIM_RETRY_DELAY;
-                    pause
-                }
-                Watch::Claim(round) => {
-                    match self.claim(round).await {
-                        Ok(_) => {}
-                        Err(e) if retry_delay == CLAIM_RETRY_DELAY => {
-                            warn!(
-                                "the other radiator is missed, and the tie-breaker can't be claimed yet: {e:#}"
-                            );
-                        }
-                        Err(e) => debug!("the tie-breaker can't be claimed yet: {e:#}"),
-                    }
-                    let doubled = (2 * retry_delay).min(CLAIM_RETRY_DELAY_MAX);
-                    std::mem::replace(&mut retry_delay, doubled)
-                }
-            };
-            tokio::time::sleep(pause).await;
-        }
+/// Watches the other radiator while a round is armed, and claims the round when that radiator is missed.
+pub(super) struct PartnerWatcher {
+    tie_breaker: TieBreaker,
+    leadership: watch::Receiver<Leadership>,
+    /// The delay after the next claim.
+    retry_delay: Duration,
+    /// The exact time until the next check. `None` before the first check.
+    delay: Option<Duration>,
+}
+
+impl PartnerWatcher {
+    pub fn new(tie_breaker: TieBreaker) -> Self {
+        let leadership = tie_breaker.node.leadership();
+        Self { tie_breaker, leadership, retry_delay: CLAIM_RETRY_DELAY, delay: None }
     }
 
+    /// Tries to claim the round. Only a failure of the first attempt is a warning.
+    async fn try_claim(&self, round: &Round) {
+        match self.tie_breaker.claim(round).await {
+            Ok(_) => {}
+            Err(e) if self.retry_delay == CLAIM_RETRY_DELAY => {
+                warn!("the other radiator is missed, and the tie-breaker can't be claimed yet: {e:#}");
+            }
+            Err(e) => debug!("the tie-breaker can't be claimed yet: {e:#}"),
+        }
+    }
+}
+
+impl Worker for PartnerWatcher {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "tie-breaker-claim"
+    }
+
+    /// Shared ticks would change the moment of a failover, so `wait_for_work` sleeps instead.
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let situation = self.tie_breaker.situation();
+        let next = situation.watch(&self.tie_breaker.found.lock());
+
+        match next {
+            Watch::Wait(delay) => {
+                self.delay = Some(delay);
+                self.retry_delay = CLAIM_RETRY_DELAY;
+            }
+            Watch::Claim(round) => {
+                self.try_claim(round).await;
+                self.delay = Some(self.retry_delay);
+                self.retry_delay = (2 * self.retry_delay).min(CLAIM_RETRY_DELAY_MAX);
+            }
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if let Some(delay) = self.delay {
+            tokio::time::sleep(delay).await;
+        }
+        self.leadership.wait_for(has_stand_in).await?;
+        Ok(())
+    }
+}
+
+/// Records an event in the home each time that this radiator has won a round.
+pub(super) struct TakeoverReporter {
+    node: Node,
+    wins: watch::Receiver<Option<u64>>,
+}
+
+impl TakeoverReporter {
+    pub fn new(tie_breaker: &TieBreaker) -> Self {
+        Self { node: tie_breaker.node.clone(), wins: tie_breaker.won.subscribe() }
+    }
+}
+
+impl Worker for TakeoverReporter {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "tie-breaker-events"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let state = self.node.state().borrow();
+        let me = self.node.id();
+        let Some(round) = &state.tie_round else { return Ok(()) };
+        let event =
+            FriendEvent::TieBroken { winner: state.name_of(me), other: state.name_of(partner_of(round, me)) };
+
+        // The event is made only once, because the round may be closed before it is recorded.
+        while !record_event(&self.node, event.clone()).await {
+            tokio::time::sleep(EVENT_RETRY_DELAY).await;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.wins.changed().await?)
+    }
+}
+
+impl TieBreaker {
     async fn claim(&self, round: &Round) -> Result<Claim> {
         let began = Instant::now();
         // Even an attempt that fails may have left a claim there.
@@ -89,22 +171,6 @@ impl TieBreaker {
         }
         self.record(|found| found.decided = Some(round.number));
         Ok(claim)
-    }
-
-    pub(super) async fn tell_takeovers(&self) {
-        let mut wins = self.won.subscribe();
-        while wins.changed().await.is_ok() {
-            let state = self.node.state().borrow();
-            let me = self.node.id();
-            let Some(round) = &state.tie_round else { continue };
-            let event = FriendEvent::TieBroken {
-                winner: state.name_of(me),
-                other: state.name_of(partner_of(round, me)),
-            };
-            while !record_event(&self.node, event.clone()).await {
-                tokio::time::sleep(EVENT_RETRY_DELAY).await;
-            }
-        }
     }
 
     async fn claim_until_decided(&self) -> Result<LastClaim> {

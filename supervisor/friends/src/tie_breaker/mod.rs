@@ -12,6 +12,7 @@ pub use claim::{LastClaim, claim_without_daemon};
 pub use place_test::TestCall;
 
 use ballots::Ballots;
+use claim::{PartnerWatcher, TakeoverReporter};
 use decisions::{Findings, Situation};
 use notes::Notes;
 use parking_lot::Mutex;
@@ -23,8 +24,10 @@ use thermidor_model::timing::Timing;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::{Leadership, Node};
+use thermidor_worker::Workers;
 use tokio::sync::{Notify, watch};
 use tracing::warn;
+use upkeep::PlaceKeeper;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -61,8 +64,8 @@ impl TieBreaker {
         }
     }
 
-    /// Runs for as long as the daemon lives. Without a tie-breaker it has no timer.
-    pub async fn run(self) {
+    /// Starts the tie-breaker's workers. They have no timer while the home has no tie-breaker.
+    pub fn spawn_workers(&self, workers: &Workers) {
         let notes = notes::read(&self.paths).unwrap_or_else(|e| {
             warn!("the tie-breaker's place has to be looked up again: {e:#}");
             Notes::default()
@@ -71,7 +74,11 @@ impl TieBreaker {
             self.ballots.remember(&note.round.place, &note.addresses);
             self.found.lock().spent = note.is_won.then_some(note.round.number);
         }
-        tokio::join!(self.keep_up(notes), self.watch_partner(), self.tell_takeovers());
+
+        // The reporter subscribes to wins before there can be one.
+        workers.spawn(TakeoverReporter::new(self));
+        // These two share a task, so that neither reports from a situation that is older than the other's.
+        workers.spawn_together(PlaceKeeper::new(self.clone(), notes), PartnerWatcher::new(self.clone()));
     }
 
     fn situation(&self) -> Situation {

@@ -11,6 +11,9 @@ use thermidor_backup::tie_breaker::RoundState;
 use thermidor_host::ticks::within;
 use thermidor_model::State;
 use thermidor_model::tie_breaker::{Round, TiePlace};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -22,52 +25,94 @@ const PROBE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How often the winner writes its claim again.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
-impl TieBreaker {
-    pub(super) async fn keep_up(&self, mut notes: Notes) {
-        let mut states = self.node.state();
-        let mut wins = self.won.subscribe();
-        let mut probed: Option<TiePlace> = None;
-        let mut probe_due = Instant::now();
-        loop {
-            let state = states.borrow_and_update();
-            let place = state.tie_place();
-            if place != probed {
-                probed.clone_from(&place);
-                self.record(|found| found.probe = None);
-                probe_due = Instant::now();
-            }
+/// Probes the tie-breaker's place, prepares rounds there, and cleans up after them.
+pub(super) struct PlaceKeeper {
+    tie_breaker: TieBreaker,
+    notes: Notes,
+    states: StateWatch,
+    wins: watch::Receiver<Option<u64>>,
+    /// The declared place, as `work` last saw it.
+    place: Option<TiePlace>,
+    /// The open round, as `work` last saw it.
+    round: Option<Round>,
+    probe_due: Instant,
+    /// When `work` is next due. `None` if there is neither a place nor a round to follow.
+    work_due: Option<Instant>,
+}
 
-            // First, because a probe may take long and a win must not be forgotten.
-            if let Err(e) = self.follow_round(&state, &mut notes).await {
-                warn!("can't look after the tie-breaker's last round: {e:#}");
-            }
-            let mut due = notes.current.as_ref().map(|_| within(RENEWAL_INTERVAL));
-
-            if let Some(place) = &place {
-                match self.visit(place, &mut probe_due, &mut notes).await {
-                    Ok(next) => due = Some(due.map_or(next, |due| due.min(next))),
-                    Err(e) => {
-                        self.record_failure(format!("{e:#}"));
-                        probe_due = within(PROBE_RETRY_DELAY);
-                        due = Some(probe_due);
-                    }
-                }
-            }
-
-            if due.is_none() {
-                self.ballots.close();
-            }
-
-            let differs = |now: &Arc<State>| now.tie_round != state.tie_round || now.tie_place() != place;
-            tokio::select! {
-                changed = states.wait_for(differs) => if changed.is_err() { return },
-                _ = wins.changed() => {}
-                () = self.probe_now.notified() => probe_due = Instant::now(),
-                () = sleep_until_if_set(due) => {}
-            }
+impl PlaceKeeper {
+    pub fn new(tie_breaker: TieBreaker, notes: Notes) -> Self {
+        Self {
+            states: tie_breaker.node.state(),
+            wins: tie_breaker.won.subscribe(),
+            tie_breaker,
+            notes,
+            place: None,
+            round: None,
+            probe_due: Instant::now(),
+            work_due: None,
         }
     }
+}
 
+impl Worker for PlaceKeeper {
+    fn name(&self) -> &'static str {
+        "tie-breaker-place"
+    }
+
+    /// The deadlines are exact, so `wait_for_work` sleeps instead.
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let tie_breaker = &self.tie_breaker;
+        let state = self.states.borrow_and_update();
+        self.round.clone_from(&state.tie_round);
+        let place = state.tie_place();
+        if place != self.place {
+            self.place = place;
+            tie_breaker.record(|found| found.probe = None);
+            self.probe_due = Instant::now();
+        }
+
+        // This comes first, because a probe may take long and a win must not be forgotten.
+        if let Err(e) = tie_breaker.follow_round(&state, &mut self.notes).await {
+            warn!("can't look after the tie-breaker's last round: {e:#}");
+        }
+        let mut due = self.notes.current.is_some().then(|| within(RENEWAL_INTERVAL));
+
+        if let Some(place) = &self.place {
+            match tie_breaker.visit(place, &mut self.probe_due, &mut self.notes).await {
+                Ok(next) => due = Some(due.map_or(next, |due| due.min(next))),
+                Err(e) => {
+                    tie_breaker.record_failure(format!("{e:#}"));
+                    self.probe_due = within(PROBE_RETRY_DELAY);
+                    due = Some(self.probe_due);
+                }
+            }
+        }
+
+        if due.is_none() {
+            tie_breaker.ballots.close();
+        }
+        self.work_due = due;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let differs = |now: &Arc<State>| now.tie_round != self.round || now.tie_place() != self.place;
+        tokio::select! {
+            changed = self.states.wait_for(differs) => { changed?; }
+            _ = self.wins.changed() => {}
+            () = self.tie_breaker.probe_now.notified() => self.probe_due = Instant::now(),
+            () = sleep_until_if_set(self.work_due) => {}
+        }
+        Ok(())
+    }
+}
+
+impl TieBreaker {
     /// Probes the place if that is due, and does what the open round needs. Returns when to come again.
     async fn visit(&self, place: &TiePlace, probe_due: &mut Instant, notes: &mut Notes) -> Result<Instant> {
         let is_probe_due = *probe_due <= Instant::now();

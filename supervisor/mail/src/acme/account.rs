@@ -6,11 +6,12 @@ use crate::daemon_parts::MailParts;
 use crate::turns::{LastTroubles, propose};
 use std::time::Duration;
 use thermidor_dns::{DnsError, Kind, Resolver};
-use thermidor_host::ticks::tick;
 use thermidor_model::mail::caa::{ACCOUNT_SECRET, CaaBinding, CaaStanding, is_open};
 use thermidor_model::{Command, NodeId, Problem, ProblemCode, State};
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::web_config;
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -44,39 +45,88 @@ struct GuardedNames {
     other_hosts: Vec<String>,
 }
 
-pub(crate) async fn run(parts: &MailParts) {
-    let mut applied = parts.node.state();
-    let me = parts.node.id();
-    let mut troubles = LastTroubles::new();
-    let report = |problems| parts.shared.lock().set_problems(ProblemCode::Caa, problems);
-    let mut right: Option<(GuardedNames, Instant)> = None;
-    loop {
-        if !has_work(&applied.borrow(), me) {
-            report(Vec::new());
+/// Keeps a copy of the web server's ACME account, and reports CAA records that allow another account.
+pub(crate) struct AcmeAccountKeeper {
+    parts: MailParts,
+    states: StateWatch,
+    errors: LastTroubles<&'static str>,
+    /// The names whose records were last found right, and when.
+    verified: Option<(GuardedNames, Instant)>,
+    /// `None` while this radiator has nothing to do.
+    interval: Option<Duration>,
+}
+
+impl AcmeAccountKeeper {
+    pub fn new(parts: MailParts) -> Self {
+        Self {
+            states: parts.node.state(),
+            parts,
+            errors: LastTroubles::new(),
+            verified: None,
+            interval: None,
         }
-        let Ok(state) = applied.wait_for(|state| has_work(state, me)).await else { return };
+    }
+
+    fn report(&self, problems: Vec<Problem>) {
+        self.parts.shared.lock().set_problems(ProblemCode::Caa, problems);
+    }
+
+    /// Reads and reports the CAA records. While the DNS does not answer, the last report stays.
+    async fn check_records(&mut self, state: &State, names: GuardedNames) -> anyhow::Result<()> {
+        let problems = problems(state, &names).await?;
+        self.verified = problems.is_empty().then(|| (names, Instant::now()));
+        self.report(problems);
+        Ok(())
+    }
+}
+
+impl Worker for AcmeAccountKeeper {
+    fn name(&self) -> &'static str {
+        "mail-acme-account"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.interval
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let me = self.parts.node.id();
+        let state = self.states.borrow_and_update();
+        if !has_work(&state, me) {
+            self.report(Vec::new());
+            self.interval = None;
+            return Ok(());
+        }
+
         let has_web = keeps_account(&state, me);
-        if has_web && let Some(why) = troubles.news("account", keep_copy(parts, &state).await) {
+        if has_web && let Some(why) = self.errors.news("account", keep_copy(&self.parts, &state).await) {
             warn!("can't keep a copy of the web server's ACME account: {why}");
         }
-        let names = GuardedNames {
-            binding: state.caa_binding().filter(|_| has_web),
-            other_hosts: other_hosts(&state, me),
-        };
-        right.take_if(|(known, at)| *known != names || at.elapsed() > RIGHT_EVERY);
+
+        let binding = if has_web { state.caa_binding() } else { None };
+        let names = GuardedNames { binding, other_hosts: other_hosts(&state, me) };
+        self.verified.take_if(|(known, at)| *known != names || at.elapsed() > RIGHT_EVERY);
         if names == GuardedNames::default() {
-            report(Vec::new());
-        } else if right.is_none() {
-            // While the DNS does not answer, what was last found stays.
-            let checked = problems(&state, &names).await.map(|found| {
-                right = found.is_empty().then(|| (names, Instant::now()));
-                report(found);
-            });
-            if let Some(why) = troubles.news("records", checked.map_err(Into::into)) {
+            self.report(Vec::new());
+        } else if self.verified.is_none() {
+            let checked = self.check_records(&state, names).await;
+            if let Some(why) = self.errors.news("records", checked) {
                 warn!("can't read the CAA records: {why}");
             }
         }
-        tick(if has_web && state.acme_account.is_none() { AWAITED_EVERY } else { RENEWED_EVERY }).await;
+
+        let awaits_account = has_web && state.acme_account.is_none();
+        self.interval = Some(if awaits_account { AWAITED_EVERY } else { RENEWED_EVERY });
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.interval.is_some() {
+            return std::future::pending().await;
+        }
+        let me = self.parts.node.id();
+        self.states.wait_for(|state| has_work(state, me)).await?;
+        Ok(())
     }
 }
 

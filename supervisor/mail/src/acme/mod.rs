@@ -10,44 +10,80 @@ use anyhow::Context as _;
 use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
-use thermidor_host::ticks::tick;
 use thermidor_model::event::{MailEvent, MailEventKind};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::certificates::{ACME_SECRETS, AcmeChange, acme_secret};
 use thermidor_model::spec::{WEB_DATA, WebSpec};
 use thermidor_model::{Command, NodeId, ServiceName, State};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
 /// How often the volume is read while a certificate is missing, and when all are there.
 const AWAITED_EVERY: Duration = Duration::from_secs(3);
 const RENEWED_EVERY: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut applied = parts.node.state();
-    let me = parts.node.id();
-    let mut troubles = LastTroubles::new();
-    loop {
-        let has_work = |state: &State| !wanted(state, me).is_empty() || unused_secret(state, me).is_some();
-        let waited = applied.wait_for(|state| has_work(state)).await;
-        let Ok(state) = waited else { return };
-        let mut pause = RENEWED_EVERY;
+/// Copies mail's certificates from the web server's volume into the home's state, and deletes unused ones there.
+pub(super) struct CertificateCopier {
+    parts: MailParts,
+    states: StateWatch,
+    errors: LastTroubles<String>,
+    /// `None` while this radiator has nothing to do.
+    interval: Option<Duration>,
+}
+
+impl CertificateCopier {
+    pub fn new(parts: MailParts) -> Self {
+        Self { states: parts.node.state(), parts, errors: LastTroubles::new(), interval: None }
+    }
+}
+
+impl Worker for CertificateCopier {
+    fn name(&self) -> &'static str {
+        "mail-acme-certificates"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.interval
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let parts = &self.parts;
+        let me = parts.node.id();
+        let state = self.states.borrow_and_update();
+        self.interval = has_work(&state, me).then_some(RENEWED_EVERY);
+
         for (service, host) in wanted(&state, me) {
             let carried = carry_over(parts, &state, service, host).await;
             if carried.is_err() || state.acme_chain(service).is_none() {
-                pause = AWAITED_EVERY;
+                self.interval = Some(AWAITED_EVERY);
             }
-            if let Some(why) = troubles.news(host.to_owned(), carried) {
+            if let Some(why) = self.errors.news(host.to_owned(), carried) {
                 warn!(%service, "can't take the web server's certificate for {host}: {why}");
             }
         }
+
         if let Some(name) = unused_secret(&state, me) {
-            pause = AWAITED_EVERY;
+            self.interval = Some(AWAITED_EVERY);
             if let Err(e) = propose(parts, Command::SetSecret { name: name.clone(), sealed: None }).await {
                 warn!("can't delete the secret {name} yet: {e:#}");
             }
         }
-        tick(pause).await;
+        Ok(())
     }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        if self.interval.is_some() {
+            return std::future::pending().await;
+        }
+        let me = self.parts.node.id();
+        self.states.wait_for(|state| has_work(state, me)).await?;
+        Ok(())
+    }
+}
+
+fn has_work(state: &State, me: NodeId) -> bool {
+    !wanted(state, me).is_empty() || unused_secret(state, me).is_some()
 }
 
 /// The mail services whose certificates this radiator looks after, with their present and former host names.

@@ -8,7 +8,7 @@ mod upkeep;
 mod zones;
 
 pub(super) use lookup::mx_has_turned;
-pub(super) use upkeep::run;
+pub(super) use upkeep::DnsKeeper;
 
 use super::daemon_parts::MailParts;
 use service_dns::{ServiceDns, WriteScope};

@@ -14,6 +14,8 @@ use thermidor_model::mail::dns_records::RecordInputs;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
@@ -48,36 +50,74 @@ fn duties(state: &State, me: NodeId) -> DnsDuties {
     all
 }
 
-pub(crate) async fn run(parts: &MailParts) {
-    let mut states = parts.node.state();
-    let me = parts.node.id();
-    let mut memories: BTreeMap<ServiceName, WriteMemory> = BTreeMap::new();
-    let mut known = DnsDuties::new();
-    let mut next = Instant::now();
-    let mut tended_ms = unix_ms();
-    loop {
-        let present = duties(&states.borrow_and_update(), me);
-        // `next` is late after a sleep of the machine, or once its clock has been set.
-        let is_time = Instant::now() >= next || Duration::from_millis(unix_ms().abs_diff(tended_ms)) >= EVERY;
-        // The checks wait for a tick: a service that has just come here may not answer yet.
-        let is_tick = present == known && is_time;
-        if is_tick || present != known {
-            tended_ms = unix_ms();
-            memories.retain(|service, _| present.contains_key(service));
-            for service in Vec::from_iter(present.keys().cloned()) {
-                let memory = memories.entry(service.clone()).or_default();
-                if let Err(e) = tend(parts, &service, memory, is_tick).await {
-                    warn!(%service, "can't look after its DNS records: {e}");
-                }
-            }
-            let is_first =
-                present.keys().any(|service| certificate_awaits_records(&states.borrow(), service));
-            (known, next) = (present, within(if is_first { FIRST } else { EVERY }));
+/// Keeps the DNS records of the mail services that are active here, and runs their nightly checks.
+pub(crate) struct DnsKeeper {
+    parts: MailParts,
+    states: StateWatch,
+    memories: BTreeMap<ServiceName, WriteMemory>,
+    /// The duties at the last maintenance.
+    duties: DnsDuties,
+    next_due: Instant,
+    maintained_ms: UnixMs,
+}
+
+impl DnsKeeper {
+    pub fn new(parts: MailParts) -> Self {
+        Self {
+            states: parts.node.state(),
+            parts,
+            memories: BTreeMap::new(),
+            duties: DnsDuties::new(),
+            next_due: Instant::now(),
+            maintained_ms: unix_ms(),
         }
+    }
+
+    fn is_due(&self) -> bool {
+        // `next_due` is late after a sleep of the machine, or once its clock has been set.
+        Instant::now() >= self.next_due
+            || Duration::from_millis(unix_ms().abs_diff(self.maintained_ms)) >= EVERY
+    }
+}
+
+impl Worker for DnsKeeper {
+    fn name(&self) -> &'static str {
+        "mail-dns"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let present = duties(&self.states.borrow_and_update(), self.parts.node.id());
+        let is_unchanged = present == self.duties;
+        if is_unchanged && !self.is_due() {
+            return Ok(());
+        }
+
+        // The checks wait for the timer, because a service that has just come here may not answer yet.
+        let may_check = is_unchanged;
+        self.maintained_ms = unix_ms();
+        self.memories.retain(|service, _| present.contains_key(service));
+        for service in present.keys() {
+            let memory = self.memories.entry(service.clone()).or_default();
+            if let Err(e) = tend(&self.parts, service, memory, may_check).await {
+                warn!(%service, "can't look after its DNS records: {e}");
+            }
+        }
+
+        let is_first =
+            present.keys().any(|service| certificate_awaits_records(&self.states.borrow(), service));
+        self.duties = present;
+        self.next_due = within(if is_first { FIRST } else { EVERY });
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            Ok(()) = states.changed() => {}
-            () = sleep_until(next), if !known.is_empty() => {}
-            else => std::future::pending::<()>().await,
+            changed = self.states.changed() => Ok(changed?),
+            () = sleep_until(self.next_due), if !self.duties.is_empty() => Ok(()),
         }
     }
 }

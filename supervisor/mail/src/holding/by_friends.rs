@@ -3,7 +3,7 @@
 use super::{OrderPace, TURN};
 use crate::daemon_parts::MailParts;
 use crate::in_container::{Tool, run_in};
-use crate::turns::{LastTroubles, next_turn, propose, record};
+use crate::turns::{LastTroubles, Turn, Turns, propose, record};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use thermidor_model::spec::{MailSpec, mail_domain};
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::home_keys;
 use thermidor_services::recipe::mail_routes::hold_request;
+use thermidor_worker::{Stopped, Worker};
 use tokio::net::TcpStream;
 use tracing::{info, warn};
 
@@ -27,23 +28,51 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// After so many tries, about 40 minutes, a friend's silence is a problem.
 const SILENT_TRIES: u32 = 30;
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut pace = OrderPace::default();
-    let mut troubles = LastTroubles::new();
-    loop {
-        let (state, services) = next_turn(parts, TURN, |state, service, settings| {
+/// Asks friends to hold this home's mail, and records their responses.
+pub(crate) struct HoldRequester {
+    parts: MailParts,
+    turns: Turns,
+    pace: OrderPace,
+    errors: LastTroubles<(ServiceName, HomeName)>,
+}
+
+impl HoldRequester {
+    pub fn new(parts: MailParts) -> Self {
+        let turns = Turns::new(&parts, TURN, |state, service, settings| {
             !concerned(state, service, settings).is_empty()
-        })
-        .await;
+        });
+        Self { parts, turns, pace: OrderPace::default(), errors: LastTroubles::new() }
+    }
+}
+
+impl Worker for HoldRequester {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-held-by-friends"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.turns.interval()
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
+
         for (service, settings) in &services {
             for friend in concerned(&state, service, settings) {
                 let whose = (service.clone(), friend.clone());
-                let outcome = tend(parts, &state, &mut pace, whose.clone(), settings).await;
-                if let Some(why) = troubles.news(whose, outcome) {
+                let outcome = tend(&self.parts, &state, &mut self.pace, whose.clone(), settings).await;
+                if let Some(why) = self.errors.news(whose, outcome) {
                     warn!(%service, %friend, "can't ask this friend to hold mail yet: {why}");
                 }
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

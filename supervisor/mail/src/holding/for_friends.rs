@@ -3,8 +3,9 @@
 use super::{OrderPace, TURN};
 use crate::daemon_parts::MailParts;
 use crate::dns::lookup;
-use crate::turns::{LastTroubles, keep_secret, next_turn, record};
+use crate::turns::{LastTroubles, Turn, Turns, keep_secret, record};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use thermidor_dns::Kind;
 use thermidor_friends::friends::vault_status;
 use thermidor_model::mail::MailChange;
@@ -12,23 +13,48 @@ use thermidor_model::mail::holding::{HeldHome, HoldOrder, HoldRequest, HoldingCh
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::MailSpec;
 use thermidor_model::{ServiceName, State};
+use thermidor_worker::{Stopped, Worker};
 use tracing::{debug, info, warn};
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut pace = OrderPace::default();
-    let mut troubles = LastTroubles::new();
-    loop {
-        let (state, services) =
-            next_turn(parts, TURN, |_, _, settings| !settings.features.holds_for.is_empty()).await;
-        let mut friends = match vault_status(&parts.node, &parts.paths, &state).await {
+/// Takes friends' requests to hold their mail from the vault, and records which of their domains are proved.
+pub(crate) struct HoldRequestReceiver {
+    parts: MailParts,
+    turns: Turns,
+    pace: OrderPace,
+    errors: LastTroubles<(ServiceName, HomeName)>,
+}
+
+impl HoldRequestReceiver {
+    pub fn new(parts: MailParts) -> Self {
+        let turns = Turns::new(&parts, TURN, |_, _, settings| !settings.features.holds_for.is_empty());
+        Self { parts, turns, pace: OrderPace::default(), errors: LastTroubles::new() }
+    }
+}
+
+impl Worker for HoldRequestReceiver {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-held-for-friends"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.turns.interval()
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
+
+        let mut friends = match vault_status(&self.parts.node, &self.parts.paths, &state).await {
             Some(Ok(status)) => status.friends,
             Some(Err(e)) => {
                 debug!("can't read the requests to hold mail: {e}");
                 Default::default()
             }
             // That the home has no vault is among its problems.
-            None => continue,
+            None => return Ok(()),
         };
+
         for (service, settings) in &services {
             for friend in &settings.features.holds_for {
                 let first =
@@ -38,12 +64,18 @@ pub(super) async fn run(parts: &MailParts) {
                 }
                 let request = friends.remove(friend).and_then(|status| status.hold_request);
                 let whose = (service.clone(), friend.clone());
-                let outcome = tend(parts, &state, &mut pace, whose.clone(), settings, request).await;
-                if let Some(why) = troubles.news(whose, outcome) {
+                let outcome =
+                    tend(&self.parts, &state, &mut self.pace, whose.clone(), settings, request).await;
+                if let Some(why) = self.errors.news(whose, outcome) {
                     warn!(%service, %friend, "can't take this friend's request to hold mail: {why}");
                 }
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.turns.wait_for_work().await
     }
 }
 

@@ -3,7 +3,9 @@
 mod by_friends;
 mod for_friends;
 
-use super::daemon_parts::MailParts;
+pub(super) use by_friends::HoldRequester;
+pub(super) use for_friends::HoldRequestReceiver;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_model::ServiceName;
@@ -14,13 +16,6 @@ use tokio::time::Instant;
 const TURN: Duration = Duration::from_secs(5);
 const UNSETTLED_MAX: Duration = Duration::from_secs(600);
 const SETTLED: Duration = Duration::from_secs(3600);
-
-pub(super) async fn run(parts: &MailParts) {
-    tokio::select! {
-        () = by_friends::run(parts) => {}
-        () = for_friends::run(parts) => {}
-    }
-}
 
 struct LastLook {
     order: HoldOrder,

@@ -9,11 +9,14 @@ pub(super) use requests::answer;
 
 use super::daemon_parts::MailParts;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use thermidor_api::mail::imports::import_title;
 use thermidor_model::mail::imports::ImportJob;
 use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tokio::task::{AbortHandle, JoinSet};
-use tracing::error;
+use tracing::{Instrument as _, error};
 
 /// The running imports of an account. They take turns, so that two never bring the same message at once.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,32 +46,57 @@ fn wanted(state: &State, me: NodeId) -> BTreeSet<AccountImports> {
     wanted
 }
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut states = parts.node.state();
-    let mut tasks = JoinSet::new();
-    let mut running = BTreeMap::<AccountImports, AbortHandle>::new();
-    loop {
-        let wanted = wanted(&states.borrow_and_update(), parts.node.id());
-        running.retain(|imports, task| {
-            if !wanted.contains(imports) {
+/// Keeps one task for each account that has running imports on this radiator.
+pub(super) struct ImportRunner {
+    parts: MailParts,
+    states: StateWatch,
+    tasks: JoinSet<()>,
+    running: BTreeMap<AccountImports, AbortHandle>,
+}
+
+impl ImportRunner {
+    pub fn new(parts: MailParts) -> Self {
+        Self { states: parts.node.state(), parts, tasks: JoinSet::new(), running: BTreeMap::new() }
+    }
+}
+
+impl Worker for ImportRunner {
+    fn name(&self) -> &'static str {
+        "mail-imports"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let wanted = wanted(&self.states.borrow_and_update(), self.parts.node.id());
+        self.running.retain(|imports, task| {
+            let is_wanted = wanted.contains(imports);
+            if !is_wanted {
                 task.abort();
             }
-            wanted.contains(imports)
+            is_wanted
         });
+
         for imports in wanted {
-            running.entry(imports).or_insert_with_key(|imports| {
-                tasks.spawn(job::take_turns(parts.clone(), imports.service.clone(), imports.jobs.clone()))
+            self.running.entry(imports).or_insert_with_key(|imports| {
+                let task = job::take_turns(self.parts.clone(), imports.service.clone(), imports.jobs.clone());
+                self.tasks.spawn(task.in_current_span())
             });
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            Ok(()) = states.changed() => {}
-            Some(ended) = tasks.join_next() => {
+            changed = self.states.changed() => changed?,
+            Some(ended) = self.tasks.join_next() => {
                 if let Some(e) = ended.err().filter(|e| e.is_panic()) {
                     error!("an import has failed, and rests until the service moves: {e}");
                 }
             }
-            // The daemon is ending.
-            else => std::future::pending::<()>().await,
         }
+        Ok(())
     }
 }

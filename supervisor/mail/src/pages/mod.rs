@@ -6,6 +6,7 @@ mod forms;
 mod request;
 
 use super::daemon_parts::MailParts;
+use anyhow::Context as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -14,36 +15,108 @@ use std::{fs, io};
 use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::durable_file;
 use thermidor_model::{NodeId, ServiceName, State};
+use thermidor_raft::StateWatch;
 use thermidor_services::recipe::mail_pages::FORM_SOCKET;
-use tokio::net::UnixListener;
-use tokio::sync::Semaphore;
+use thermidor_worker::{Stopped, Worker};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
-use tracing::{debug, warn};
+use tracing::debug;
 
 const FORMS_MAX: usize = 8;
 
 const AGAIN: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(parts: &MailParts) {
-    let mut applied = parts.node.state();
-    let me = parts.node.id();
-    loop {
-        let waiting = applied.wait_for(|state| server_here(state, me).is_some());
-        let found = waiting.await.map(|state| server_here(&state, me).cloned());
-        let Ok(Some(server)) = found else { return };
-        let folder = parts.paths.service(server.as_str()).join("config");
-        let has_left =
-            async { applied.wait_for(|state| server_here(state, me) != Some(&server)).await.is_ok() };
-        let serving = async {
-            if let Err(e) = serve(parts, &folder).await {
-                warn!("can't take the forms of mail's page in {}: {e}", folder.display());
-            }
-            sleep(AGAIN).await;
+/// Accepts the forms of mail's page while the web server is active on this radiator.
+pub(super) struct FormServer {
+    parts: MailParts,
+    states: StateWatch,
+    /// The web server, while it is active here and has a page of mail.
+    server: Option<ServiceName>,
+    /// `None` without a web server, and after a failure.
+    socket: Option<FormSocket>,
+    /// What `wait_for_work` has accepted for the next round.
+    accepted: Option<io::Result<(UnixStream, OwnedSemaphorePermit)>>,
+}
+
+impl FormServer {
+    pub fn new(parts: MailParts) -> Self {
+        Self { states: parts.node.state(), parts, server: None, socket: None, accepted: None }
+    }
+
+    /// Starts a task for the accepted connection. A round without one opens the socket.
+    fn serve(&mut self, folder: &Path) -> io::Result<()> {
+        let Some(accepted) = self.accepted.take() else {
+            let listener = listen(folder)?;
+            self.socket = Some(FormSocket { listener, permits: Arc::new(Semaphore::new(FORMS_MAX)) });
+            return Ok(());
         };
-        tokio::select! {
-            lives = has_left => if !lives { return },
-            () = serving => {}
-        }
+        let (stream, permit) = accepted.inspect_err(|_| self.socket = None)?;
+
+        let parts = self.parts.clone();
+        thermidor_worker::spawn(async move {
+            let parts = &parts;
+            let answer = |form| async move { forms::answer(parts, &form).await };
+            if let Err(e) = connection::take_form(stream, answer).await {
+                debug!("a form of mail's page got no answer: {e}");
+            }
+            drop(permit);
+        });
+        Ok(())
+    }
+}
+
+impl Worker for FormServer {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "mail-forms"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(server) = &self.server else { return Ok(()) };
+        let folder = self.parts.paths.service(server.as_str()).join("config");
+        self.serve(&folder)
+            .with_context(|| format!("can't take the forms of mail's page in {}", folder.display()))
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let me = self.parts.node.id();
+        let server_changed = self.states.wait_for(|state| server_here(state, me) != self.server.as_ref());
+        let connection_or_retry = async {
+            match &self.socket {
+                Some(socket) => self.accepted = Some(socket.accept().await),
+                None if self.server.is_some() => sleep(AGAIN).await,
+                None => std::future::pending().await,
+            }
+        };
+        let state = tokio::select! {
+            state = server_changed => state?,
+            () = connection_or_retry => return Ok(()),
+        };
+
+        self.server = server_here(&state, me).cloned();
+        self.socket = None;
+        Ok(())
+    }
+}
+
+/// The socket to which the web server passes forms.
+struct FormSocket {
+    listener: UnixListener,
+    /// Limits how many forms are handled at once.
+    permits: Arc<Semaphore>,
+}
+
+impl FormSocket {
+    async fn accept(&self) -> io::Result<(UnixStream, OwnedSemaphorePermit)> {
+        let permit = self.permits.clone().acquire_owned().await.map_err(io::Error::other)?;
+        let (stream, _) = self.listener.accept().await?;
+        Ok((stream, permit))
     }
 }
 
@@ -63,22 +136,4 @@ fn listen(folder: &Path) -> io::Result<UnixListener> {
     let listener = UnixListener::bind(&path)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
     Ok(listener)
-}
-
-async fn serve(parts: &MailParts, folder: &Path) -> io::Result<()> {
-    let listener = listen(folder)?;
-    let places = Arc::new(Semaphore::new(FORMS_MAX));
-    loop {
-        let place = places.clone().acquire_owned().await.map_err(io::Error::other)?;
-        let (stream, _) = listener.accept().await?;
-        let parts = parts.clone();
-        tokio::spawn(async move {
-            let parts = &parts;
-            let answer = |form| async move { forms::answer(parts, &form).await };
-            if let Err(e) = connection::take_form(stream, answer).await {
-                debug!("a form of mail's page got no answer: {e}");
-            }
-            drop(place);
-        });
-    }
 }
