@@ -1,4 +1,5 @@
-//! The addresses at which the internet reaches the home: those that a person has given, its gateway's or its router's.
+//! The addresses at which the internet reaches the home: the ones that a person has given, the gateway's or the
+//! router's.
 
 use std::net::{IpAddr, SocketAddr};
 use thermidor_dns::{DnsError, Kind, Resolver, public_address, router};
@@ -18,7 +19,9 @@ pub enum UnknownAddress {
     Dns(#[from] DnsError),
 }
 
-/// No IPv6 address is found out: a radiator's own is not the home's.
+/// The home's addresses as the internet sees them. No IPv6 address is looked up, because a radiator's own is not the
+/// home's.
+#[deprecated = "seen=>public_addresses"]
 pub async fn seen(
     given: &[IpAddr],
     gateway: Option<&MailGateway>,
@@ -48,6 +51,7 @@ pub async fn of_gateway(gateway: &MailGateway, resolver: &Resolver) -> Result<Ve
             }
         }
     }
+
     all.retain(|ip| ip.is_ipv4() && is_public(*ip));
     all.sort();
     all.dedup();
@@ -59,7 +63,8 @@ pub fn is_at_router(given: &[IpAddr], gateway: Option<&MailGateway>) -> bool {
     given.is_empty() && gateway.is_none_or(|gateway| gateway.receives == Some(false))
 }
 
-/// The addresses for the records. Connections may leave by a VPN, so the router is asked about one that is new.
+/// The addresses for the records. Connections may leave by a VPN, so the router is asked whenever an address is new.
+#[deprecated = "arriving=>addresses_for_records"]
 pub async fn arriving(
     is_at_router: bool,
     seen: Vec<IpAddr>,
@@ -85,7 +90,9 @@ mod tests {
 
     #[test]
     fn the_routers_address_comes_first_and_a_vpns_is_never_taken() {
-        let [seen, public, private] = [[198, 51, 100, 1], [192, 0, 2, 1], [192, 168, 0, 2]].map(IpAddr::from);
+        let seen = IpAddr::from([198, 51, 100, 1]);
+        let public = IpAddr::from([192, 0, 2, 1]);
+        let private = IpAddr::from([192, 168, 0, 2]);
         let chosen = |is_in_vpn| {
             [Some(public), Some(private), None].map(|outer| choose(outer, is_in_vpn, vec![seen]).ok())
         };

@@ -3,7 +3,7 @@
 use crate::acme::DnsOrder;
 use crate::duties::Duties;
 use crate::provider::ProviderError;
-use crate::records::note;
+use crate::records::record_ownership;
 use crate::zone::ZoneName;
 use instant_acme::Account;
 use serde::de::DeserializeOwned;
@@ -22,7 +22,7 @@ use thermidor_raft::Node;
 use thermidor_services::recipe::certificate::{self, CertificateError, ChainAndKey};
 use tokio::time::Instant;
 
-/// Most characters of an authority's answer that are quoted.
+/// The most characters of an authority's response that are quoted.
 const REASON_MAX: usize = 300;
 
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +31,7 @@ pub(crate) enum ObtainError {
     Provider(#[from] ProviderError),
     #[error("the provider has the answer to the DNS challenge, but the domain's name servers don't")]
     Unpublished,
-    #[error("{}", described(.0))]
+    #[error("{}", describe(.0))]
     Authority(#[from] instant_acme::Error),
     #[error("the authority's answer can't be used: {0}")]
     Unusable(#[from] CertificateError),
@@ -39,7 +39,7 @@ pub(crate) enum ObtainError {
     Home(#[from] anyhow::Error),
 }
 
-fn described(error: &instant_acme::Error) -> String {
+fn describe(error: &instant_acme::Error) -> String {
     let text = match error {
         instant_acme::Error::Api(refusal) => {
             format!("the authority refuses: {}", refusal.detail.as_deref().unwrap_or("it gives no reason"))
@@ -56,9 +56,9 @@ fn described(error: &instant_acme::Error) -> String {
 impl ObtainError {
     fn remedy(&self) -> String {
         match self {
-            Self::Provider(why) => why.remedy(),
+            Self::Provider(error) => error.remedy(),
             Self::Unpublished => "check that `dns:` names the provider of the domain's name servers".into(),
-            // The types of RFC 8555, section 6.7.
+            // These error types are from RFC 8555, section 6.7.
             Self::Authority(instant_acme::Error::Api(refusal)) => {
                 match refusal.r#type.as_deref().and_then(|urn| urn.rsplit(':').next()) {
                     Some("caa") => "give the name a CAA record that allows this authority, without `accounturi`",
@@ -102,13 +102,14 @@ struct StoredAccount {
     thefts: u64,
 }
 
+/// Whether a site needs a new certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// There is none, or it has expired.
+    /// The site has no certificate, or it has expired.
     Missing,
-    /// It is served until a new one is there.
+    /// The certificate is due for replacement, and is served until a new one is there.
     ToReplace,
-    /// It is to be replaced from then on.
+    /// The certificate is to be replaced from this moment on.
     GoodUntil(UnixMs),
 }
 
@@ -119,6 +120,7 @@ impl StoredCertificate {
         let (Ok(ends_ms), Ok(life_ms)) = (certificate::ends_ms(chain), certificate::life_ms(chain)) else {
             return Standing::Missing;
         };
+
         let renewal_ms = ends_ms - life_ms / 3;
         if now_ms >= ends_ms {
             Standing::Missing
@@ -135,7 +137,7 @@ pub(crate) fn standing(node: &Node, state: &State, duties: &Duties, name: &str) 
     stored.map_or(Standing::Missing, |it| it.standing(&duties.authority.directory, duties.thefts, unix_ms()))
 }
 
-/// A secret that holds something else counts as none, and is replaced.
+/// Opens and parses a secret. A secret that holds something else counts as missing, and is replaced.
 fn read<T: DeserializeOwned>(node: &Node, state: &State, name: String) -> Option<T> {
     serde_json::from_str(&home_keys::open_if_set(node, state, &SecretName(name))?).ok()
 }
@@ -145,12 +147,14 @@ async fn store(node: &Node, name: String, value: &(impl Serialize + Sync)) -> an
     record(node, Command::SetSecret { name, sealed }).await
 }
 
-/// The web server has another account. It faces the internet, and gets neither this key nor the provider's.
+/// The home's ACME account for the sites. The web server has another account: it faces the internet, and gets neither
+/// this key nor the provider's.
 async fn account(node: &Node, duties: &Duties) -> Result<Account, ObtainError> {
     // An order before this one may just have made the key.
     let state = current_state(node).await.map_err(anyhow::Error::from)?;
     let stored: Option<StoredAccount> = read(node, &state, SITE_ACCOUNT_SECRET.into());
     let stored = stored.filter(|it| it.thefts == duties.thefts);
+
     let key = match stored.and_then(|it| rcgen::KeyPair::from_pem(&it.key_pem).ok()) {
         Some(key) => key,
         None => {
@@ -172,7 +176,8 @@ pub(crate) struct PendingCertificate {
 }
 
 impl PendingCertificate {
-    /// The answer is noted as the home's, so that it is removed later like any record that no site needs.
+    /// Places an order, and writes the answer to its challenge. The answer is recorded as the home's, so that it is
+    /// removed later like any record that no site needs.
     pub(crate) async fn begin(
         node: &Node,
         state: &State,
@@ -188,18 +193,23 @@ impl PendingCertificate {
         let name = format!("_acme-challenge.{}", site.name);
         let zone = ZoneName::open(node, state, &site.dns, &name).await?;
         let order = DnsOrder::place(&account(node, duties).await?, &site.name).await?;
+
         if let Some(text) = &order.text {
             let earlier =
                 Vec::from_iter(state.site_records.get(&name).into_iter().flat_map(|own| own.texts.clone()));
             zone.change_texts(&[], &earlier).await.map_err(ProviderError::from)?;
-            note(node, &name, Some(OwnRecords { texts: [text.clone()].into(), ..OwnRecords::default() }))
-                .await?;
+            record_ownership(
+                node,
+                &name,
+                Some(OwnRecords { texts: [text.clone()].into(), ..OwnRecords::default() }),
+            )
+            .await?;
             zone.change_texts(std::slice::from_ref(text), &[]).await.map_err(ProviderError::from)?;
         }
         Ok(Self { order, zone })
     }
 
-    /// Returns how long the new certificate lasts.
+    /// Completes the order, and stores the certificate. Returns how long the new certificate lasts.
     pub(crate) async fn finish(
         self,
         node: &Node,
@@ -211,11 +221,13 @@ impl PendingCertificate {
             Some(text) => self.zone.await_text(text, deadline).await.map_err(ProviderError::from)?,
             None => true,
         };
+
         // The authority is asked in any case. It may see what a resolver here still hides.
         let pair = match self.order.complete().await {
             Err(instant_acme::Error::Api(_)) if !is_published => return Err(ObtainError::Unpublished),
             other => other?,
         };
+
         // An authority gives only a few certificates a week, so none is thrown away because the clock here is wrong.
         let life_ms = certificate::life_ms(&pair.chain_pem)?;
         let midlife_ms = certificate::ends_ms(&pair.chain_pem)? - life_ms / 2;

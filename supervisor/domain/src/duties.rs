@@ -8,22 +8,23 @@ use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRETS};
 use thermidor_model::state::Sealed;
 use thermidor_model::{NodeId, State};
 
-/// When any of it changes, what has failed is tried again at once.
+/// All that the work for the sites depends on. When any of it changes, what has failed is tried again at once.
 #[derive(PartialEq)]
 pub(crate) struct Duties {
     pub sites: Vec<KeptSite>,
-    /// The floating address, or else those of all radiators, since each leads to the web server.
+    /// The floating address, or else the addresses of all radiators, since each leads to the web server.
     pub lan_addresses: BTreeSet<IpAddr>,
-    /// Its `receives` says whether it passes on the web server's ports.
+    /// The gateway. Here its `receives` says whether it passes on the web server's ports.
     pub gateway: Option<MailGateway>,
     pub authority: Authority,
-    /// Only a theft replaces the home key.
+    /// How many thefts the home has had. Only a theft replaces the home key.
     pub thefts: u64,
     provider_secrets: Vec<Option<Sealed>>,
 }
 
 impl Duties {
-    /// They belong to the web server's radiator. Once no web server is declared, the first radiator clears up after it.
+    /// Returns `None` if this radiator has no duties. They belong to the web server's radiator. Once no web server is
+    /// declared, the first radiator clears up after it.
     pub(crate) fn of(state: &State, me: NodeId) -> Option<Self> {
         let home = state.spec()?;
         let keeper = match home.web_server() {
@@ -33,6 +34,7 @@ impl Duties {
         if keeper != Some(me) {
             return None;
         }
+
         let sites = home.kept_sites();
         let has_certificates = state.secrets.keys().any(|name| name.starts_with(SITE_CERTIFICATE_SECRETS));
         if sites.is_empty() && state.site_records.is_empty() && !has_certificates {
@@ -45,7 +47,7 @@ impl Duties {
         };
         let passes_web = state.gateway_passes_web() == Some(true);
         let gateway =
-            state.mail_gateway().map(|it| MailGateway { receives: it.receives.and(Some(passes_web)), ..it });
+            state.mail_gateway().map(|it| MailGateway { receives: it.receives.map(|_| passes_web), ..it });
         let providers = home.services.values().filter_map(|service| service.dns_provider());
         let secrets = providers.flat_map(|provider| provider.secrets.values());
         Some(Self {

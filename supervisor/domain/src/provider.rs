@@ -15,6 +15,7 @@ pub enum ProviderError {
 }
 
 impl ProviderError {
+    /// What a person can do about the error.
     pub(crate) fn remedy(&self) -> String {
         match self {
             Self::SecretMissing { secret, .. } => format!("run `thermidor secret set {secret}`"),
@@ -25,6 +26,7 @@ impl ProviderError {
     }
 }
 
+/// Opens the provider's secrets, and returns its client.
 pub async fn writer(
     node: &Node,
     state: &State,

@@ -21,7 +21,7 @@ pub(crate) enum RecordError {
     Address(#[from] UnknownAddress),
     #[error(transparent)]
     Provider(#[from] ProviderError),
-    #[error("{}, which is not the home's", described(.found))]
+    #[error("{}, which is not the home's", describe(.found))]
     Foreign { found: FoundName, wanted: BTreeSet<IpAddr>, was_own: bool },
     #[error("the provider has its record, but the domain's name servers don't")]
     Unpublished,
@@ -32,8 +32,8 @@ pub(crate) enum RecordError {
 }
 
 impl From<DnsError> for RecordError {
-    fn from(why: DnsError) -> Self {
-        Self::Provider(why.into())
+    fn from(error: DnsError) -> Self {
+        Self::Provider(error.into())
     }
 }
 
@@ -41,11 +41,11 @@ fn texts(addresses: &BTreeSet<IpAddr>) -> Vec<String> {
     addresses.iter().map(IpAddr::to_string).collect()
 }
 
-fn described(found: &FoundName) -> String {
+fn describe(found: &FoundName) -> String {
     match found {
-        FoundName::Addresses(there) => format!("it has a record with {}", listed(&texts(there))),
+        FoundName::Addresses(addresses) => format!("it has a record with {}", listed(&texts(addresses))),
         FoundName::Alias(target, _) => format!("it is an alias of {target}"),
-        FoundName::Wildcard(there) => format!("a wildcard gives it {}", listed(&texts(there))),
+        FoundName::Wildcard(addresses) => format!("a wildcard gives it {}", listed(&texts(addresses))),
     }
 }
 
@@ -53,7 +53,7 @@ impl RecordError {
     pub(crate) fn remedy(&self) -> String {
         match self {
             Self::Address(_) => "give it under `dns:`, as in `addresses: [ 203.0.113.7 ]`".into(),
-            Self::Provider(why) => why.remedy(),
+            Self::Provider(error) => error.remedy(),
             Self::Foreign { wanted, .. } => format!(
                 "give the site another name, or make {} the name's only address at your DNS provider. The home \
                  then keeps it current",
@@ -75,9 +75,9 @@ impl RecordError {
     }
 }
 
-/// It comes before each write. So a radiator that is cut off from the home writes nothing, and after a failover the next
-/// one knows the value as the home's.
-pub(crate) async fn note(node: &Node, name: &str, own: Option<OwnRecords>) -> anyhow::Result<()> {
+/// Records which values at a name are the home's. This comes before each write, so a radiator that is cut off from the
+/// home writes nothing, and after a failover the next radiator knows the values as the home's.
+pub(crate) async fn record_ownership(node: &Node, name: &str, own: Option<OwnRecords>) -> anyhow::Result<()> {
     record(node, Command::NoteSiteRecords { name: name.to_owned(), own }).await
 }
 
@@ -90,6 +90,7 @@ pub(crate) async fn wanted(
     if site.is_for_lan {
         return Ok(duties.lan_addresses.clone());
     }
+
     let resolver = Resolver::new(site.dns.resolver.as_deref()).await?;
     let seen = addresses::seen(&site.dns.addresses, duties.gateway.as_ref(), &resolver).await?;
     let is_at_router = addresses::is_at_router(&site.dns.addresses, duties.gateway.as_ref());
@@ -97,6 +98,7 @@ pub(crate) async fn wanted(
     Ok(addresses::arriving(is_at_router, seen, &known.unwrap_or_default()).await?.into_iter().collect())
 }
 
+/// Makes a site's name lead to the wanted addresses, and checks that clients can resolve it.
 pub(crate) async fn keep(
     node: &Node,
     state: &State,
@@ -106,7 +108,7 @@ pub(crate) async fn keep(
     let zone = ZoneName::open(node, state, &site.dns, &site.name).await?;
     let known = state.site_records.get(&site.name);
     let found = zone.find(known.is_some()).await?;
-    let is_adopted = matches!(&found, FoundName::Addresses(there) if !there.is_empty());
+    let is_adopted = matches!(&found, FoundName::Addresses(addresses) if !addresses.is_empty());
     let own = known.cloned().unwrap_or(OwnRecords { is_adopted, ..OwnRecords::default() });
 
     match next_step(&found, wanted, &own.addresses, site.is_for_lan) {
@@ -117,13 +119,14 @@ pub(crate) async fn keep(
         SiteStep::Keep { add, remove } => {
             if !add.is_empty() || !remove.is_empty() {
                 let both = OwnRecords { addresses: &own.addresses | wanted, ..own.clone() };
-                note(node, &site.name, Some(both)).await.map_err(RecordError::Home)?;
+                record_ownership(node, &site.name, Some(both)).await.map_err(RecordError::Home)?;
                 zone.change_addresses(&add, &remove).await?;
                 info!(?add, ?remove, "the DNS record of {} is written", site.name);
             }
+
             let after = OwnRecords { addresses: wanted.clone(), ..own };
             if known != Some(&after) {
-                note(node, &site.name, Some(after)).await.map_err(RecordError::Home)?;
+                record_ownership(node, &site.name, Some(after)).await.map_err(RecordError::Home)?;
             }
         }
     }
@@ -137,11 +140,12 @@ pub(crate) async fn keep(
     Ok(())
 }
 
-/// Many routers drop or refuse an answer in which a public name has a private address.
+/// Whether the LAN's resolver hides a name. Many routers drop or refuse a response in which a public name has a private
+/// address.
 async fn is_hidden(name: &str, addresses: &BTreeSet<IpAddr>) -> Result<bool, DnsError> {
     let Some(address) = addresses.first() else { return Ok(false) };
-    let answer = Resolver::new(None).await?.values(name, kind_of(address)).await;
-    Ok(!answer.is_ok_and(|values| !values.is_empty()))
+    let response = Resolver::new(None).await?.values(name, kind_of(address)).await;
+    Ok(!response.is_ok_and(|values| !values.is_empty()))
 }
 
 /// Removes the home's values at a name that no site needs. Without a provider for it, the household is notified.
@@ -154,12 +158,13 @@ pub(crate) async fn remove(
     let home = state.spec().filter(|home| !own.is_adopted && !home.is_name_of_mail(name));
     if let Some(dns) = home.and_then(|home| home.dns_of_site(name)) {
         let zone = ZoneName::open(node, state, &dns, name).await?;
-        note(node, name, Some(own.clone())).await.map_err(RecordError::Home)?;
+        record_ownership(node, name, Some(own.clone())).await.map_err(RecordError::Home)?;
         zone.change_addresses(&BTreeSet::new(), &own.addresses).await?;
         zone.change_texts(&[], &Vec::from_iter(own.texts.iter().cloned())).await?;
         info!("the home's DNS record of {name} is removed");
     } else if home.is_some() {
         record_event(node, SiteEvent::RecordLeft { name: name.to_owned() }).await;
     }
-    note(node, name, None).await.map_err(RecordError::Home)
+
+    record_ownership(node, name, None).await.map_err(RecordError::Home)
 }

@@ -5,14 +5,15 @@ use thermidor_model::Problem;
 use tokio::time::Instant;
 use tracing::warn;
 
-/// It doubles with each failure. Let's Encrypt allows five failures for a name, and then one in twelve minutes.
+/// The delay doubles with each failure. Let's Encrypt allows five failures for a name, and then one in twelve minutes.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// The attempts at one record, certificate or removal.
 #[derive(Default)]
 pub(crate) struct Tries {
     failures: u32,
     failing_since: Option<Instant>,
-    /// `None`: at once.
+    /// When the next attempt is due. `None` if it is due at once.
     pub next: Option<Instant>,
     pub problem: Option<Problem>,
 }
@@ -26,19 +27,21 @@ impl Tries {
         self.failing_since.is_some()
     }
 
-    pub(crate) fn succeed(&mut self, pause: Duration) {
-        *self = Self { next: Some(Instant::now() + pause), ..Self::default() };
+    /// Forgets all failures, and makes the next attempt due after `delay`.
+    pub(crate) fn succeed(&mut self, delay: Duration) {
+        *self = Self { next: Some(Instant::now() + delay), ..Self::default() };
     }
 
-    /// The problem is reported once all tries have failed for as long as `patience`.
-    pub(crate) fn fail(&mut self, problem: Problem, patience: Duration, pause_max: Duration) {
+    /// Records a failure. The problem is reported once all attempts have failed for as long as `report_delay`.
+    pub(crate) fn fail(&mut self, problem: Problem, report_delay: Duration, delay_max: Duration) {
         if self.problem.as_ref() != Some(&problem) {
             warn!("{}", problem.text);
         }
-        self.next = Some(Instant::now() + retry_delay(self.failures).min(pause_max));
+
+        self.next = Some(Instant::now() + retry_delay(self.failures).min(delay_max));
         self.failures = self.failures.saturating_add(1);
         let since = self.failing_since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= patience || self.problem.is_some() {
+        if since.elapsed() >= report_delay || self.problem.is_some() {
             self.problem = Some(problem);
         }
     }
@@ -56,12 +59,16 @@ mod tests {
     #[test]
     fn a_harmless_failure_is_told_when_it_lasts_and_until_a_success() {
         let mut tries = Tries::default();
-        let mut fail = |patience| {
-            tries.fail(Problem::new(ProblemCode::SiteRecord, "refused"), patience, Duration::from_mins(5));
+        let mut fail = |report_delay| {
+            tries.fail(
+                Problem::new(ProblemCode::SiteRecord, "refused"),
+                report_delay,
+                Duration::from_mins(5),
+            );
             (tries.problem.is_some(), (tries.next.unwrap() - Instant::now()).as_secs().div_ceil(60))
         };
-        let patiences = [Duration::MAX, Duration::MAX, Duration::ZERO, Duration::MAX];
-        assert_eq!(patiences.map(&mut fail), [(false, 1), (false, 2), (true, 4), (true, 5)]);
+        let report_delays = [Duration::MAX, Duration::MAX, Duration::ZERO, Duration::MAX];
+        assert_eq!(report_delays.map(&mut fail), [(false, 1), (false, 2), (true, 4), (true, 5)]);
         assert!(!tries.is_due());
         tries.succeed(Duration::ZERO);
         assert!(tries.is_due() && tries.problem.is_none());

@@ -1,5 +1,5 @@
-//! The daemon's task for the sites. In rounds it keeps their records, obtains the certificates that are due, and removes
-//! what no site needs.
+//! The daemon's worker for the sites. In rounds it keeps their records, obtains the certificates that are due, and
+//! removes what no site needs.
 
 use crate::certificates::{self, PendingCertificate, Standing};
 use crate::duties::Duties;
@@ -19,25 +19,25 @@ use thermidor_raft::{Node, StateWatch};
 use thermidor_worker::{Stopped, Worker};
 use tokio::time::{Instant, sleep_until};
 
-/// How often the home's address is asked for. No round is later, also because the clock may be set.
+/// How often the home's address is looked up. No round is later than this, also because the clock may be set.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How often a record that was right is read again at the provider.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// The longest pause after a failed order.
+/// The longest delay after a failed order.
 const ORDER_RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// How long name servers may take to publish a record. The slowest providers do so every quarter of an hour.
-const PUBLICATION_MAX: Duration = Duration::from_secs(20 * 60);
+const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// How long a failure that does no harm yet is no problem.
-const PATIENCE: Duration = Duration::from_secs(180);
+/// How long a failure that does no harm yet must last before it is a problem.
+const FAILURE_REPORT_DELAY: Duration = Duration::from_secs(180);
 
-/// The pause after a round for which the home had no majority.
+/// The delay after a round for which the home had no majority.
 const ROUND_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-const CODES: [ProblemCode; 4] = [
+const PROBLEM_CODES: [ProblemCode; 4] = [
     ProblemCode::SiteRecord,
     ProblemCode::SiteElsewhere,
     ProblemCode::SiteCertificate,
@@ -132,12 +132,12 @@ impl Worker for SiteKeeper {
     }
 }
 
-/// By name.
+/// The attempts at each record, certificate and removal, by DNS name.
 #[derive(Default)]
 struct Memory {
     records: BTreeMap<String, Tries>,
     /// The addresses with which a record was found right, and when.
-    right: BTreeMap<String, (BTreeSet<IpAddr>, Instant)>,
+    verified: BTreeMap<String, (BTreeSet<IpAddr>, Instant)>,
     certificates: BTreeMap<String, Tries>,
     removals: BTreeMap<String, Tries>,
 }
@@ -149,7 +149,8 @@ impl Memory {
             *self = Self::default();
             return;
         };
-        self.right.clear();
+
+        self.verified.clear();
         self.records.retain(|name, _| duties.sites.iter().any(|site| site.name == *name));
         self.certificates.retain(|name, _| duties.lan_sites().any(|site| site.name == *name));
         for tries in
@@ -164,6 +165,7 @@ impl Memory {
     }
 }
 
+/// Does the work of a round.
 struct Upkeep {
     node: Node,
     shared: SharedObserved,
@@ -174,13 +176,13 @@ impl Upkeep {
     fn report(&self) {
         let problems = Vec::from_iter(self.memory.all().filter_map(|tries| tries.problem.as_ref()));
         let mut shared = self.shared.lock();
-        for code in CODES {
+        for code in PROBLEM_CODES {
             let of_code = problems.iter().filter(|it| it.code == code).map(|it| (*it).clone()).collect();
             shared.set_problems(code, of_code);
         }
     }
 
-    /// Returns when the next one is due.
+    /// Does all that is due. Returns when the next round is due.
     async fn round(&mut self, duties: &Duties) -> anyhow::Result<Instant> {
         let node = &self.node.clone();
         let began = Instant::now();
@@ -209,32 +211,33 @@ impl Upkeep {
         }
 
         let node = &self.node;
-        let right = &mut self.memory.right;
+        let verified = &mut self.memory.verified;
         let keeping = async {
             let wanted = records::wanted(state, duties, site).await?;
-            right.retain(|name, (was, at)| {
+            verified.retain(|name, (was, at)| {
                 *name != site.name || (*was == wanted && at.elapsed() < RECHECK_INTERVAL)
             });
-            if !right.contains_key(&site.name) {
+            if !verified.contains_key(&site.name) {
                 records::keep(node, state, site, &wanted).await?;
-                right.insert(site.name.clone(), (wanted, Instant::now()));
+                verified.insert(site.name.clone(), (wanted, Instant::now()));
             }
             Ok::<(), RecordError>(())
         };
+
         match keeping.await {
             Ok(()) => tries.succeed(ADDRESS_INTERVAL),
-            Err(why) => {
-                let patience = match why {
+            Err(error) => {
+                let report_delay = match error {
                     RecordError::Foreign { .. } => Duration::ZERO,
-                    RecordError::Unpublished => PUBLICATION_MAX,
-                    _ => PATIENCE,
+                    RecordError::Unpublished => PUBLICATION_TIMEOUT,
+                    _ => FAILURE_REPORT_DELAY,
                 };
-                tries.fail(why.problem(site), patience, ADDRESS_INTERVAL);
+                tries.fail(error.problem(site), report_delay, ADDRESS_INTERVAL);
             }
         }
     }
 
-    /// Returns when the first of the good certificates is to be renewed.
+    /// Obtains the certificates that are due. Returns when the first of the good certificates is to be renewed.
     async fn keep_certificates(&mut self, state: &State, duties: &Duties) -> Option<Instant> {
         let mut due = Vec::new();
         let mut renewals = Vec::new();
@@ -250,7 +253,7 @@ impl Upkeep {
                 }
                 standing if tries.is_due() || is_removed => {
                     if standing == Standing::Missing {
-                        tries.problem.get_or_insert_with(|| awaited(site));
+                        tries.problem.get_or_insert_with(|| awaited_problem(site));
                     }
                     due.push((site, standing));
                 }
@@ -259,26 +262,32 @@ impl Upkeep {
         }
         self.report();
 
+        self.obtain_certificates(state, duties, due).await;
+        renewals.into_iter().min()
+    }
+
+    async fn obtain_certificates(&mut self, state: &State, duties: &Duties, due: Vec<(&KeptSite, Standing)>) {
         // All answers are written first, so that they wait for the name servers together.
         let mut begun = Vec::new();
         for (site, standing) in due {
             begun.push((site, standing, PendingCertificate::begin(&self.node, state, duties, site).await));
         }
-        let deadline = Instant::now() + PUBLICATION_MAX;
+
+        let deadline = Instant::now() + PUBLICATION_TIMEOUT;
         for (site, standing, pending) in begun {
             let outcome = async { pending?.finish(&self.node, duties, site, deadline).await }.await;
             let tries = self.memory.certificates.entry(site.name.clone()).or_default();
             match outcome {
                 // A clock that is far ahead makes each new certificate look due.
                 Ok(life) => tries.succeed(life / 10),
-                Err(why) => {
-                    let patience = if standing == Standing::Missing { Duration::ZERO } else { PATIENCE };
-                    tries.fail(why.problem(site, standing), patience, ORDER_RETRY_DELAY_MAX);
+                Err(error) => {
+                    let report_delay =
+                        if standing == Standing::Missing { Duration::ZERO } else { FAILURE_REPORT_DELAY };
+                    tries.fail(error.problem(site, standing), report_delay, ORDER_RETRY_DELAY_MAX);
                 }
             }
             self.report();
         }
-        renewals.into_iter().min()
     }
 
     /// Removes the answers to challenges, and the records and certificates of sites that are gone.
@@ -293,20 +302,22 @@ impl Upkeep {
             }
             match records::remove(&self.node, state, name, own).await {
                 Ok(()) => *tries = Tries::default(),
-                Err(why) => {
-                    let text = format!("the home can't remove its DNS record of {name}: {why}");
-                    let problem = Problem::new(ProblemCode::SiteRecord, text).advise(". ", why.remedy());
-                    tries.fail(problem, PATIENCE, RECHECK_INTERVAL);
+                Err(error) => {
+                    let text = format!("the home can't remove its DNS record of {name}: {error}");
+                    let problem = Problem::new(ProblemCode::SiteRecord, text).advise(". ", error.remedy());
+                    tries.fail(problem, FAILURE_REPORT_DELAY, RECHECK_INTERVAL);
                 }
             }
         }
 
         for name in state.secrets.keys() {
-            let Some(of) = name.strip_prefix(SITE_CERTIFICATE_SECRETS) else { continue };
+            let Some(site_name) = name.strip_prefix(SITE_CERTIFICATE_SECRETS) else { continue };
             // A site may come back, and an authority gives only a few certificates a week for one name.
-            let is_good =
-                matches!(certificates::standing(&self.node, state, duties, of), Standing::GoodUntil(_));
-            if !is_good && duties.lan_sites().all(|site| site.name != of) {
+            let is_good = matches!(
+                certificates::standing(&self.node, state, duties, site_name),
+                Standing::GoodUntil(_)
+            );
+            if !is_good && duties.lan_sites().all(|site| site.name != site_name) {
                 record(&self.node, Command::SetSecret { name: name.clone(), sealed: None }).await?;
             }
         }
@@ -314,7 +325,7 @@ impl Upkeep {
     }
 }
 
-fn awaited(site: &KeptSite) -> Problem {
+fn awaited_problem(site: &KeptSite) -> Problem {
     let text = format!("the home is obtaining a certificate for {}", site.name);
     Problem::new(ProblemCode::SiteCertificateAwaited, text).about(&site.service)
 }

@@ -15,11 +15,13 @@ use tokio::time::{Instant, sleep};
 const CHALLENGE_TTL_S: u32 = 300;
 
 /// How often the name servers are asked whether they have a new record.
-const PUBLICATION_INTERVAL: Duration = Duration::from_secs(3);
+const PUBLICATION_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// One name server is often many machines, of which the authority may ask another.
-const SPREADING: Duration = Duration::from_secs(10);
+/// The wait after all name servers have a record. One name server is often many machines, of which the authority may
+/// ask another.
+const PROPAGATION_DELAY: Duration = Duration::from_secs(10);
 
+/// One name in a zone, with the clients that read and write it.
 pub(crate) struct ZoneName {
     name: String,
     origin: String,
@@ -36,7 +38,7 @@ fn parent_of(name: &str) -> &str {
     name.split_once('.').map_or(name, |(_, parent)| parent)
 }
 
-fn parsed(values: Vec<String>) -> impl Iterator<Item = IpAddr> {
+fn parse_addresses(values: Vec<String>) -> impl Iterator<Item = IpAddr> {
     values.into_iter().filter_map(|value| value.parse().ok())
 }
 
@@ -55,18 +57,19 @@ impl ZoneName {
         Ok(Self { name: name.to_owned(), origin, writer, resolver, source })
     }
 
-    /// The addresses that the internet gets for it.
+    /// The addresses that the internet gets for the name.
     pub(crate) async fn published(&self) -> Result<BTreeSet<IpAddr>, DnsError> {
         self.published_for(&self.name).await
     }
 
     async fn published_for(&self, name: &str) -> Result<BTreeSet<IpAddr>, DnsError> {
-        let mut all = BTreeSet::from_iter(parsed(self.source.values(name, Kind::A).await?));
-        all.extend(parsed(self.source.values(name, Kind::AAAA).await?));
+        let mut all = BTreeSet::from_iter(parse_addresses(self.source.values(name, Kind::A).await?));
+        all.extend(parse_addresses(self.source.values(name, Kind::AAAA).await?));
         Ok(all)
     }
 
-    /// `is_known`: the home has written there before, so the name servers may still be behind the provider.
+    /// Finds what the name has now. `is_known` says that the home has written there before, so the name servers may
+    /// still be behind the provider.
     pub(crate) async fn find(&self, is_known: bool) -> Result<FoundName, DnsError> {
         let published = self.published().await?;
         if self.is_from_wildcard(&published).await? {
@@ -78,16 +81,16 @@ impl ZoneName {
             return Ok(FoundName::Alias(target, published));
         }
 
-        let mut there = BTreeSet::from_iter(parsed(self.listed(Kind::A).await?));
-        there.extend(parsed(self.listed(Kind::AAAA).await?));
+        let mut addresses = BTreeSet::from_iter(parse_addresses(self.listed(Kind::A).await?));
+        addresses.extend(parse_addresses(self.listed(Kind::AAAA).await?));
         // A provider may publish what it does not list as an address, such as its own proxy.
         if !is_known {
-            there.extend(published);
+            addresses.extend(published);
         }
-        Ok(FoundName::Addresses(there))
+        Ok(FoundName::Addresses(addresses))
     }
 
-    /// A wildcard answers for the names beside this one. For those below it, it does so only if this one has no record.
+    /// A wildcard answers for the names beside this name. It answers for the names below only if this has no record.
     async fn is_from_wildcard(&self, published: &BTreeSet<IpAddr>) -> Result<bool, DnsError> {
         Ok(!published.is_empty()
             && self.name != self.origin
@@ -95,6 +98,7 @@ impl ZoneName {
             && self.published_for(&format!("{UNUSED_LABEL}.{}", parent_of(&self.name))).await? == *published)
     }
 
+    /// The name's values as the provider lists them.
     async fn listed(&self, kind: Kind) -> Result<Vec<String>, DnsError> {
         self.writer.values(&self.origin, &self.name, kind).await
     }
@@ -140,19 +144,17 @@ impl ZoneName {
     /// Waits until each name server has this text, since an authority may ask any. Returns whether they do in time.
     pub(crate) async fn await_text(&self, text: &str, deadline: Instant) -> Result<bool, DnsError> {
         for server in self.resolver.at_each_source(&self.origin).await? {
-            // One that fails is asked again, like one that is behind.
-            while !server
-                .values(&self.name, Kind::TXT)
-                .await
-                .is_ok_and(|texts| texts.iter().any(|it| it == text))
-            {
+            // A server that fails is asked again, like one that is behind.
+            let has_text = |texts: Vec<String>| texts.iter().any(|it| it == text);
+            while !server.values(&self.name, Kind::TXT).await.is_ok_and(has_text) {
                 if Instant::now() >= deadline {
                     return Ok(false);
                 }
-                sleep(PUBLICATION_INTERVAL).await;
+                sleep(PUBLICATION_POLL_INTERVAL).await;
             }
         }
-        sleep(SPREADING).await;
+
+        sleep(PROPAGATION_DELAY).await;
         Ok(true)
     }
 }

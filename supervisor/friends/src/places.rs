@@ -31,6 +31,7 @@ const CALL_TIMEOUT: Duration = FolderRequest::TIMEOUT.saturating_add(Duration::f
 /// A request to the radiator that has a place's folder.
 pub struct FolderCall(HomeName, FolderRequest);
 
+/// The response to a [`FolderCall`].
 pub struct FolderReply(Result<FolderAnswer, PlaceError>);
 
 impl MemberCall for FolderCall {
@@ -38,23 +39,23 @@ impl MemberCall for FolderCall {
     type Answer = FolderReply;
 }
 
-/// A line of JSON, and then a piece of a file.
-fn joined(head: &impl Serialize, content: &[u8]) -> Result<Bytes, BodyError> {
+/// Encodes a line of JSON, followed by a chunk of a file.
+fn encode_body(head: &impl Serialize, content: &[u8]) -> Result<Bytes, BodyError> {
     Ok([&serde_json::to_vec(head)?[..], b"\n", content].concat().into())
 }
 
-fn split<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), BodyError> {
+fn decode_body<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), BodyError> {
     let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(BodyError::Incomplete)?;
     Ok((serde_json::from_slice(&bytes[..end])?, bytes.slice(end + 1..)))
 }
 
 impl Body for FolderCall {
     fn to_bytes(&self) -> Result<Bytes, BodyError> {
-        joined(&(&self.0, &self.1), &self.1.content)
+        encode_body(&(&self.0, &self.1), &self.1.content)
     }
 
     fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
-        let ((name, mut request), content) = split::<(HomeName, FolderRequest)>(&bytes)?;
+        let ((name, mut request), content) = decode_body::<(HomeName, FolderRequest)>(&bytes)?;
         request.content = content;
         Ok(Self(name, request))
     }
@@ -62,11 +63,11 @@ impl Body for FolderCall {
 
 impl Body for FolderReply {
     fn to_bytes(&self) -> Result<Bytes, BodyError> {
-        joined(&self.0, self.0.as_ref().map_or(&[], |answer| &answer.content))
+        encode_body(&self.0, self.0.as_ref().map_or(&[], |answer| &answer.content))
     }
 
     fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
-        let (mut answer, content) = split::<Result<FolderAnswer, PlaceError>>(&bytes)?;
+        let (mut answer, content) = decode_body::<Result<FolderAnswer, PlaceError>>(&bytes)?;
         if let Ok(answer) = &mut answer {
             answer.content = content;
         }
@@ -74,7 +75,8 @@ impl Body for FolderReply {
     }
 }
 
-/// Answers another radiator. Only a folder that home.yaml names can be reached this way.
+/// Handles another radiator's request. Only a folder that home.yaml names can be reached this way.
+#[deprecated = "answer=>handle_folder_call"]
 pub async fn answer(node: &Node, FolderCall(name, request): FolderCall) -> anyhow::Result<FolderReply> {
     let state = node.state().borrow();
     let Some(PlaceKind::Folder(path)) = state.backup_place(&name).map(|place| place.address.kind()) else {
@@ -83,6 +85,7 @@ pub async fn answer(node: &Node, FolderCall(name, request): FolderCall) -> anyho
     Ok(FolderReply(request.carry_out(path).await))
 }
 
+/// A store whose requests go to the radiator that has the folder.
 fn folder_at(node: &Node, radiator: NodeId, name: &HomeName, path: &str) -> Store {
     let node = node.clone();
     let name = name.clone();
@@ -94,9 +97,9 @@ fn folder_at(node: &Node, radiator: NodeId, name: &HomeName, path: &str) -> Stor
             let request = FolderCall(name.clone(), request);
             let path = path.clone();
             async move {
-                let silent = |why: MemberError| {
+                let silent = |error: MemberError| {
                     let radiator = node.state().borrow().name_of(radiator);
-                    tracing::debug!(%radiator, "can't ask for a backup disk: {why}");
+                    tracing::debug!(%radiator, "can't ask for a backup disk: {error}");
                     PlaceError::RadiatorSilent { radiator, path }
                 };
                 call(&node, radiator, &request, CALL_TIMEOUT).await.map_err(silent)?.0
@@ -112,10 +115,12 @@ pub fn radiator_with_disk(node: &Node, place: &OwnPlace) -> Option<NodeId> {
     Some(folder.radiator.unwrap_or(node.id()))
 }
 
+/// How this generation of the home identifies itself when it writes to a place.
 pub fn writer(state: &State) -> Writer {
     Writer { generation: state.generation, since: state.generation_ms }
 }
 
+/// Opens the secret with a place's password. Returns `None` if the place needs none.
 pub fn sealed_password(
     node: &Node,
     state: &State,
@@ -128,23 +133,26 @@ pub fn sealed_password(
 /// Opens a place with the first of these kits that it knows.
 pub async fn open(node: &Node, state: &State, name: &HomeName, kits: &[Kit]) -> anyhow::Result<OwnPlace> {
     let place = state.backup_place(name).with_context(|| format!("home.yaml has no place {name}"))?;
-    let opened = |store| async move { OwnPlace::open(store, kits).await?.named(name) };
-    let mut errors = match opened(Store::of(place, sealed_password(node, state, place)?).await?).await {
-        Ok(found) => return Ok(found),
+    let open_store = |store| async move { OwnPlace::open(store, kits).await?.named(name) };
+    let mut errors = match open_store(Store::of(place, sealed_password(node, state, place)?).await?).await {
+        Ok(own) => return Ok(own),
         Err(error) => vec![error],
     };
+
+    // A disk may be at another radiator.
     if let PlaceKind::Folder(path) = place.address.kind() {
         let others = state.radiators().filter(|(id, _)| **id != node.id());
         let mut attempts =
-            FuturesUnordered::from_iter(others.map(|(id, _)| opened(folder_at(node, *id, name, path))));
+            FuturesUnordered::from_iter(others.map(|(id, _)| open_store(folder_at(node, *id, name, path))));
         while let Some(attempt) = attempts.next().await {
             match attempt {
-                Ok(found) => return Ok(found),
+                Ok(own) => return Ok(own),
                 Err(error) => errors.push(error),
             }
         }
     }
-    // What a radiator says about a disk that it has tells most.
+
+    // The error of a radiator that has the disk is the most informative.
     errors.sort_by_key(|error| {
         (matches!(error, PlaceError::NotMounted(_)), matches!(error, PlaceError::RadiatorSilent { .. }))
     });
@@ -168,8 +176,8 @@ pub fn with_fault(mut record: BackupRecord, error: Option<&PlaceError>) -> Backu
     record
 }
 
-/// Tests a place from this radiator. It is claimed for the home unless it has had backups: an empty disk or bucket must
-/// not become that place. Without `password` the sealed one is used.
+/// Tests a place from this radiator, and claims it for the home unless it has had backups: an empty disk or bucket must
+/// not take the name of a place that has. Without `password` the sealed one is used.
 pub async fn prepare(
     node: &Node,
     data: &Path,
@@ -180,8 +188,11 @@ pub async fn prepare(
     let state = node.state().borrow();
     let prepared = async {
         let home = state.home.as_ref().context("this home is not created yet")?;
-        let password =
-            password.map_or_else(|| sealed_password(node, &state, place), |it| Ok(Some(Secret::new(it))))?;
+        let password = match password {
+            Some(given) => Some(Secret::new(given)),
+            None => sealed_password(node, &state, place)?,
+        };
+
         let mut device = None;
         if let PlaceKind::Folder(path) = place.address.kind().clone() {
             let data = data.to_owned();
@@ -206,27 +217,30 @@ pub async fn prepare(
             keeps_versions: own.store.keeps_versions().await?,
         })
     };
-    prepared.await.map_err(|error| {
-        let refusal =
-            CommandError::new(format!("can't back up to {}: {error:#}; nothing was changed", place.address));
-        match error.downcast_ref() {
-            Some(PlaceError::OtherPlace(other))
-                if state.backup_place(other).is_some_and(|it| it.address.kind() == place.address.kind()) =>
-            {
-                refusal.with_hint(format!(
-                    "{other} is there now: put the new disk in its place, or choose another folder"
-                ))
-            }
-            Some(PlaceError::OtherPlace(other)) if state.is_place(other) => refusal.with_hint(format!(
-                "if {other} has moved there, change `backup_places.{other}.address` with `thermidor edit`"
-            )),
-            Some(PlaceError::OtherPlace(other)) => {
-                refusal.with_hint(format!("add `--name {other}` to go on with those"))
-            }
-            Some(PlaceError::Foreign) => refusal.with_hint(
-                "choose another folder there; `thermidor recover --help` shows how to get that home back",
-            ),
-            _ => refusal,
+    prepared.await.map_err(|error| preparation_failure(&state, place, &error))
+}
+
+/// Explains why a place could not be prepared, with a hint if it belongs to another place or home.
+fn preparation_failure(state: &State, place: &BackupPlaceSpec, error: &anyhow::Error) -> CommandError {
+    let refusal =
+        CommandError::new(format!("can't back up to {}: {error:#}; nothing was changed", place.address));
+    match error.downcast_ref() {
+        Some(PlaceError::OtherPlace(other))
+            if state.backup_place(other).is_some_and(|it| it.address.kind() == place.address.kind()) =>
+        {
+            refusal.with_hint(format!(
+                "{other} is there now: put the new disk in its place, or choose another folder"
+            ))
         }
-    })
+        Some(PlaceError::OtherPlace(other)) if state.is_place(other) => refusal.with_hint(format!(
+            "if {other} has moved there, change `backup_places.{other}.address` with `thermidor edit`"
+        )),
+        Some(PlaceError::OtherPlace(other)) => {
+            refusal.with_hint(format!("add `--name {other}` to go on with those"))
+        }
+        Some(PlaceError::Foreign) => refusal.with_hint(
+            "choose another folder there; `thermidor recover --help` shows how to get that home back",
+        ),
+        _ => refusal,
+    }
 }

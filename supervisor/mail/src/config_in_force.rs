@@ -15,19 +15,21 @@ use tokio::time::{Instant, sleep};
 /// The container looks for a new configuration once a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// It leaves time for a failover. Together these two are shorter than the command line's own timeout.
+/// This leaves time for a failover. Together with `CALL_TIMEOUT` it is shorter than the command line's own timeout.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Asks the active radiator, which alone knows the configuration that it writes.
+/// A request to the active radiator, which alone knows the configuration that it writes.
 #[derive(Serialize, Deserialize)]
+#[deprecated = "ConfigQuestion=>ConfigQuery"]
 pub struct ConfigQuestion(ServiceName);
 
+/// Whether the mail server has taken its newest configuration.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum ConfigProgress {
     InForce,
     Pending,
-    /// It reads the newest configuration when it starts.
+    /// The server reads the newest configuration when it starts.
     NotRunning,
 }
 
@@ -36,21 +38,22 @@ impl MemberCall for ConfigQuestion {
     type Answer = ConfigProgress;
 }
 
-/// Returns whether the service runs.
+/// Waits until the server follows the newest configuration. Returns whether the service runs.
 pub(super) async fn await_changes(parts: &MailParts, service: &ServiceName) -> Result<bool, CommandError> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let active = parts.node.state().borrow().active_radiator(service);
         let Some(active) = active else { return Ok(false) };
-        let why = match call(&parts.node, active, &ConfigQuestion(service.clone()), CALL_TIMEOUT).await {
+        let reason = match call(&parts.node, active, &ConfigQuestion(service.clone()), CALL_TIMEOUT).await {
             Ok(ConfigProgress::InForce) => return Ok(true),
             Ok(ConfigProgress::NotRunning) => return Ok(false),
             Ok(ConfigProgress::Pending) => "it still has its former configuration".to_owned(),
-            Err(why) => why.to_string(),
+            Err(error) => error.to_string(),
         };
+
         if Instant::now() >= deadline {
             return Err(CommandError::new(format!(
-                "the change is saved, but {service} has not taken it yet: {why}"
+                "the change is saved, but {service} has not taken it yet: {reason}"
             ))
             .with_hint(format!("see `thermidor status` and `thermidor logs {service}`")));
         }
@@ -58,9 +61,9 @@ pub(super) async fn await_changes(parts: &MailParts, service: &ServiceName) -> R
     }
 }
 
-/// Answers for the container on this radiator.
-pub async fn config_progress(parts: &MailParts, asked: ConfigQuestion) -> anyhow::Result<ConfigProgress> {
-    let ConfigQuestion(service) = asked;
+/// Handles a [`ConfigQuery`] for the container on this radiator.
+pub async fn config_progress(parts: &MailParts, query: ConfigQuestion) -> anyhow::Result<ConfigProgress> {
+    let ConfigQuestion(service) = query;
     if !parts.shared.lock().is_running(&service) {
         return Ok(ConfigProgress::NotRunning);
     }

@@ -10,6 +10,7 @@ use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
 
+/// Handles to the parts of the daemon that mail's workers and commands share. Cheap to clone.
 #[derive(Clone)]
 pub struct MailParts {
     pub node: Node,

@@ -25,35 +25,42 @@ use tokio::time::Instant;
 use tracing::warn;
 
 /// Time limit for recording a change.
-const RECORD_MAX: Duration = Duration::from_secs(5);
-/// The pause after a change or a failure. Mail waits for the first key, which fails until the container runs.
-const STEP_PAUSE: Duration = Duration::from_secs(2);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The delay after a change or a failure. Mail waits for the first key, which fails until the container runs.
+const STEP_DELAY: Duration = Duration::from_secs(2);
 /// A step that has failed for this long while the container ran is a problem. It is then tried less often.
 const FAILURE_REPORT_DELAY: Duration = Duration::from_secs(300);
-const FAILED_PAUSE: Duration = Duration::from_secs(60);
-/// The wall clock may be set meanwhile.
+/// The delay after a failure that has lasted.
+const LASTING_FAILURE_DELAY: Duration = Duration::from_secs(60);
+
+/// The longest sleep, because the wall clock may be set meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The last step for a service. One of its kind is not taken again at each change of the state.
+/// The last step for a service. A step of the same kind is not taken again at each change of the state.
 struct TakenDkimStep {
     kind: Discriminant<DkimStep>,
-    again: Instant,
+    due: Instant,
     failure: Option<DkimFailure>,
 }
 
 struct DkimFailure {
-    why: String,
+    reason: String,
     since: Instant,
-    /// It stays a problem until the step succeeds, also while the container restarts.
+    /// A reported failure stays a problem until the step succeeds, also while the container restarts.
     is_reported: bool,
 }
 
 impl DkimFailure {
-    /// A container that does not run is shown by `status`, and may be on its way.
-    fn after(before: Option<Self>, why: String, container_runs: bool, now: Instant) -> Self {
+    /// A failure counts as lasting only while the container runs. One that does not run is shown by `status`, and may
+    /// be on its way.
+    fn after(before: Option<Self>, reason: String, container_runs: bool, now: Instant) -> Self {
         let was_reported = before.as_ref().is_some_and(|before| before.is_reported);
-        let since = before.filter(|_| container_runs).map_or(now, |before| before.since);
-        Self { why, since, is_reported: was_reported || now.duration_since(since) >= FAILURE_REPORT_DELAY }
+        let since = match before {
+            Some(before) if container_runs => before.since,
+            _ => now,
+        };
+        Self { reason, since, is_reported: was_reported || now.duration_since(since) >= FAILURE_REPORT_DELAY }
     }
 
     fn lasts(&self, now: Instant) -> bool {
@@ -94,13 +101,13 @@ impl Worker for DkimKeeper {
         for (service, settings, step) in steps_here(parts, &state) {
             let last = self.last_steps.remove(service).filter(|last| last.kind == discriminant(&step));
             let newest = match last {
-                Some(last) if last.again > Instant::now() && !matches!(step, DkimStep::Wait { .. }) => last,
-                last => take(parts, service, settings, step, last.and_then(|last| last.failure)).await,
+                Some(last) if last.due > Instant::now() && !matches!(step, DkimStep::Wait { .. }) => last,
+                last => take_step(parts, service, settings, step, last.and_then(|last| last.failure)).await,
             };
-            due_times.push(newest.again);
+            due_times.push(newest.due);
 
             if let Some(failure) = &newest.failure {
-                let problem = problem(&state, service, &failure.why);
+                let problem = problem(&state, service, &failure.reason);
                 // The problem may have begun before this daemon did, or on another radiator.
                 if failure.is_reported || state.is_reported(&problem.id()) {
                     problems.push(problem);
@@ -135,7 +142,7 @@ fn steps_here<'a>(parts: &MailParts, state: &'a State) -> Vec<(&'a ServiceName, 
     steps
 }
 
-async fn take(
+async fn take_step(
     parts: &MailParts,
     service: &ServiceName,
     settings: &MailSpec,
@@ -143,34 +150,37 @@ async fn take(
     failure_before: Option<DkimFailure>,
 ) -> TakenDkimStep {
     let kind = discriminant(&step);
-    let why = match carry_out(parts, service, settings, step).await {
-        Ok(pause) => return TakenDkimStep { kind, again: within(pause.min(SLEEP_MAX)), failure: None },
+    let reason = match carry_out(parts, service, settings, step).await {
+        Ok(delay) => return TakenDkimStep { kind, due: within(delay.min(SLEEP_MAX)), failure: None },
         Err(e) => format!("{e:#}"),
     };
-    if failure_before.as_ref().is_none_or(|before| before.why != why) {
-        warn!(%service, "its DKIM keys must wait: {why}");
+
+    if failure_before.as_ref().is_none_or(|before| before.reason != reason) {
+        warn!(%service, "its DKIM keys must wait: {reason}");
     }
+
     let runs = parts.shared.lock().is_running(service);
     let now = Instant::now();
-    let failure = DkimFailure::after(failure_before, why, runs, now);
-    let pause = if failure.lasts(now) { FAILED_PAUSE } else { STEP_PAUSE };
-    TakenDkimStep { kind, again: within(pause), failure: Some(failure) }
+    let failure = DkimFailure::after(failure_before, reason, runs, now);
+    let delay = if failure.lasts(now) { LASTING_FAILURE_DELAY } else { STEP_DELAY };
+    TakenDkimStep { kind, due: within(delay), failure: Some(failure) }
 }
 
-fn problem(state: &State, service: &ServiceName, why: &str) -> Problem {
+fn problem(state: &State, service: &ServiceName, reason: &str) -> Problem {
     let key = state.mail.get(service).and_then(|records| records.dkim.signing.as_ref());
     let meanwhile = if key.is_some_and(|key| state.secrets.contains_key(&key.public.secret())) {
         "The old key goes on signing"
     } else {
         "No account can send without a key"
     };
-    let text = format!("{service}: can't make or change its DKIM key, and keeps trying: {why}. {meanwhile}");
+    let text =
+        format!("{service}: can't make or change its DKIM key, and keeps trying: {reason}. {meanwhile}");
     Problem::new(ProblemCode::MailSignature, text)
         .about(service)
         .notified_after(Delays { end_ms: Delays::USUAL.end_ms, ..Delays::SHORT })
 }
 
-/// Returns how long to pause.
+/// Carries a step out. Returns the delay until the next one.
 async fn carry_out(
     parts: &MailParts,
     service: &ServiceName,
@@ -180,7 +190,7 @@ async fn carry_out(
     let change = match step {
         DkimStep::Wait { for_ms } => return Ok(Duration::from_millis(for_ms)),
         DkimStep::Retire => DkimChange::Retire,
-        DkimStep::Make => make(parts, service).await?,
+        DkimStep::Make => make_key(parts, service).await?,
         DkimStep::Look { public, tell, again_ms } => {
             let domains = domains_without(settings, &public).await;
             match (domains.is_empty(), tell) {
@@ -190,17 +200,18 @@ async fn carry_out(
             }
         }
     };
+
     let command = Command::Mail { service: service.clone(), change: Box::new(MailChange::Dkim(change)) };
-    if let Outcome::Refused(why) = parts.node.propose(command, within(RECORD_MAX)).await? {
-        anyhow::bail!("{why}");
+    if let Outcome::Refused(reason) = parts.node.propose(command, within(PROPOSE_TIMEOUT)).await? {
+        anyhow::bail!("{reason}");
     }
-    Ok(STEP_PAUSE)
+    Ok(STEP_DELAY)
 }
 
-async fn make(parts: &MailParts, service: &ServiceName) -> anyhow::Result<DkimChange> {
-    let printed = run_in(parts, service, Tool::MakeDkimKeys).await?;
+async fn make_key(parts: &MailParts, service: &ServiceName) -> anyhow::Result<DkimChange> {
+    let output = run_in(parts, service, Tool::MakeDkimKeys).await?;
     let month = timestamp(unix_ms()).context("the clock is wrong")?.strftime("%Y%m").to_string();
-    let (key, public) = SigningKey::from_output(&printed, &month).map_err(anyhow::Error::msg)?;
+    let (key, public) = SigningKey::from_output(&output, &month).map_err(anyhow::Error::msg)?;
     let private = home_keys::seal(&parts.node, &public.secret(), key.to_secret().as_bytes())?;
     Ok(DkimChange::Made { public, private })
 }
@@ -211,9 +222,15 @@ async fn domains_without(settings: &MailSpec, public: &DkimPublic) -> Vec<String
     let record = public.record();
     for domain in lookup::domains(settings) {
         let name = format!("{}._domainkey.{domain}", record.selector);
-        let found = lookup::values(settings, &name, Kind::TXT).await;
-        if !found.inspect_err(|e| warn!("can't look up {name}: {e}")).is_ok_and(|found| record.is_in(&found))
-        {
+        let values = lookup::values(settings, &name, Kind::TXT).await;
+        let is_published = match values {
+            Ok(values) => record.is_in(&values),
+            Err(e) => {
+                warn!("can't look up {name}: {e}");
+                false
+            }
+        };
+        if !is_published {
             without.push(domain);
         }
     }

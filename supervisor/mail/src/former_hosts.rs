@@ -1,8 +1,8 @@
-//! Looks whether MX records still have a former host name of a mail service, so that it can be given up.
+//! Checks whether MX records still have a former host name of a mail service, so that the name can be given up.
 
 use super::daemon_parts::MailParts;
 use super::dns::lookup::mx_hosts;
-use super::turns::{LastTroubles, Turn, Turns, record};
+use super::turns::{LastErrors, Turn, Turns, record};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
@@ -13,20 +13,21 @@ use thermidor_model::spec::MailSpec;
 use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
-const LOOK_EVERY: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Records which former host names of mail are still in MX records.
 pub(super) struct FormerHostsMonitor {
     parts: MailParts,
     turns: Turns,
-    errors: LastTroubles<ServiceName>,
+    errors: LastErrors<ServiceName>,
 }
 
 impl FormerHostsMonitor {
     pub fn new(parts: MailParts) -> Self {
-        let turns =
-            Turns::new(&parts, LOOK_EVERY, |state, service, _| !state.former_mail_hosts(service).is_empty());
-        Self { parts, turns, errors: LastTroubles::new() }
+        let turns = Turns::new(&parts, POLL_INTERVAL, |state, service, _| {
+            !state.former_mail_hosts(service).is_empty()
+        });
+        Self { parts, turns, errors: LastErrors::new() }
     }
 }
 
@@ -46,9 +47,9 @@ impl Worker for FormerHostsMonitor {
 
         for (service, settings) in services {
             let Some(records) = state.mail.get(&service) else { continue };
-            let looked = look(&self.parts, &service, &settings, &records.former_hosts).await;
-            if let Some(why) = self.errors.news(service.clone(), looked) {
-                warn!(%service, "it keeps its former host names, since its MX records are not known: {why}");
+            let outcome = check_mx(&self.parts, &service, &settings, &records.former_hosts).await;
+            if let Some(error) = self.errors.record(service.clone(), outcome) {
+                warn!(%service, "it keeps its former host names, since its MX records are not known: {error}");
             }
         }
         Ok(())
@@ -59,7 +60,7 @@ impl Worker for FormerHostsMonitor {
     }
 }
 
-async fn look(
+async fn check_mx(
     parts: &MailParts,
     service: &ServiceName,
     settings: &MailSpec,

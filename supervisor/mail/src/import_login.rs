@@ -17,11 +17,12 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 /// How often admissions that have run out are looked for, while there are any.
-const CLOSE_EVERY: Duration = Duration::from_secs(30);
+const CLOSE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The container takes new files once a second.
-const ASK_EVERY: Duration = Duration::from_millis(300);
-const TAKEN_MAX: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// How long the container may take to admit a client.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Closes the login for imports to the radiators whose admission has run out.
 pub(super) struct ImportLoginCloser {
@@ -32,7 +33,7 @@ pub(super) struct ImportLoginCloser {
 impl ImportLoginCloser {
     pub fn new(parts: MailParts) -> Self {
         let turns =
-            Turns::new(&parts, CLOSE_EVERY, |state, service, _| first_end_ms(state, service).is_some());
+            Turns::new(&parts, CLOSE_INTERVAL, |state, service, _| first_end_ms(state, service).is_some());
         Self { parts, turns }
     }
 }
@@ -67,6 +68,7 @@ impl Worker for ImportLoginCloser {
     }
 }
 
+/// When the first of a service's admissions runs out.
 fn first_end_ms(state: &State, service: &ServiceName) -> Option<u64> {
     state.mail.get(service)?.people.importers.values().copied().min()
 }
@@ -84,22 +86,22 @@ pub(super) async fn admit_this_radiator(
     until_admitted(parts, service, ImportClient::Radiator(address)).await
 }
 
-/// A login that came earlier would count as one with a wrong password.
+/// Waits until the container admits a client. A login that came earlier would count as one with a wrong password.
 pub(super) async fn until_admitted(
     parts: &MailParts,
     service: &ServiceName,
     client: ImportClient,
 ) -> Result<(), CommandError> {
-    let end = Instant::now() + TAKEN_MAX;
+    let deadline = Instant::now() + ADMISSION_TIMEOUT;
     loop {
         match run_in(parts, service, Tool::ListImportClients).await {
             Ok(listed) if listed.lines().any(|line| line == client.to_string()) => return Ok(()),
-            Ok(_) if Instant::now() >= end => {
+            Ok(_) if Instant::now() >= deadline => {
                 let text = format!("{service} has not opened its login for imports");
                 return Err(CommandError::advised(text, ": ", format!("see `thermidor logs {service}`")));
             }
-            Err(why) if Instant::now() >= end => return Err(why.into()),
-            _ => sleep(ASK_EVERY).await,
+            Err(error) if Instant::now() >= deadline => return Err(error.into()),
+            _ => sleep(POLL_INTERVAL).await,
         }
     }
 }

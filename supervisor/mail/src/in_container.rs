@@ -11,17 +11,17 @@ use thermidor_services::docker::ExecError;
 use thermidor_services::recipe::mail_filter::MAKE_KEYS;
 
 /// Time limit for a command.
-const RUN_MAX: Duration = Duration::from_secs(20);
+const RUN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The same with the way to another member and back.
-const CALL_MAX: Duration = Duration::from_secs(25);
+/// Time limit for a command on another member, including the way there and back.
+const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 
 const QUEUE: &str = "/usr/share/thermidor/features/relay/queue";
 
 const PASSWORD_NOTICE: &str = "/usr/share/thermidor/features/people/password-notice";
 
-/// It brings its own settings: Dovecot's have no quotas until the container has taken the first one. Dovecot 2.4
-/// ignores `plugin/`, which is for an older image.
+/// This command brings its own settings, because Dovecot's have no quotas until the container has taken the first one.
+/// Dovecot 2.4 ignores `plugin/`, which is for an older image.
 const USED_SPACE: [&str; 12] = [
     "doveadm",
     "-o",
@@ -37,7 +37,7 @@ const USED_SPACE: [&str; 12] = [
     "-A",
 ];
 
-/// Values become single arguments, never a part of a shell's line. None may be a secret.
+/// A command in the container. Values become single arguments, never a part of a shell's line. None may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Tool {
     /// Prints a table of the space that each account uses.
@@ -53,7 +53,7 @@ pub(super) enum Tool {
     MakeDkimKeys,
     /// Prints a line of JSON for each waiting message.
     ListQueue,
-    /// Without ids, all.
+    /// Retries these messages, or all if there are no ids.
     RetryQueued {
         ids: Vec<String>,
     },
@@ -90,10 +90,11 @@ impl Tool {
             Self::SendTest { from, to, token } => (&[QUEUE, "test"], vec![from, to, token]),
             Self::DrawSealingKey => (&["sh", "-c", "age-keygen 2>/dev/null"], Vec::new()),
         };
-        fixed.iter().map(|word| (*word).to_owned()).chain(values).collect()
+        fixed.iter().map(|argument| (*argument).to_owned()).chain(values).collect()
     }
 }
 
+/// A request to the member on which a mail service is active, to run a command in its container.
 #[derive(Serialize, Deserialize)]
 pub struct ToolRequest {
     service: ServiceName,
@@ -152,7 +153,7 @@ impl From<ToolError> for CommandError {
     }
 }
 
-/// Returns what the command has printed, on both of its outputs. If it fails, that is the error.
+/// Returns what the command has printed, on both of its outputs. If the command fails, its output is the error.
 pub(super) async fn run_in(
     parts: &MailParts,
     service: &ServiceName,
@@ -164,22 +165,28 @@ pub(super) async fn run_in(
         .get(service)
         .ok_or_else(|| ToolError::UnknownService(state.unknown_service(service)))?;
     let active = known.active.ok_or_else(|| ToolError::NotRunning(service.clone()))?;
-    let asked = ToolRequest { service: service.clone(), tool };
+
+    let request = ToolRequest { service: service.clone(), tool };
     if active == parts.node.id() {
-        return Ok(answer_member(parts, asked).await?);
+        return Ok(answer_member(parts, request).await?);
     }
-    let said = call(&parts.node, active, &asked, CALL_MAX).await;
-    Ok(said.map_err(|why| ToolError::Silent { radiator: state.name_of(active), why })??)
+    let response = call(&parts.node, active, &request, CALL_TIMEOUT).await;
+    Ok(response.map_err(|why| ToolError::Silent { radiator: state.name_of(active), why })??)
 }
 
 /// Runs a command on this radiator, for this member or another.
-pub async fn answer_member(parts: &MailParts, asked: ToolRequest) -> Result<String, ToolFailure> {
-    let ToolRequest { service, tool } = asked;
+#[deprecated = "answer_member=>handle_tool_request"]
+pub async fn answer_member(parts: &MailParts, request: ToolRequest) -> Result<String, ToolFailure> {
+    let ToolRequest { service, tool } = request;
     let is_mail = parts.node.state().borrow().mail_settings(&service).is_some();
     if !is_mail {
         return Err(ToolFailure::Other(format!("{service} is not a service with the recipe `mail`")));
     }
-    parts.engine.run_tool(&service, tool.command(), RUN_MAX).await.map_err(|e| ToolFailure::of(&service, &e))
+    parts
+        .engine
+        .run_tool(&service, tool.command(), RUN_TIMEOUT)
+        .await
+        .map_err(|e| ToolFailure::of(&service, &e))
 }
 
 #[cfg(test)]
@@ -190,7 +197,7 @@ mod tests {
     #[test]
     fn a_late_command_names_the_service_and_what_to_do() {
         assert_eq!(
-            CommandError::from(ToolError::from(ToolFailure::of(&mail(), &ExecError::Late(RUN_MAX))))
+            CommandError::from(ToolError::from(ToolFailure::of(&mail(), &ExecError::Late(RUN_TIMEOUT))))
                 .to_string(),
             "mail has not answered within 20 s, perhaps because its radiator is busy: try again, or see \
              `thermidor logs mail`"

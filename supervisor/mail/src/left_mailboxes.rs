@@ -1,9 +1,9 @@
-//! Tells the home of mailboxes that have no account, each time mail starts on a radiator. The state does not know those
-//! that an earlier release has left, or that came with a volume.
+//! Records the mailboxes that have no account, each time mail starts on a radiator. The state does not know the
+//! mailboxes that an earlier release has left, or that came with a volume.
 
 use super::daemon_parts::MailParts;
 use super::in_container::{Tool, run_in};
-use super::turns::{LastTroubles, Turn, Turns, record};
+use super::turns::{LastErrors, Turn, Turns, record};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_model::mail::MailChange;
@@ -19,14 +19,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct LeftMailboxFinder {
     parts: MailParts,
     turns: Turns,
-    errors: LastTroubles<ServiceName>,
+    errors: LastErrors<ServiceName>,
     searched_epochs: BTreeMap<ServiceName, Option<u64>>,
 }
 
 impl LeftMailboxFinder {
     pub fn new(parts: MailParts) -> Self {
         let turns = Turns::new(&parts, POLL_INTERVAL, |_, _, _| true);
-        Self { parts, turns, errors: LastTroubles::new(), searched_epochs: BTreeMap::new() }
+        Self { parts, turns, errors: LastErrors::new(), searched_epochs: BTreeMap::new() }
     }
 }
 
@@ -56,8 +56,8 @@ impl Worker for LeftMailboxFinder {
             if outcome.is_ok() {
                 self.searched_epochs.insert(service.clone(), epoch);
             }
-            if let Some(why) = self.errors.news(service.clone(), outcome) {
-                warn!(%service, "can't look for the mailboxes of removed accounts: {why}");
+            if let Some(error) = self.errors.record(service.clone(), outcome) {
+                warn!(%service, "can't look for the mailboxes of removed accounts: {error}");
             }
         }
         Ok(())
@@ -71,13 +71,11 @@ impl Worker for LeftMailboxFinder {
 async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyhow::Result<()> {
     let accounts = state.mail_account_names(service);
     let listed = run_in(parts, service, Tool::ListMailboxes).await?;
-    let names: BTreeSet<String> = listed
-        .lines()
-        .filter(|name| {
-            is_account(name) && !accounts.contains(*name) && !state.is_removed_mail_account(service, name)
-        })
-        .map(str::to_owned)
-        .collect();
+    let is_left = |name: &&str| {
+        is_account(name) && !accounts.contains(*name) && !state.is_removed_mail_account(service, name)
+    };
+    let names: BTreeSet<String> = listed.lines().filter(is_left).map(str::to_owned).collect();
+
     if names.is_empty() {
         return Ok(());
     }

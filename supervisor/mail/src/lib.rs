@@ -1,4 +1,22 @@
 //! What the daemon does for mail services besides running them.
+//!
+//! - [`MailConfigs`] writes a container's files from the home's state.
+//! - [`spawn_workers`] starts the workers for DNS records, DKIM keys, certificates, imports and held mail.
+//! - [`handle_request`] carries out the commands of `thermidor mail`.
+//! - [`problems()`] finds the problems of mail in the home's state.
+//!
+//! Workers and commands reach the rest of the daemon through [`MailParts`].
+//!
+//! ```no_run
+//! use thermidor_mail::{MailParts, spawn_workers};
+//! use thermidor_worker::Workers;
+//!
+//! # async fn daemon(parts: MailParts) {
+//! # let (_reporter, reports) = tokio::sync::watch::channel(None);
+//! let workers = Workers::default();
+//! spawn_workers(&workers, parts, reports);
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -64,15 +82,17 @@ pub fn spawn_workers(workers: &Workers, parts: MailParts, reports: watch::Receiv
     workers.spawn(send_limit::SendLimitMonitor::new(parts));
 }
 
+/// Carries out a command of `thermidor mail` for one service.
+#[deprecated = "answer=>handle_request"]
 pub async fn answer(
     parts: &MailParts,
     service: ServiceName,
-    ask: MailRequest,
+    request: MailRequest,
 ) -> Result<EncodedAnswer, CommandError> {
-    match ask {
-        MailRequest::People(ask) => people::answer(parts, service, ask).await,
-        MailRequest::Dns(ask) => dns::answer(parts, service, ask).await,
-        MailRequest::Imports(ask) => imports::answer(parts, service, ask).await,
-        MailRequest::Queue(ask) => queue::answer(parts, service, ask).await,
+    match request {
+        MailRequest::People(request) => people::handle(parts, service, request).await,
+        MailRequest::Dns(request) => dns::handle(parts, service, request).await,
+        MailRequest::Imports(request) => imports::handle(parts, service, request).await,
+        MailRequest::Queue(request) => queue::handle(parts, service, request).await,
     }
 }

@@ -9,35 +9,41 @@ use thermidor_model::gateway::source_of;
 /// How many wrong passwords bring the first pause. Each further one doubles it.
 const TRIES_FREE: u32 = 3;
 const BACKOFF: Backoff = Backoff::from_secs(5, 15 * 60);
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+/// How long an address's wrong tries are remembered.
+const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 const ADDRESSES_MAX: usize = 4096;
 
-/// By address, how many tries were wrong, and when the last one began.
+/// For each address, how many tries were wrong, and when the last one began.
 #[derive(Default)]
 pub struct LoginPauses(BTreeMap<IpAddr, (u32, Instant)>);
 
 impl LoginPauses {
-    /// Counts a try as wrong before it is checked, so that many at once gain nothing; or says how long to wait.
+    /// Counts a try as wrong before it is checked, so that many tries at once gain nothing. During a pause, the error
+    /// is how long the client must wait.
     pub fn begin(&mut self, client: IpAddr, now: Instant) -> Result<(), Duration> {
-        let line = source_of(client);
-        let known = self.0.get(&line).filter(|(_, at)| now.duration_since(*at) < FORGOTTEN_AFTER);
+        let source = source_of(client);
+        let known = self.0.get(&source).filter(|(_, at)| now.duration_since(*at) < AGE_MAX);
         let (wrong, at) = known.copied().unwrap_or((0, now));
+
         if let Some(doublings) = wrong.checked_sub(TRIES_FREE) {
             let until = at + BACKOFF.delay(doublings + 1);
             if until > now {
                 return Err(until - now);
             }
         }
-        self.0.insert(line, (wrong + 1, now));
+
+        self.0.insert(source, (wrong + 1, now));
         if self.0.len() > ADDRESSES_MAX
-            && let Some(oldest) = self.0.iter().min_by_key(|(_, (_, at))| *at).map(|(line, _)| *line)
+            && let Some(oldest) = self.0.iter().min_by_key(|(_, (_, at))| *at).map(|(source, _)| *source)
         {
             self.0.remove(&oldest);
         }
         Ok(())
     }
 
-    /// Takes back only that try: somebody who has an account must not clear his guesses at another with it.
+    /// Takes back only the last try: people who have an account must not use it to clear their guesses at another.
+    #[deprecated = "was_not_wrong=>take_back"]
     pub fn was_not_wrong(&mut self, client: IpAddr) {
         if let Some((wrong, _)) = self.0.get_mut(&source_of(client)) {
             *wrong = wrong.saturating_sub(1);
@@ -60,13 +66,15 @@ mod tests {
         let client = ip("2001:db8::4");
         assert_eq!(pauses.begin(client, start), Err(BACKOFF.first));
         assert_eq!(pauses.begin(ip("2001:db8:0:1::1"), start), Ok(()));
+
         let later = start + BACKOFF.first;
         assert_eq!(pauses.begin(client, later), Ok(()));
         assert_eq!(pauses.begin(client, later), Err(BACKOFF.first * 2));
         pauses.was_not_wrong(client);
         assert_eq!(pauses.begin(client, later), Err(BACKOFF.first));
+
         for _ in 0..TRIES_FREE {
-            assert_eq!(pauses.begin(client, later + FORGOTTEN_AFTER), Ok(()));
+            assert_eq!(pauses.begin(client, later + AGE_MAX), Ok(()));
         }
     }
 }

@@ -26,7 +26,8 @@ pub async fn check_declared_logins(
     Ok(())
 }
 
-/// The server switches the filters of a mailbox off when it follows a configuration without that account.
+/// Refuses to reopen a removed account until the server has followed a configuration without it. Only then has the
+/// server switched the mailbox's filters off.
 pub async fn check_reopening(
     parts: &MailParts,
     state: &State,
@@ -45,7 +46,7 @@ fn ensure_followed(
     account: &str,
     awaited: Result<bool, CommandError>,
 ) -> Result<(), CommandError> {
-    let (why, hint) = match awaited {
+    let (reason, hint) = match awaited {
         Ok(true) => return Ok(()),
         Ok(false) => (
             "is not running",
@@ -58,22 +59,23 @@ fn ensure_followed(
             format!("see `thermidor status` and `thermidor logs {service}`, and try again"),
         ),
     };
-    let text =
-        format!("{service} {why}, so the former filters of {account} may still be on; nothing was changed");
+    let text = format!(
+        "{service} {reason}, so the former filters of {account} may still be on; nothing was changed"
+    );
     Err(CommandError::new(text).with_hint(hint))
 }
 
 fn ensure_strong_enough(login: &ChangedLogin<'_>, password: &str) -> Result<(), CommandError> {
     let path = account_path(login.declared_in, login.account);
     let secret = &login.secret.0;
-    let why = if password.chars().count() < PASSWORD_MIN {
+    let reason = if password.chars().count() < PASSWORD_MIN {
         format!("a password must have at least {PASSWORD_MIN} characters, and the secret {secret} has fewer")
     } else if is_guessable(password) {
         GUESSABLE_PASSWORD.to_owned()
     } else {
         return Ok(());
     };
-    Err(CommandError::new(format!("`{path}`: {why}; nothing was changed"))
+    Err(CommandError::new(format!("`{path}`: {reason}; nothing was changed"))
         .with_hint(format!("run `thermidor secret set {secret}`, and try again")))
 }
 

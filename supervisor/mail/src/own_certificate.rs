@@ -1,7 +1,7 @@
 //! Issues the certificates that the home's root signs for mail, and puts them into the home's state.
 
 use crate::daemon_parts::MailParts;
-use crate::turns::LastTroubles;
+use crate::turns::LastErrors;
 use anyhow::Context as _;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
@@ -13,7 +13,7 @@ use thermidor_raft::StateWatch;
 use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
-/// How often the active radiator looks whether a certificate is due for renewal.
+/// How often the active radiator checks whether a certificate is due for renewal.
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 pub(super) struct CertificateIssuer {
     parts: MailParts,
     states: StateWatch,
-    errors: LastTroubles<String>,
+    errors: LastErrors<String>,
     started: Instant,
     /// `None` while no host needs a certificate from this radiator.
     interval: Option<Duration>,
@@ -33,7 +33,7 @@ impl CertificateIssuer {
         Self {
             states: parts.node.state(),
             parts,
-            errors: LastTroubles::new(),
+            errors: LastErrors::new(),
             started: Instant::now(),
             interval: None,
         }
@@ -55,12 +55,12 @@ impl Worker for CertificateIssuer {
         self.interval = if hosts.is_empty() { None } else { Some(RENEWAL_CHECK_INTERVAL) };
 
         for (service, host) in &hosts {
-            let outcome = tend(&self.parts, &state, service, host, self.started.elapsed()).await;
+            let outcome = maintain(&self.parts, &state, service, host, self.started.elapsed()).await;
             if outcome.is_err() {
                 self.interval = Some(RETRY_DELAY);
             }
-            if let Some(why) = self.errors.news(host.clone(), outcome) {
-                warn!(%service, "can't make the certificate for {host} yet: {why}");
+            if let Some(error) = self.errors.record(host.clone(), outcome) {
+                warn!(%service, "can't make the certificate for {host} yet: {error}");
             }
         }
         Ok(())
@@ -71,7 +71,7 @@ impl Worker for CertificateIssuer {
     }
 }
 
-/// Those of the services that run here or nowhere.
+/// The host names that need a certificate from the home's root, of the services that run here or nowhere.
 fn hosts(state: &State, parts: &MailParts) -> Vec<(ServiceName, String)> {
     let mut all = Vec::new();
     for (service, settings) in state.mail_services() {
@@ -83,7 +83,8 @@ fn hosts(state: &State, parts: &MailParts) -> Vec<(ServiceName, String)> {
     all
 }
 
-async fn tend(
+/// Adopts, issues or renews the certificate of `host`, if one of these is due.
+async fn maintain(
     parts: &MailParts,
     state: &State,
     service: &ServiceName,

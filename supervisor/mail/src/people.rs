@@ -1,4 +1,4 @@
-//! Aliases, quotas and passwords: what the command line asks for, and what a person may do for his own account.
+//! Aliases, quotas and passwords: what the command line asks for, and what people may do for their own accounts.
 
 use super::config_in_force::await_changes;
 use super::daemon_parts::MailParts;
@@ -19,18 +19,18 @@ use thermidor_radiator::home_keys;
 use thermidor_services::recipe::mail::{hash_password, is_password_of};
 use tracing::warn;
 
-/// Of a password that a person sets for himself, characters.
+/// The most characters in a password that people set for themselves.
 const PASSWORD_MAX: usize = 200;
 
-/// Compared with when there is no such account, so that the answer takes as long.
+/// A password is compared with this hash if there is no such account, so that the response takes as long.
 const NOBODYS_HASH: &str = "$6$0000000000000000$";
 
-/// Easy to type on a phone, and not to be mistaken for one another. Twenty of them have more than 90 bits.
+/// These letters are easy to type on a phone and to tell apart. Twenty of them have more than 90 bits.
 const APP_PASSWORD_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PasswordRefusal {
-    /// Does not say which of the two.
+    /// The account or the password is wrong. The person is not told which.
     Wrong,
     /// The person can mend it, and may read the text.
     Unfit(String),
@@ -38,10 +38,10 @@ pub(super) enum PasswordRefusal {
     Failed(String),
 }
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     parts: &MailParts,
     service: ServiceName,
-    ask: PeopleRequest,
+    request: PeopleRequest,
 ) -> Result<EncodedAnswer, CommandError> {
     let state = parts.node.state().borrow();
     if state.mail_settings(&service).is_none() {
@@ -51,12 +51,13 @@ pub(super) async fn answer(
             "name one with --service",
         ));
     }
-    let (change, reply) = match ask {
+
+    let (change, reply) = match request {
         PeopleRequest::Aliases(reply) => return reply.with(aliases(&state, &service)),
         PeopleRequest::AppPasswords(reply) => return reply.with(app_passwords(&state, &service)),
         PeopleRequest::UsedSpace(reply) => {
-            let said = run_in(parts, &service, Tool::UsedSpace).await?;
-            return reply.with(used_bytes(&said));
+            let output = run_in(parts, &service, Tool::UsedSpace).await?;
+            return reply.with(used_bytes(&output));
         }
         PeopleRequest::AwaitChanges(reply) => return reply.with(await_changes(parts, &service).await?),
         PeopleRequest::AddAppPassword { account, label, reply } => {
@@ -78,7 +79,7 @@ pub(super) async fn answer(
     reply.with(parts.change(&service, MailChange::People(change)).await?)
 }
 
-/// An app password is not good for this. For an account of home.yaml it sets the secret.
+/// Changes an account's password. `old` can't be an app password. For an account of home.yaml this sets the secret.
 pub(super) async fn change_own_password(
     parts: &MailParts,
     service: &ServiceName,
@@ -86,18 +87,9 @@ pub(super) async fn change_own_password(
     old: &str,
     new: &str,
 ) -> Result<(), PasswordRefusal> {
-    if !(PASSWORD_MIN..=PASSWORD_MAX).contains(&new.chars().count()) || new.contains(char::is_control) {
-        let why =
-            format!("the new password must have {PASSWORD_MIN} to {PASSWORD_MAX} characters, in one line");
-        return Err(PasswordRefusal::Unfit(why));
-    }
-    if is_guessable(new) {
-        return Err(PasswordRefusal::Unfit(GUESSABLE_PASSWORD.to_owned()));
-    }
-    if new == old {
-        return Err(PasswordRefusal::Unfit("the new password must differ from the present one".to_owned()));
-    }
+    check_new_password(old, new)?;
     check_password(parts, service, account, old).await?;
+
     let state = parts.node.state().borrow();
     let declared = &state.mail_settings(service).ok_or(PasswordRefusal::Wrong)?.accounts;
     let made = state.mail_accounts.get(service).and_then(|all| all.get(account));
@@ -114,8 +106,9 @@ pub(super) async fn change_own_password(
         }
         (None, Some(own)) => {
             if state.spec().is_some_and(|home| has_other_uses(home, &own.password.0)) {
-                let why = "home.yaml uses this password for something else too, so it can't be changed here";
-                return Err(PasswordRefusal::Unfit(why.to_owned()));
+                let reason =
+                    "home.yaml uses this password for something else too, so it can't be changed here";
+                return Err(PasswordRefusal::Unfit(reason.to_owned()));
             }
             let name = own.password.0.clone();
             let sealed = Some(home_keys::seal(&parts.node, &name, new.as_bytes()).map_err(failed)?);
@@ -126,12 +119,27 @@ pub(super) async fn change_own_password(
     propose_command(&parts.node, command).await.map(drop).map_err(failed)
 }
 
+fn check_new_password(old: &str, new: &str) -> Result<(), PasswordRefusal> {
+    if !(PASSWORD_MIN..=PASSWORD_MAX).contains(&new.chars().count()) || new.contains(char::is_control) {
+        let reason =
+            format!("the new password must have {PASSWORD_MIN} to {PASSWORD_MAX} characters, in one line");
+        return Err(PasswordRefusal::Unfit(reason));
+    }
+    if is_guessable(new) {
+        return Err(PasswordRefusal::Unfit(GUESSABLE_PASSWORD.to_owned()));
+    }
+    if new == old {
+        return Err(PasswordRefusal::Unfit("the new password must differ from the present one".to_owned()));
+    }
+    Ok(())
+}
+
 /// An account's owner must not set the password of another account, of a relay or of an app's database.
 fn has_other_uses(home: &HomeSpec, secret: &str) -> bool {
     home.secrets().get(secret).is_some_and(|places| places.len() > 1)
 }
 
-/// Returns the app password, of which the home keeps only a hash. Another app password is not good for this.
+/// Returns a new app password, of which the home keeps only a hash. `password` can't be another app password.
 pub(super) async fn new_own_app_password(
     parts: &MailParts,
     service: &ServiceName,
@@ -144,7 +152,8 @@ pub(super) async fn new_own_app_password(
     added.map_err(|e| if e.refusal.is_some() { PasswordRefusal::Unfit(e.to_string()) } else { failed(e) })
 }
 
-/// Notifies the account of what was done on the page, and also the household, because a thief can delete the account's mail.
+/// Notifies the account of what was done on the page. The household is notified too, because a thief can delete the
+/// account's mail.
 pub(super) async fn notify_of_change(
     parts: &MailParts,
     service: &ServiceName,
@@ -155,8 +164,8 @@ pub(super) async fn notify_of_change(
     let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed: deed(&change) };
     let event = MailEventKind::ChangedOnPage { address: address.clone(), client, change };
     record_event(&parts.node, MailEvent::new(service, event)).await;
-    if let Err(why) = run_in(parts, service, notice).await {
-        warn!(%service, "can't tell {address} what was done on the page: {why}");
+    if let Err(reason) = run_in(parts, service, notice).await {
+        warn!(%service, "can't tell {address} what was done on the page: {reason}");
     }
 }
 
@@ -175,8 +184,8 @@ async fn check_password(
     if is_right { Ok(()) } else { Err(PasswordRefusal::Wrong) }
 }
 
-fn failed(why: impl std::fmt::Display) -> PasswordRefusal {
-    PasswordRefusal::Failed(format!("{why:#}"))
+fn failed(reason: impl std::fmt::Display) -> PasswordRefusal {
+    PasswordRefusal::Failed(format!("{reason:#}"))
 }
 
 async fn add_app_password(
@@ -185,16 +194,17 @@ async fn add_app_password(
     account: String,
     label: String,
 ) -> Result<String, CommandError> {
-    let password = draw_app_password();
+    let password = generate_app_password();
     let hash = hash_password(&password).map_err(|e| CommandError::new(e.to_string()))?;
     parts.change(service, MailChange::People(PeopleChange::AddAppPassword { account, label, hash })).await?;
     Ok(password)
 }
 
-fn draw_app_password() -> String {
+fn generate_app_password() -> String {
     let letter =
         |_| char::from(APP_PASSWORD_LETTERS[rand::rng().random_range(0..APP_PASSWORD_LETTERS.len())]);
-    [(); 4].map(|()| (0..5).map(letter).collect::<String>()).join("-")
+    let groups: Vec<String> = (0..4).map(|_| (0..5).map(letter).collect()).collect();
+    groups.join("-")
 }
 
 async fn remove_alias(
@@ -207,6 +217,7 @@ async fn remove_alias(
     let commands = without_own_alias(state, service, &alias, &accounts)?;
     let is_recorded =
         state.mail.get(service).is_some_and(|records| records.people.aliases.contains_key(&alias));
+
     let mut done = None;
     for command in commands {
         done = Some(propose_command(&parts.node, command).await?);
@@ -217,7 +228,8 @@ async fn remove_alias(
     }
 }
 
-/// Takes an alias from those of the accounts that have it by `account add --alias`. Without `leaving`, from all.
+/// The commands that take an alias from the accounts in `leaving` that have it by `account add --alias`. If `leaving`
+/// is empty, all such accounts lose it.
 fn without_own_alias(
     state: &State,
     service: &ServiceName,
@@ -232,6 +244,7 @@ fn without_own_alias(
         ))
         .with_hint("`thermidor mail alias ls` lists the accounts of each alias, and where it is set"));
     }
+
     let mut commands = Vec::new();
     for (account, made) in state.mail_accounts.get(service).into_iter().flatten() {
         let mut value = made.clone();
@@ -313,6 +326,7 @@ notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }}
             let made = MailAccount { password_hash: "$6$".into(), aliases: ["office".to_owned()].into() };
             state.mail_accounts.entry(mail()).or_default().insert(account.into(), made);
         }
+
         let losers = |leaving: &[&str]| {
             let leaving = leaving.iter().map(|account| (*account).to_owned()).collect();
             let name = |command| match command {
@@ -324,6 +338,7 @@ notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }}
             let commands = without_own_alias(&state, &mail(), "office", &leaving);
             commands.map(|all| all.into_iter().map(name).collect::<Vec<String>>()).map_err(|e| e.to_string())
         };
+
         assert_eq!(losers(&["paul"]).unwrap(), ["paul"]);
         assert_eq!(losers(&[]).unwrap(), ["lea", "paul"]);
         assert!(losers(&["paul", "pol"]).unwrap_err().contains("to pol; nothing was changed"));
@@ -344,8 +359,8 @@ notify: {{ to: a@b.c, smtp: {{ host: s, user: u, password: \"secret:{other}\" }}
 
     #[test]
     fn an_app_password_is_new_each_time_and_fits_only_its_own_hash() {
-        let one = draw_app_password();
-        let other = draw_app_password();
+        let one = generate_app_password();
+        let other = generate_app_password();
         assert_eq!(one.len(), 23);
         let hash = hash_password(&one).unwrap();
         assert!(is_password_of(&hash, &one));

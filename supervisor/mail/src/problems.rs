@@ -14,11 +14,11 @@ use thermidor_services::recipe::certificate;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// How long before its end a certificate that is not renewed becomes a problem, ms.
+/// How long before its end a certificate that is not renewed becomes a problem.
 const EXPIRY_WARNING_MS: u64 = 14 * DAY_MS;
 
-/// The state has these facts only once they have lasted, so the household is notified at once. What a home may choose to
-/// live with, or passes through while it is set up, is a notice.
+/// The problems of all mail services. The state has these facts only once they have lasted, so the household is
+/// notified at once. What a home may choose to live with, or passes through while it is set up, is a notice.
 pub fn problems(state: &State, now_ms: UnixMs) -> Vec<Problem> {
     let mut all = Vec::new();
     for (service, settings) in state.mail_services() {
@@ -39,36 +39,37 @@ fn notice(problem: Problem) -> Problem {
     Problem { severity: Severity::Notice, ..problem }.notified_after(Delays::SHORT)
 }
 
-/// A record outlasts its setting, and then nothing updates it.
+/// The problems in a service's records. A record counts only with its setting, because it outlasts that setting and is
+/// then never updated.
 fn of_records(service: &ServiceName, settings: &MailSpec, records: &MailRecords) -> Vec<Problem> {
     let features = &settings.features;
     let mut all = Vec::new();
     if !features.relays.is_empty() {
-        all.extend(records.relays.failure.as_ref().map(|failure| relay(service, failure)));
+        all.extend(records.relays.failure.as_ref().map(|failure| relay_problem(service, failure)));
     }
 
     if let Some(dns) = &features.dns {
         if dns.provider.is_some() {
-            all.extend(records.checks.unwritten.as_ref().map(|failure| unwritten(service, failure)));
+            all.extend(records.checks.unwritten.as_ref().map(|failure| unwritten_problem(service, failure)));
         }
         all.extend(faults(service, &records.checks));
     }
 
     for friend in &features.held_by {
         let holder = records.holding.held_by.get(friend);
-        all.extend(holder.and_then(|holder| not_held(settings, friend, holder)));
+        all.extend(holder.and_then(|holder| not_held_problem(settings, friend, holder)));
     }
     all
 }
 
-fn relay(service: &ServiceName, failure: &RelayFailure) -> Problem {
+fn relay_problem(service: &ServiceName, failure: &RelayFailure) -> Problem {
     let text = format!("{service}: mail waits, since the relay does not take it: {}", failure.error);
     let problem = Problem::new(ProblemCode::MailRelay, text).about(service);
     warning(Problem { since_ms: Some(failure.since_ms), ..problem })
 }
 
-fn unwritten(service: &ServiceName, failure: &WriteFailure) -> Problem {
-    let (why, hint) = match failure {
+fn unwritten_problem(service: &ServiceName, failure: &WriteFailure) -> Problem {
+    let (reason, hint) = match failure {
         WriteFailure::Unconfirmed { gateway } => {
             let way =
                 gateway.as_ref().map_or("the home's own line".into(), |name| format!("the gateway {name}"));
@@ -83,7 +84,8 @@ fn unwritten(service: &ServiceName, failure: &WriteFailure) -> Problem {
              `thermidor mail dns --write`",
         ),
     };
-    let text = format!("{service}: its DNS records can't be written, and the home keeps trying: {why}");
+
+    let text = format!("{service}: its DNS records can't be written, and the home keeps trying: {reason}");
     warning(
         Problem::new(ProblemCode::MailRecords, text).about(service).with_aspect("unwritten").with_hint(hint),
     )
@@ -102,9 +104,9 @@ fn faults(service: &ServiceName, checks: &ChecksRecord) -> Vec<Problem> {
     all
 }
 
-fn not_held(settings: &MailSpec, friend: &HomeName, holder: &MailHolder) -> Option<Problem> {
+fn not_held_problem(settings: &MailSpec, friend: &HomeName, holder: &MailHolder) -> Option<Problem> {
     let see_friends = || "see `thermidor friend ls`".to_owned();
-    let (why, hint) = match holder.obstacle.as_ref()? {
+    let (reason, hint) = match holder.obstacle.as_ref()? {
         HoldObstacle::NoVault => ("it is no confirmed friend with a vault".to_owned(), see_friends()),
         HoldObstacle::Silent => ("it does not confirm this home's addresses".to_owned(), see_friends()),
         HoldObstacle::OtherService => (
@@ -132,7 +134,8 @@ fn not_held(settings: &MailSpec, friend: &HomeName, holder: &MailHolder) -> Opti
             "`thermidor mail dns` shows them".to_owned(),
         ),
     };
-    let text = format!("{friend} does not hold this home's mail: {why}");
+
+    let text = format!("{friend} does not hold this home's mail: {reason}");
     Some(notice(Problem::new(ProblemCode::MailNotHeld, text).about(friend).with_hint(hint)))
 }
 
@@ -159,8 +162,8 @@ fn of_certificate(state: &State, service: &ServiceName, settings: &MailSpec, now
     let Some(Expiry { ends_ms, warning_ms, hint }) = Expiry::of(state, service, settings) else {
         return Vec::new();
     };
-    let left_ms = ends_ms.saturating_sub(now_ms);
-    if left_ms > warning_ms {
+    let remaining_ms = ends_ms.saturating_sub(now_ms);
+    if remaining_ms > warning_ms {
         return Vec::new();
     }
 
@@ -168,21 +171,23 @@ fn of_certificate(state: &State, service: &ServiceName, settings: &MailSpec, now
         let text = format!("the certificate of {service} {what}");
         Problem::new(ProblemCode::MailCertificate, text).about(service).with_hint(hint)
     };
-    let when = match left_ms / DAY_MS {
-        _ if left_ms == 0 => "has expired".to_owned(),
+    let when = match remaining_ms / DAY_MS {
+        _ if remaining_ms == 0 => "has expired".to_owned(),
         0 | 1 => "expires within two days".to_owned(),
         days => format!("expires in {days} days"),
     };
+
     let mut all = vec![warning(problem(&when))];
-    if left_ms <= warning_ms / 4 {
+    if remaining_ms <= warning_ms / 4 {
         all.push(notice(problem("is still not renewed").with_aspect("urgent")));
     }
-    if left_ms == 0 {
+    if remaining_ms == 0 {
         all.push(notice(problem("is now refused by mail programs").with_aspect("expired")));
     }
     all
 }
 
+/// When a certificate ends, and how the household is warned of that.
 struct Expiry {
     ends_ms: UnixMs,
     /// How long before the end the household is warned.
@@ -191,7 +196,8 @@ struct Expiry {
 }
 
 impl Expiry {
-    /// `None` for the home's own certificate, which the home renews. A chain is parsed before the state takes it.
+    /// Returns `None` for the home's own certificate, which the home renews. Parse errors are not expected, because a
+    /// chain is parsed before the state takes it.
     fn of(state: &State, service: &ServiceName, settings: &MailSpec) -> Option<Self> {
         if let Some(given) = &settings.certificate {
             let hint = "put the renewed files in place, and run `thermidor apply home.yaml`";

@@ -8,15 +8,15 @@ use thermidor_api::mail::queue::{
     AttemptEnd, DeliveryAttempt, HeldMail, MailQueue, QueueRequest, QueuedMessage, QueuedRecipient, SentTest,
 };
 use thermidor_api::{CommandError, EncodedAnswer};
-use thermidor_model::ServiceName;
-use thermidor_model::spec::mail_domain;
+use thermidor_model::spec::{MailSpec, mail_domain};
+use thermidor_model::{ServiceName, State};
 use thermidor_radiator::service_logs;
 use thermidor_services::recipe::mail_routes::ADDRESS_REFUSED;
 
-/// Characters that are kept of what another server has said.
-const SAID_MAX: usize = 500;
+/// The most characters that are kept of another server's text.
+const FOREIGN_TEXT_MAX: usize = 500;
 
-/// A line of `postqueue -j`, or about a friend.
+/// A line of `postqueue -j`, or a line about the mail that is held for a friend.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum QueueLine {
@@ -30,17 +30,18 @@ enum QueueLine {
     Held(HeldMail),
 }
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     parts: &MailParts,
     service: ServiceName,
-    ask: QueueRequest,
+    request: QueueRequest,
 ) -> Result<EncodedAnswer, CommandError> {
     let state = parts.node.state().borrow();
     let Some(settings) = state.mail_settings(&service) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name one with `--service`"));
     };
-    match ask {
+
+    match request {
         QueueRequest::List(reply) => reply.with(read_queue(parts, &service).await?),
         QueueRequest::Retry { ids, reply } => {
             ensure_queued(parts, &service, &ids).await?;
@@ -51,27 +52,7 @@ pub(super) async fn answer(
             reply.with(run_in(parts, &service, Tool::RemoveQueued { ids }).await?)
         }
         QueueRequest::SendTest { to, from, reply } => {
-            let to = plain_address(&to)?;
-            let recipients = state.mail_recipients(&service);
-            let is_own = settings.all_domains().any(|own| to.ends_with(&format!("@{own}")));
-            if is_own && !has_recipient(&recipients, &to) {
-                return Err(CommandError::new(format!("nobody gets the mail of {to}, so nothing was sent"))
-                    .with_hint(
-                        "`thermidor mail account ls` and `thermidor mail alias ls` list the addresses",
-                    ));
-            }
-            let from = match from {
-                Some(from) => plain_address(&from)?,
-                None => {
-                    let postmasters = recipients.get(&format!("postmaster@{}", settings.domain));
-                    let account = postmasters.and_then(BTreeSet::first);
-                    format!("{}@{}", account.map_or("postmaster", String::as_str), settings.domain)
-                }
-            };
-            let token = format!("test-{:032x}", rand::random::<u128>());
-            let tool = Tool::SendTest { from: from.clone(), to, token: token.clone() };
-            run_in(parts, &service, tool).await?;
-            reply.with(SentTest { token, from })
+            reply.with(send_test(parts, &state, &service, settings, &to, from).await?)
         }
         QueueRequest::FollowTest { token, reply } => {
             let lines = service_logs::of_active(&parts.node, service).await?;
@@ -81,11 +62,43 @@ pub(super) async fn answer(
     }
 }
 
+/// Sends a test message. Without `from`, it comes from the postmaster's account.
+async fn send_test(
+    parts: &MailParts,
+    state: &State,
+    service: &ServiceName,
+    settings: &MailSpec,
+    to: &str,
+    from: Option<String>,
+) -> Result<SentTest, CommandError> {
+    let to = plain_address(to)?;
+    let recipients = state.mail_recipients(service);
+    let is_own = settings.all_domains().any(|own| to.ends_with(&format!("@{own}")));
+    if is_own && !has_recipient(&recipients, &to) {
+        return Err(CommandError::new(format!("nobody gets the mail of {to}, so nothing was sent"))
+            .with_hint("`thermidor mail account ls` and `thermidor mail alias ls` list the addresses"));
+    }
+
+    let from = match from {
+        Some(from) => plain_address(&from)?,
+        None => {
+            let postmasters = recipients.get(&format!("postmaster@{}", settings.domain));
+            let account = postmasters.and_then(BTreeSet::first);
+            format!("{}@{}", account.map_or("postmaster", String::as_str), settings.domain)
+        }
+    };
+
+    let token = format!("test-{:032x}", rand::random::<u128>());
+    let tool = Tool::SendTest { from: from.clone(), to, token: token.clone() };
+    run_in(parts, service, tool).await?;
+    Ok(SentTest { token, from })
+}
+
 pub(super) async fn read_queue(parts: &MailParts, service: &ServiceName) -> Result<MailQueue, CommandError> {
     parse_queue(&run_in(parts, service, Tool::ListQueue).await?).map_err(CommandError::new)
 }
 
-/// Lines without JSON are Postfix' warnings.
+/// Parses the listing of the queue. Lines without JSON are Postfix's warnings.
 fn parse_queue(text: &str) -> Result<MailQueue, String> {
     let mut queue = MailQueue::default();
     for line in text.lines().filter(|line| line.starts_with('{')) {
@@ -106,15 +119,16 @@ fn parse_queue(text: &str) -> Result<MailQueue, String> {
             }
         }
     }
+
     queue.messages.sort_by_key(|message| message.arrived_ms);
     Ok(queue)
 }
 
 fn printable(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(SAID_MAX).collect()
+    text.chars().filter(|c| !c.is_control()).take(FOREIGN_TEXT_MAX).collect()
 }
 
-/// Also keeps `ALL` from Postfix, for which it names every message.
+/// Checks that each id is in the queue. This also keeps `ALL` from Postfix, for which it names every message.
 async fn ensure_queued(parts: &MailParts, service: &ServiceName, ids: &[String]) -> Result<(), CommandError> {
     let queue = read_queue(parts, service).await?;
     match ids.iter().find(|id| queue.messages.iter().all(|message| message.id != **id)) {
@@ -128,7 +142,8 @@ fn plain_address(given: &str) -> Result<String, CommandError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._+-='".contains(c);
     let checked = given.split_once('@').and_then(|(user, domain)| {
         let is_sound = (1..=64).contains(&user.len()) && !user.starts_with('-') && user.chars().all(is_plain);
-        mail_domain(domain).filter(|_| is_sound).map(|domain| format!("{user}@{domain}"))
+        let domain = mail_domain(domain)?;
+        is_sound.then(|| format!("{user}@{domain}"))
     });
     checked.ok_or_else(|| {
         CommandError::new(format!("{given:?} is not a mail address"))
@@ -136,7 +151,8 @@ fn plain_address(given: &str) -> Result<String, CommandError> {
     })
 }
 
-/// Postfix asks this only of mail that comes by SMTP. For a test message Dovecot would make a mailbox.
+/// Whether somebody gets the mail of an address. Postfix checks this only for mail that comes by SMTP, so for a test
+/// message Dovecot would make a mailbox.
 fn has_recipient(recipients: &BTreeMap<String, BTreeSet<String>>, address: &str) -> bool {
     let address = address.to_ascii_lowercase();
     let Some((user, domain)) = address.split_once('@') else { return false };
@@ -150,13 +166,14 @@ fn attempts(log: &[&str], token: &str) -> Vec<DeliveryAttempt> {
     let id = log.iter().find_map(|line| line.split_once(named.as_str())?.0.rsplit(' ').next());
     let Some(id) = id else { return Vec::new() };
     let tried = format!(" {id}: to=<");
-    log.iter().filter_map(|line| attempt(line.split_once(tried.as_str())?.1)).collect()
+    log.iter().filter_map(|line| parse_attempt(line.split_once(tried.as_str())?.1)).collect()
 }
 
-fn attempt(logged: &str) -> Option<DeliveryAttempt> {
+fn parse_attempt(logged: &str) -> Option<DeliveryAttempt> {
     let server = logged.split_once(", relay=")?.1.split(',').next()?;
     let (status, answer) = logged.split_once(", status=")?.1.split_once(" (")?;
     let answer = answer.strip_suffix(')').unwrap_or(answer);
+
     let end = match status {
         "sent" => AttemptEnd::Sent,
         "bounced" => AttemptEnd::Returned,

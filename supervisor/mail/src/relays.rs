@@ -1,8 +1,8 @@
-//! Watches the queue of a service with a relay: for servers that refuse this home's address, and for a relay that fails.
+//! Watches the queue of a service with a relay, for servers that refuse this home's address and for a failing relay.
 
 use super::daemon_parts::MailParts;
 use super::queue::read_queue;
-use super::turns::{LastTroubles, Turn, Turns, record};
+use super::turns::{LastErrors, Turn, Turns, record};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::mail::queue::MailQueue;
@@ -16,19 +16,19 @@ use thermidor_services::recipe::mail_routes::{ADDRESS_REFUSED, RELAY_FAILS};
 use thermidor_worker::{Stopped, Worker};
 use tracing::{debug, warn};
 
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reads the queue of each service with a relay, and records refusals and failures that it shows.
 pub(super) struct RelayMonitor {
     parts: MailParts,
     turns: Turns,
-    errors: LastTroubles<ServiceName>,
+    errors: LastErrors<ServiceName>,
 }
 
 impl RelayMonitor {
     pub fn new(parts: MailParts) -> Self {
-        let turns = Turns::new(&parts, LOOK_EVERY, |_, _, settings| !settings.features.relays.is_empty());
-        Self { parts, turns, errors: LastTroubles::new() }
+        let turns = Turns::new(&parts, POLL_INTERVAL, |_, _, settings| !settings.features.relays.is_empty());
+        Self { parts, turns, errors: LastErrors::new() }
     }
 }
 
@@ -49,7 +49,7 @@ impl Worker for RelayMonitor {
         for (service, settings) in services {
             let queue = match read_queue(&self.parts, &service).await {
                 Ok(queue) => queue,
-                // It is starting or stopping, which `status` shows.
+                // The service is starting or stopping, which `status` shows.
                 Err(e) => {
                     debug!(%service, "can't read the queue: {e}");
                     continue;
@@ -64,8 +64,8 @@ impl Worker for RelayMonitor {
                 }
                 anyhow::Ok(())
             };
-            if let Some(why) = self.errors.news(service.clone(), recorded.await) {
-                warn!(%service, "can't record what the queue shows yet: {why}");
+            if let Some(error) = self.errors.record(service.clone(), recorded.await) {
+                warn!(%service, "can't record what the queue shows yet: {error}");
             }
         }
         Ok(())
@@ -76,6 +76,7 @@ impl Worker for RelayMonitor {
     }
 }
 
+/// What the queue shows that is not recorded yet. `reroutes` says whether a relay takes the mail that is refused.
 fn changes(known: &RelaysRecord, queue: &MailQueue, reroutes: bool, now: UnixMs) -> Vec<RelaysChange> {
     let mut refusing: BTreeMap<String, &str> = BTreeMap::new();
     let mut failure = None;
@@ -85,24 +86,29 @@ fn changes(known: &RelaysRecord, queue: &MailQueue, reroutes: bool, now: UnixMs)
             is_being_tried = true;
             continue;
         };
-        // Postfix puts words of its own in front when it pauses a destination.
+        // Postfix puts a text of its own in front when it pauses a destination.
         let reason = reason.strip_prefix("delivery temporarily suspended: ").unwrap_or(reason);
         failure = failure.or(reason.strip_prefix(RELAY_FAILS));
         let domain = to.address.rsplit_once('@').and_then(|(_, domain)| mail_domain(domain));
         refusing.extend(domain.zip(reason.strip_prefix(ADDRESS_REFUSED)));
     }
+
     let mut changes = Vec::new();
-    for (domain, why) in refusing {
+    for (domain, error) in refusing {
         if reroutes && known.relayed().all(|relayed| relayed != domain) {
-            changes.push(RelaysChange::Refused { domain, error: why.to_owned() });
+            changes.push(RelaysChange::Refused { domain, error: error.to_owned() });
         }
     }
+
     let known_error = known.failure.as_ref().map(|failure| failure.error.as_str());
     match failure {
-        Some(why) if known_error != Some(why) => changes.push(RelaysChange::Fails { error: why.to_owned() }),
+        Some(error) if known_error != Some(error) => {
+            changes.push(RelaysChange::Fails { error: error.to_owned() })
+        }
         None if known_error.is_some() && !is_being_tried => changes.push(RelaysChange::Works),
         _ => {}
     }
+
     if known.has_expired(now) {
         changes.push(RelaysChange::TryDirectly);
     }
@@ -141,6 +147,7 @@ mod tests {
             changes(&known, &waiting, true, 2),
             [refused, RelaysChange::Fails { error: "535".into() }]
         );
+
         known.failure = Some(RelayFailure { since_ms: 1, error: "535".into() });
         assert!(changes(&known, &waiting, false, 2).is_empty());
         assert!(changes(&known, &queue(&[("d@other.example", None)]), true, 2).is_empty());

@@ -1,7 +1,7 @@
 //! Tells the mail container's indexer whether its radiator wants heat.
 
 use super::daemon_parts::MailParts;
-use super::turns::{LastTroubles, Turn, Turns};
+use super::turns::{LastErrors, Turn, Turns};
 use std::time::Duration;
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Report;
@@ -10,20 +10,20 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 use tracing::warn;
 
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Passes this radiator's demand for heat on to the indexer of each mail service.
 pub(super) struct IndexerPacer {
     parts: MailParts,
     turns: Turns,
     reports: watch::Receiver<Option<Report>>,
-    errors: LastTroubles<ServiceName>,
+    errors: LastErrors<ServiceName>,
 }
 
 impl IndexerPacer {
     pub fn new(parts: MailParts, reports: watch::Receiver<Option<Report>>) -> Self {
-        let turns = Turns::new(&parts, LOOK_EVERY, |_, _, mail| !mail.features.no_search_index);
-        Self { parts, turns, reports, errors: LastTroubles::new() }
+        let turns = Turns::new(&parts, POLL_INTERVAL, |_, _, mail| !mail.features.no_search_index);
+        Self { parts, turns, reports, errors: LastErrors::new() }
     }
 }
 
@@ -48,8 +48,8 @@ impl Worker for IndexerPacer {
                 continue;
             }
             let paced = pace_indexer(&folder, demand_w).map_err(anyhow::Error::from);
-            if let Some(why) = self.errors.news(service.clone(), paced) {
-                warn!(%service, "can't tell the search index whether heat is wanted: {why}");
+            if let Some(error) = self.errors.record(service.clone(), paced) {
+                warn!(%service, "can't tell the search index whether heat is wanted: {error}");
             }
         }
         Ok(())

@@ -1,8 +1,8 @@
-//! Tells the household when an account has run into its limit of recipients. The container notes that on the volume,
-//! which is read from here: a command in the container every few seconds would keep an idle radiator busy.
+//! Notifies the household when an account has run into its limit of recipients. The container records that on the
+//! volume, which is read from here: a command in the container every few seconds would keep an idle radiator busy.
 
 use super::daemon_parts::MailParts;
-use super::turns::{LastTroubles, Turn, Turns, propose};
+use super::turns::{LastErrors, Turn, Turns, propose};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::io::{self, Read};
@@ -17,21 +17,22 @@ use thermidor_services::recipe::mail::{DATA, refusal_file};
 use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The most bytes that are read from the file of a refusal.
 const LINE_MAX: u64 = 200;
 
 /// Records an event when an account has reached its `send_limit`.
 pub(super) struct SendLimitMonitor {
     parts: MailParts,
     turns: Turns,
-    errors: LastTroubles<ServiceName>,
+    errors: LastErrors<ServiceName>,
 }
 
 impl SendLimitMonitor {
     pub fn new(parts: MailParts) -> Self {
-        let turns = Turns::new(&parts, LOOK_EVERY, |_, _, _| true);
-        Self { parts, turns, errors: LastTroubles::new() }
+        let turns = Turns::new(&parts, POLL_INTERVAL, |_, _, _| true);
+        Self { parts, turns, errors: LastErrors::new() }
     }
 }
 
@@ -50,9 +51,9 @@ impl Worker for SendLimitMonitor {
         let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
 
         for (service, _) in services {
-            if let Some(why) = self.errors.news(service.clone(), report(&self.parts, &state, &service).await)
-            {
-                warn!(%service, "can't report accounts that have reached their `send_limit`: {why}");
+            let outcome = report(&self.parts, &state, &service).await;
+            if let Some(error) = self.errors.record(service.clone(), outcome) {
+                warn!(%service, "can't report accounts that have reached their `send_limit`: {error}");
             }
         }
         Ok(())
@@ -64,17 +65,18 @@ impl Worker for SendLimitMonitor {
 }
 
 async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyhow::Result<()> {
-    // Or its volume is not mounted, or about to be taken away.
+    // Unless the service runs, its volume is not mounted, or about to be taken away.
     if !parts.shared.lock().is_running(service) {
         return Ok(());
     }
+
     let spec = state.declared_service(service).context("it is not declared")?;
     let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == DATA);
     let mount = mount.context("it has no volume")?;
     let volume = parts.paths.volume(mount.volume.as_str()).join("mnt");
     let below = mount.subpath.as_ref().map(PathBuf::from).unwrap_or_default();
     let accounts = state.mail_account_names(service);
-    let refusals = tokio::task::spawn_blocking(move || read(&volume, &below, &accounts)).await??;
+    let refusals = tokio::task::spawn_blocking(move || read_refusals(&volume, &below, &accounts)).await??;
 
     for refusal in refusals {
         let Some(fact) = refusal.event(service, unix_ms()).map(Fact::from) else { continue };
@@ -85,8 +87,8 @@ async fn report(parts: &MailParts, state: &State, service: &ServiceName) -> anyh
     Ok(())
 }
 
-/// The last refusal of each account. It blocks.
-fn read(volume: &Path, below: &Path, accounts: &BTreeSet<String>) -> io::Result<Vec<LimitRefusal>> {
+/// Reads the last refusal of each account. This function blocks.
+fn read_refusals(volume: &Path, below: &Path, accounts: &BTreeSet<String>) -> io::Result<Vec<LimitRefusal>> {
     let folder = OpenFolder::open(volume)?;
     let mut refusals = Vec::new();
     for account in accounts {

@@ -1,4 +1,4 @@
-//! For work that is done in turns, by the radiator on which a mail service is active.
+//! What the workers for mail share: their schedule, changes of the state, and the memory of their last errors.
 
 use super::daemon_parts::MailParts;
 use std::collections::BTreeMap;
@@ -101,24 +101,27 @@ pub(super) async fn keep_secret(
     if kept.as_deref() == Some(value) {
         return Ok(false);
     }
+
     let sealed = Some(home_keys::seal(&parts.node, &name, value.as_bytes())?);
-    propose(parts, Command::SetSecret { name, sealed }).await.map(|()| true)
+    propose(parts, Command::SetSecret { name, sealed }).await?;
+    Ok(true)
 }
 
-/// For work that is tried every few seconds: its failure is logged once, and again when it changes or comes back.
-pub(super) struct LastTroubles<Whose>(BTreeMap<Whose, String>);
+/// The last error of each item of work that is tried every few seconds. It lets a failure be logged once, and again
+/// when it changes or comes back.
+pub(super) struct LastErrors<Key>(BTreeMap<Key, String>);
 
-impl<Whose: Ord> LastTroubles<Whose> {
+impl<Key: Ord> LastErrors<Key> {
     pub(super) fn new() -> Self {
         Self(BTreeMap::new())
     }
 
-    /// Why it has failed, unless the last try failed in the same way.
-    pub(super) fn news(&mut self, whose: Whose, outcome: anyhow::Result<()>) -> Option<String> {
-        let before = self.0.remove(&whose);
-        let why = format!("{:#}", outcome.err()?);
-        self.0.insert(whose, why.clone());
-        (before.as_ref() != Some(&why)).then_some(why)
+    /// Records an outcome. Returns the error's text, unless the last attempt failed in the same way.
+    pub(super) fn record(&mut self, key: Key, outcome: anyhow::Result<()>) -> Option<String> {
+        let before = self.0.remove(&key);
+        let error = format!("{:#}", outcome.err()?);
+        self.0.insert(key, error.clone());
+        (before.as_ref() != Some(&error)).then_some(error)
     }
 }
 
@@ -128,9 +131,9 @@ mod tests {
 
     #[test]
     fn a_failure_is_news_when_it_begins_changes_or_comes_back() {
-        let mut troubles = LastTroubles::new();
-        let mut news = |whose: u8, why: Option<&'static str>| {
-            troubles.news(whose, why.map_or(Ok(()), |why| Err(anyhow::Error::msg(why))))
+        let mut errors = LastErrors::new();
+        let mut news = |key: u8, error: Option<&'static str>| {
+            errors.record(key, error.map_or(Ok(()), |error| Err(anyhow::Error::msg(error))))
         };
         assert_eq!(news(1, Some("down")).as_deref(), Some("down"));
         assert_eq!(news(2, Some("down")).as_deref(), Some("down"));

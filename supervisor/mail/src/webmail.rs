@@ -1,4 +1,4 @@
-//! Asks webmail whether it answers. If it does not, that is a problem to report, but no reason to restart or move mail.
+//! Probes webmail. If it does not respond, that is a problem to report, but no reason to restart or move mail.
 
 use super::daemon_parts::MailParts;
 use super::turns::Turns;
@@ -12,12 +12,12 @@ use thermidor_services::probe;
 use thermidor_worker::{Stopped, Worker};
 use tokio::net::TcpStream;
 
-const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// After a failure.
-const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(10);
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval after a failed probe.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// So many failures in a row may be a start.
+/// How many failures in a row are no problem, because webmail may be starting.
 const FAILURES_EXCUSED: u32 = 5;
 
 /// Probes the webmail of each service that runs here, and reports it after repeated failures.
@@ -30,7 +30,7 @@ pub(super) struct WebmailMonitor {
 
 impl WebmailMonitor {
     pub fn new(parts: MailParts) -> Self {
-        let turns = Turns::new(&parts, LOOK_EVERY, |_, _, settings| settings.features.webmail);
+        let turns = Turns::new(&parts, PROBE_INTERVAL, |_, _, settings| settings.features.webmail);
         Self { parts, turns, failures: BTreeMap::new() }
     }
 }
@@ -43,7 +43,7 @@ impl Worker for WebmailMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        if self.failures.is_empty() { self.turns.interval() } else { Some(LOOK_AGAIN_EVERY) }
+        if self.failures.is_empty() { self.turns.interval() } else { Some(RETRY_INTERVAL) }
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -55,12 +55,12 @@ impl Worker for WebmailMonitor {
         let before = std::mem::take(&mut self.failures);
         let mut problems = Vec::new();
         for (service, address) in running_here(&self.parts) {
-            let Err(why) = ask(address).await else { continue };
+            let Err(error) = probe_health(address).await else { continue };
             let count = before.get(&service).map_or(1, |count| count + 1);
             if count > FAILURES_EXCUSED {
                 let problem = Problem::new(
                     ProblemCode::Webmail,
-                    format!("{service}: webmail does not answer: {why:#}"),
+                    format!("{service}: webmail does not answer: {error:#}"),
                 );
                 problems.push(problem.about(&service).with_hint(format!("read `thermidor logs {service}`")));
             }
@@ -76,6 +76,7 @@ impl Worker for WebmailMonitor {
     }
 }
 
+/// The address of each webmail that runs on this radiator and is not paused.
 fn running_here(parts: &MailParts) -> Vec<(ServiceName, SocketAddr)> {
     let state = parts.node.state().borrow();
     let found = parts.shared.lock();
@@ -87,10 +88,10 @@ fn running_here(parts: &MailParts) -> Vec<(ServiceName, SocketAddr)> {
     all
 }
 
-async fn ask(address: SocketAddr) -> anyhow::Result<()> {
-    let asked = async {
+async fn probe_health(address: SocketAddr) -> anyhow::Result<()> {
+    let request = async {
         probe::page(TcpStream::connect(address).await?, &address, "/health").await?;
         anyhow::Ok(())
     };
-    tokio::time::timeout(ANSWER_MAX, asked).await.ok().context("the request has timed out")?
+    tokio::time::timeout(PROBE_TIMEOUT, request).await.ok().context("the request has timed out")?
 }

@@ -27,19 +27,20 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
-/// After the start, and between two connections while a friend is not reached or has not confirmed this home yet.
-/// Doubles, up to the `retry` of home.yaml.
+/// The delay after the start, and between two connections while a friend is not reached or has not confirmed this home
+/// yet. It doubles, up to the `retry` of home.yaml.
 const BACKOFF_FIRST: Duration = Duration::from_secs(10);
-/// Between two connections once there is nothing left to exchange with any friend.
-const LOOK: Duration = Duration::from_secs(300);
-/// Time limit for each address of a friend.
-const DIAL_MAX: Duration = Duration::from_secs(15);
-/// How long the vault may take to answer.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Time limit for recording what a friend reported.
-const PROPOSE_MAX: Duration = Duration::from_secs(10);
+/// The time between two connections once there is nothing left to exchange with any friend.
+const SETTLED_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Friends that have the statement about a generation of ours.
+/// Time limit for each address of a friend.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the vault may take to answer.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for recording what a friend reported.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The friends that have a statement of this home, each with the generation that it is about.
 type DeliveredStatements = BTreeSet<(HomeName, u64)>;
 
 /// Compares this home's generation with what its friends know, and reports the friends that are unreachable.
@@ -96,8 +97,9 @@ impl Worker for GenerationMonitor {
 
         let backoff = Backoff { first: BACKOFF_FIRST, max: Duration::from_millis(retry_ms(&state)) };
         let is_settled =
-            look_at_generations(&self.node, &state, &mut self.delivered, &mut self.absences).await;
-        self.delay = if matches!(is_settled, Ok(true)) { LOOK } else { backoff.after(self.delay) };
+            compare_generations(&self.node, &state, &mut self.delivered, &mut self.absences).await;
+        self.delay =
+            if matches!(is_settled, Ok(true)) { SETTLED_INTERVAL } else { backoff.after(self.delay) };
         self.shared
             .lock()
             .set_problems(ProblemCode::FriendUnreachable, self.absences.problems(&state, Instant::now()));
@@ -120,62 +122,68 @@ fn lenders(state: &State) -> impl Iterator<Item = (&HomeName, &Friend)> {
     state.friends.iter().filter(|(_, friend)| friend.lends())
 }
 
-/// Connects to every friend; returns whether there is nothing left to exchange with any of them.
-async fn look_at_generations(
+/// Connects to every friend that lends space. Returns whether there is nothing left to exchange with any of them.
+async fn compare_generations(
     node: &Node,
     state: &State,
-    left: &mut DeliveredStatements,
+    delivered: &mut DeliveredStatements,
     absences: &mut Absences,
 ) -> anyhow::Result<bool> {
-    let mut all_said = true;
+    let mut is_settled = true;
     for (friend, known) in lenders(state) {
         let Some(kit) = kit_for(node, state, friend)? else { return Ok(true) };
         let Some(home) = state.name_at(friend) else { return Ok(true) };
         let own = transport_identity(&kit, state)?;
         let between = HomeAndVault { home: home.clone(), vault: friend.clone() };
-        let answer = come_to(&own, known).await;
-        let failure = if let FriendAnswer::Unreachable(why) = &answer { Some(why.clone()) } else { None };
-        absences.note(friend, failure, Instant::now());
-        all_said &= match answer {
-            FriendAnswer::Heard(word) => heard(node, state, &kit, &between, &word).await?,
-            FriendAnswer::Welcome(to) => leave_word(state, &kit, &between, *to, left).await?,
-            FriendAnswer::Nothing | FriendAnswer::Unreachable(_) => false,
+
+        let response = contact(&own, known).await;
+        let failure =
+            if let FriendResponse::Unreachable(reason) = &response { Some(reason.clone()) } else { None };
+        absences.record(friend, failure, Instant::now());
+
+        is_settled &= match response {
+            FriendResponse::Statement(statement) => {
+                handle_statement(node, state, &kit, &between, &statement).await?
+            }
+            FriendResponse::Welcome(to) => deliver_statement(state, &kit, &between, *to, delivered).await?,
+            FriendResponse::Nothing | FriendResponse::Unreachable(_) => false,
         };
     }
-    Ok(all_said)
+    Ok(is_settled)
 }
 
-async fn come_to(own: &OwnCertificate, known: &Friend) -> FriendAnswer {
-    match dial_vault(&known.identity.addresses, own, pinned_key(known), DIAL_MAX).await {
+async fn contact(own: &OwnCertificate, known: &Friend) -> FriendResponse {
+    match dial_vault(&known.identity.addresses, own, pinned_key(known), DIAL_TIMEOUT).await {
         // Nobody there has confirmed this generation yet.
-        Ok(to) if to.welcome.read_only => FriendAnswer::Nothing,
-        Ok(to) => FriendAnswer::Welcome(Box::new(to)),
+        Ok(to) if to.welcome.read_only => FriendResponse::Nothing,
+        Ok(to) => FriendResponse::Welcome(Box::new(to)),
         Err(error) => match error.refusal().and_then(|refused| refused.word.clone()) {
-            Some(word) => FriendAnswer::Heard(word),
-            None if error.is_unanswered() => FriendAnswer::Unreachable(error.to_string()),
+            Some(statement) => FriendResponse::Statement(statement),
+            None if error.is_unanswered() => FriendResponse::Unreachable(error.to_string()),
             None => {
                 debug!("a friend refuses this home: {error}");
-                FriendAnswer::Nothing
+                FriendResponse::Nothing
             }
         },
     }
 }
 
-/// A vault refuses this home and passes a statement on. It counts if this home's own kit has signed it.
-async fn heard(
+/// Handles the statement with which a vault refuses this home. It counts if this home's own kit has signed it.
+/// Returns `false` if the home must stand down and could not record that yet.
+async fn handle_statement(
     node: &Node,
     state: &State,
     kit: &Kit,
     between: &HomeAndVault,
-    word: &SignedStatement,
+    statement: &SignedStatement,
 ) -> anyhow::Result<bool> {
     let LaterGeneration { generation, since } =
-        match verify(word, &kit.signer()?.public(), between, state.generation) {
+        match verify(statement, &kit.signer()?.public(), between, state.generation) {
             Ok(later) => later,
-            Err(why) => {
+            Err(reason) => {
                 warn!(
                     friend = %between.vault,
-                    "it refuses this home, and its statement about a recovery is invalid: {why}"
+                    "it refuses this home, and its statement about a recovery is invalid: {reason}"
                 );
                 return Ok(true);
             }
@@ -183,15 +191,16 @@ async fn heard(
     if state.outlived.as_ref().is_some_and(|known| known.generation >= generation) {
         return Ok(true);
     }
+
     warn!(
         friend = %between.vault, generation,
         "this home was recovered or rescued elsewhere: stopping its services"
     );
     let from = between.vault.clone();
     let command = Command::StandDown { generation, since_ms: since, from };
-    match node.propose(command, within(PROPOSE_MAX)).await {
-        Ok(Outcome::Refused(why)) => {
-            info!("the home did not record that it was recovered elsewhere: {why}");
+    match node.propose(command, within(PROPOSE_TIMEOUT)).await {
+        Ok(Outcome::Refused(reason)) => {
+            info!("the home did not record that it was recovered elsewhere: {reason}");
             Ok(true)
         }
         Ok(_) => Ok(true),
@@ -202,52 +211,54 @@ async fn heard(
     }
 }
 
-/// Result of connecting to a friend.
-enum FriendAnswer {
-    /// Why, for each address.
+/// The result of connecting to a friend.
+enum FriendResponse {
+    /// No address has responded. The text has the reason for each.
     Unreachable(String),
-    /// It lets this home in.
+    /// The vault lets this home in.
     Welcome(Box<VaultStream>),
-    /// It refuses this home and passes a statement on.
-    Heard(SignedStatement),
-    /// It has nothing to report.
+    /// The vault refuses this home and passes a statement on.
+    Statement(SignedStatement),
+    /// The vault has nothing to report.
     Nothing,
 }
 
-/// Leaves the statement about this generation, if it is not the first one, at a friend that has confirmed it; returns
-/// whether it is there.
-async fn leave_word(
+/// Leaves the statement about this generation, unless it is the first, at a friend that has confirmed it. Returns
+/// whether nothing is left to deliver there.
+async fn deliver_statement(
     state: &State,
     kit: &Kit,
     between: &HomeAndVault,
     to: VaultStream,
-    left: &mut DeliveredStatements,
+    delivered: &mut DeliveredStatements,
 ) -> anyhow::Result<bool> {
     let generation = state.generation;
-    let here = (between.vault.clone(), generation);
+    let entry = (between.vault.clone(), generation);
     // The first generation supersedes none.
-    if generation <= 1 || left.contains(&here) {
+    if generation <= 1 || delivered.contains(&entry) {
         return Ok(true);
     }
+
     let signer = kit.signer()?;
-    let word = sign(&signer, between, LaterGeneration { generation, since: state.generation_ms })?;
+    let statement = sign(&signer, between, LaterGeneration { generation, since: state.generation_ms })?;
     let home = between.home.clone();
     let vault = between.vault.clone();
-    let left_there = async {
-        let mut client = VaultClient::handshake(to.stream, home, vault, PATIENCE).await?;
-        if client.generation_claim().await?.as_ref() != Some(&word) {
-            client.send_generation_claim(&word).await?;
+    let delivery = async {
+        let mut client = VaultClient::handshake(to.stream, home, vault, RESPONSE_TIMEOUT).await?;
+        if client.generation_claim().await?.as_ref() != Some(&statement) {
+            client.send_generation_claim(&statement).await?;
             info!(friend = %between.vault, generation, "sent this home's generation claim to the friend");
         }
         Ok::<_, VaultClientError>(())
     };
-    match left_there.await {
+
+    match delivery.await {
         Ok(()) => {
-            left.insert(here);
+            delivered.insert(entry);
             Ok(true)
         }
-        Err(why) => {
-            debug!(friend = %between.vault, "can't leave the statement about this generation there: {why}");
+        Err(reason) => {
+            debug!(friend = %between.vault, "can't leave the statement about this generation there: {reason}");
             Ok(false)
         }
     }
@@ -261,9 +272,9 @@ mod tests {
     use thermidor_transport::{DialError, Pin};
 
     /// Connects to alpes as a generation of maison.
-    async fn come(lender: &Lender, kit: &Kit, generation: u64) -> Result<VaultStream, DialError> {
+    async fn dial_as(lender: &Lender, kit: &Kit, generation: u64) -> Result<VaultStream, DialError> {
         let own = OwnCertificate::new(&kit.transport().unwrap(), generation).unwrap();
-        dial_vault(std::slice::from_ref(&lender.address), &own, Pin::Key(lender.key), PATIENCE).await
+        dial_vault(std::slice::from_ref(&lender.address), &own, Pin::Key(lender.key), RESPONSE_TIMEOUT).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
@@ -271,18 +282,20 @@ mod tests {
         let kit = Kit::generate().unwrap();
         let lender = Lender::new("alpes", &kit, 2).await;
         let between = HomeAndVault { home: HomeName::new("maison").unwrap(), vault: lender.name.clone() };
-        let refused = async || come(&lender, &kit, 1).await.unwrap_err().refusal().unwrap().word.clone();
+        let refused = async || dial_as(&lender, &kit, 1).await.unwrap_err().refusal().unwrap().word.clone();
         assert_eq!(refused().await, None, "nothing was left there: a refusal alone stops nobody");
 
         let mut state = serving_home(3, 1);
         (state.generation, state.generation_ms) = (2, 77);
-        let mut left = DeliveredStatements::new();
-        let to = come(&lender, &kit, 2).await.unwrap();
-        assert!(leave_word(&state, &kit, &between, to, &mut left).await.unwrap());
-        assert_eq!(left.len(), 1);
+        let mut delivered = DeliveredStatements::new();
+        let to = dial_as(&lender, &kit, 2).await.unwrap();
+        assert!(deliver_statement(&state, &kit, &between, to, &mut delivered).await.unwrap());
+        assert_eq!(delivered.len(), 1);
         // Another radiator finds it there.
-        let to = come(&lender, &kit, 2).await.unwrap();
-        assert!(leave_word(&state, &kit, &between, to, &mut DeliveredStatements::new()).await.unwrap());
+        let to = dial_as(&lender, &kit, 2).await.unwrap();
+        assert!(
+            deliver_statement(&state, &kit, &between, to, &mut DeliveredStatements::new()).await.unwrap()
+        );
 
         let word = refused().await.unwrap();
         let key = kit.signer().unwrap().public();
@@ -296,16 +309,16 @@ mod tests {
         let lender = Lender::new("alpes", &kit, 1).await;
         let between = HomeAndVault { home: HomeName::new("maison").unwrap(), vault: lender.name.clone() };
         let mut state = serving_home(3, 1);
-        let mut left = DeliveredStatements::new();
-        let to = come(&lender, &kit, 1).await.unwrap();
-        assert!(leave_word(&state, &kit, &between, to, &mut left).await.unwrap());
-        assert!(left.is_empty());
+        let mut delivered = DeliveredStatements::new();
+        let to = dial_as(&lender, &kit, 1).await.unwrap();
+        assert!(deliver_statement(&state, &kit, &between, to, &mut delivered).await.unwrap());
+        assert!(delivered.is_empty());
         // A thief with the paper recovers the home, and nobody at the friend's has confirmed it.
         state.generation = 2;
-        let to = come(&lender, &kit, 2).await.unwrap();
+        let to = dial_as(&lender, &kit, 2).await.unwrap();
         assert!(to.welcome.read_only);
-        assert!(!leave_word(&state, &kit, &between, to, &mut left).await.unwrap());
-        assert!(left.is_empty());
-        assert!(!come(&lender, &kit, 1).await.unwrap().welcome.read_only, "the home goes on");
+        assert!(!deliver_statement(&state, &kit, &between, to, &mut delivered).await.unwrap());
+        assert!(delivered.is_empty());
+        assert!(!dial_as(&lender, &kit, 1).await.unwrap().welcome.read_only, "the home goes on");
     }
 }

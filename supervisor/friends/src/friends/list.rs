@@ -17,34 +17,40 @@ use thermidor_raft::Node;
 use thermidor_transport::{OwnCertificate, dial_vault};
 
 /// Time limit for each address of a friend.
-const DIAL_MAX: Duration = Duration::from_secs(4);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Whether a friend is reachable, and a sentence about it.
 type Reach = (Option<bool>, String);
 
-/// All friends; with `look` each one is contacted.
-pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
+/// Lists all friends. With `should_contact`, each friend and the home's own vault are contacted.
+pub async fn list(node: &Node, paths: &Paths, should_contact: bool) -> Result<FriendList, CommandError> {
     let state = node.state().borrow();
-    let vault = if look { vault_status(node, paths, &state).await } else { None };
+    let vault = if should_contact { vault_status(node, paths, &state).await } else { None };
     let (status, vault_trouble) = match vault {
         Some(Ok(status)) => (Some(status), None),
-        Some(Err(why)) => (None, Some(why.to_string())),
+        Some(Err(error)) => (None, Some(error.to_string())),
         None => (None, None),
     };
-    let own = |home: &HomeName| match kit_for(node, &state, home) {
-        Ok(kit) => kit.map(|kit| transport_identity(&kit, &state)).transpose(),
-        Err(e) => Err(e),
+
+    let own_identity = |home: &HomeName| {
+        let kit = kit_for(node, &state, home)?;
+        kit.map(|kit| transport_identity(&kit, &state)).transpose()
     };
-    let own = state.friends.keys().map(|home| own(home).map_err(|e| CommandError::new(format!("{e:#}"))));
-    let own = own.collect::<Result<Vec<_>, _>>()?;
-    let reached = state.friends.iter().zip(&own);
-    let reached = reached
-        .map(|((home, friend), own)| reach(friend, state.name_at(home), own.as_ref().filter(|_| look)));
-    let reached = join_all(reached).await;
+    let identities: anyhow::Result<Vec<_>> = state.friends.keys().map(own_identity).collect();
+    let identities = identities.map_err(|e| CommandError::new(format!("{e:#}")))?;
+    let checks = state.friends.iter().zip(&identities).map(|((home, friend), own)| {
+        let own = if should_contact { own.as_ref() } else { None };
+        check_reach(friend, state.name_at(home), own)
+    });
+    let reached = join_all(checks).await;
+
     let terms = vault_of(&state).map(|(_, _, settings)| settings);
     let lines = state.friends.iter().zip(reached).map(|((home, friend), (reachable, reach))| {
-        let seen = status.as_ref().and_then(|status| status.friends.get(home));
-        let lent = terms.filter(|_| friend.is_confirmed()).map(|settings| settings.terms(home).0);
+        let reported = status.as_ref().and_then(|status| status.friends.get(home));
+        let lent = match terms {
+            Some(settings) if friend.is_confirmed() => Some(settings.terms(home).0),
+            _ => None,
+        };
         FriendLine {
             home: home.to_string(),
             addresses: friend.identity.addresses.clone(),
@@ -56,27 +62,32 @@ pub async fn list(node: &Node, paths: &Paths, look: bool) -> Result<FriendList, 
             reachable,
             reach,
             lent_bytes: lent,
-            used_bytes: seen.map(|seen| seen.used),
-            waiting_bytes: seen.map(|seen| seen.waiting),
-            last_seen_ms: seen.and_then(|seen| seen.last_seen),
-            newest_here_ms: seen.and_then(|seen| seen.newest),
+            used_bytes: reported.map(|reported| reported.used),
+            waiting_bytes: reported.map(|reported| reported.waiting),
+            last_seen_ms: reported.and_then(|reported| reported.last_seen),
+            newest_here_ms: reported.and_then(|reported| reported.newest),
             newest_there_ms: newest_there(&state, home),
             proven_there_ms: proven_there(&state, home),
             shares: state.spread_without(home).into_iter().map(HeldShares::from).collect(),
         }
     });
-    let invitation = state.pairing.as_ref().map(|open| {
-        let failure = super::pairing::recorded_refusal(&state, open.id);
-        InvitationLine {
-            id: open.id,
-            until_ms: open.expires_ms,
-            burnt: open.burnt,
-            refusal: failure.as_ref().map(|it| it.text.clone()),
-            hint: failure.and_then(|it| it.advice),
-        }
-    });
+
+    let invitation = invitation_line(&state);
     let left = super::remove::left_backups(&state, status.as_ref());
     Ok(FriendList { items: lines.collect(), invitation, vault_trouble, left })
+}
+
+/// The pairing code that the home has given out, if there is one.
+fn invitation_line(state: &State) -> Option<InvitationLine> {
+    let open = state.pairing.as_ref()?;
+    let failure = super::pairing::recorded_refusal(state, open.id);
+    Some(InvitationLine {
+        id: open.id,
+        until_ms: open.expires_ms,
+        burnt: open.burnt,
+        refusal: failure.as_ref().map(|it| it.text.clone()),
+        hint: failure.and_then(|it| it.advice),
+    })
 }
 
 /// When the newest backup in a friend's vault was made.
@@ -91,8 +102,8 @@ fn proven_there(state: &State, home: &HomeName) -> Option<UnixMs> {
     proven?.into_iter().min()
 }
 
-/// `there` is what the friend calls this home.
-async fn reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertificate>) -> Reach {
+/// Dials a friend, unless `own` is `None`. `there` is what the friend calls this home.
+async fn check_reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertificate>) -> Reach {
     if !friend.is_confirmed() {
         return (None, "not confirmed".into());
     }
@@ -100,8 +111,9 @@ async fn reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertif
         return (None, "lends nothing".into());
     }
     let Some(own) = own else { return (None, "not checked".into()) };
+
     let addresses = &friend.identity.addresses;
-    let dial = |addresses| dial_vault(addresses, own, pinned_key(friend), DIAL_MAX);
+    let dial = |addresses| dial_vault(addresses, own, pinned_key(friend), DIAL_TIMEOUT);
     match dial(addresses).await {
         Ok(to) if to.welcome.read_only => (
             Some(true),
@@ -112,9 +124,9 @@ async fn reach(friend: &Friend, there: Option<&HomeName>, own: Option<&OwnCertif
             (Some(true), format!("reachable at {}, but not at {}", to.address, addresses[0]))
         }
         Ok(_) => (Some(true), "reachable".into()),
-        Err(why) => {
-            let hint = there.map(|there| confirmation_hint(&why, there)).unwrap_or_default();
-            (Some(false), format!("{why}{hint}"))
+        Err(error) => {
+            let hint = there.map(|there| confirmation_hint(&error, there)).unwrap_or_default();
+            (Some(false), format!("{error}{hint}"))
         }
     }
 }

@@ -29,9 +29,9 @@ use thermidor_services::recipe;
 use thermidor_transport::OwnCertificate;
 
 /// Time limit for each message of a pairing.
-const FRAME_MAX: Duration = Duration::from_secs(15);
+const FRAME_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The home's vault: its name, its declaration and its settings. If there are several, the first counts.
+/// The name, declaration and settings of the home's vault. If there are several vaults, the first counts.
 pub fn vault_of(state: &State) -> Option<(&ServiceName, &ServiceSpec, &VaultSpec)> {
     state.spec()?.services.iter().find_map(|(name, spec)| match &spec.recipe {
         Some(RecipeSpec::Vault(settings)) => Some((name, spec, settings)),
@@ -39,7 +39,7 @@ pub fn vault_of(state: &State) -> Option<(&ServiceName, &ServiceSpec, &VaultSpec
     })
 }
 
-/// Addresses at which friends reach this home's vault; empty without a vault, or if none is declared.
+/// The addresses at which friends reach this home's vault. Empty without a vault, or if no address is declared.
 fn own_addresses(state: &State) -> Vec<String> {
     let Some((_, spec, settings)) = vault_of(state) else { return Vec::new() };
     let mut named = [settings.addresses.clone(), gateway::vault_addresses(state)].concat();
@@ -47,6 +47,8 @@ fn own_addresses(state: &State) -> Vec<String> {
     if !named.is_empty() {
         return named;
     }
+
+    // Without named addresses, friends use the floating address.
     let port = recipe::ports(spec).into_iter().find(|p| p.target == VAULT_PORT).map(|p| p.published);
     let address = state.spec().and_then(|spec| spec.address);
     match (address, port) {
@@ -55,7 +57,7 @@ fn own_addresses(state: &State) -> Vec<String> {
     }
 }
 
-/// How this home introduces itself to a home that knows the code, and that it will call `calls_you`.
+/// How this home introduces itself to a home that knows the code. `calls_you` is the name that it gives that home.
 fn introduction(kit: &Kit, state: &State, calls_you: Option<HomeName>) -> anyhow::Result<Introduction> {
     Ok(Introduction {
         version: Introduction::VERSION,

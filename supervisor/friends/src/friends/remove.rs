@@ -26,22 +26,23 @@ pub async fn removal_command(
         let delete_data = delete_data && vault_of(state).is_some();
         return Ok(Command::RemoveFriend { home, delete_data });
     }
+
     match vault_status(node, paths, state).await {
         Some(Ok(status)) => {
-            known_to(&status, &home)?;
+            ensure_has_left_data(&status, &home)?;
             Ok(Command::RemoveFriend { home, delete_data })
         }
-        Some(Err(why)) => {
+        Some(Err(error)) => {
             let text = format!(
                 "{home} is not a friend, and the vault does not report whether it has left data here"
             );
-            Err(match why {
+            Err(match error {
                 VaultUnknown::NotRunning(vault) => CommandError::advised(
                     format!("{text}: {vault} is not running on any radiator"),
                     ": ",
                     format!("see `thermidor explain {vault}`"),
                 ),
-                why => CommandError::new(format!("{text}: {why}")),
+                error => CommandError::new(format!("{text}: {error}")),
             })
         }
         None => Err(CommandError::new(format!("{home} is not a friend, and this home has no vault"))),
@@ -49,7 +50,7 @@ pub async fn removal_command(
 }
 
 /// Checks that a home that is not a friend has left data in the vault.
-fn known_to(status: &Status, home: &HomeName) -> Result<(), CommandError> {
+fn ensure_has_left_data(status: &Status, home: &HomeName) -> Result<(), CommandError> {
     match &status.left {
         Some(left) if left.contains_key(home) => Ok(()),
         Some(_) => Err(CommandError::advised(
@@ -68,22 +69,25 @@ fn known_to(status: &Status, home: &HomeName) -> Result<(), CommandError> {
 /// What removed friends have left, as the vault reports it. Data that is to be deleted is listed even while the vault
 /// does not answer.
 pub(super) fn left_backups(state: &State, status: Option<&Status>) -> Vec<RemovedFriendLine> {
-    let told: BTreeMap<&HomeName, u64> = status
+    let reported: BTreeMap<&HomeName, u64> = status
         .and_then(|status| status.left.as_ref())
         .map(|left| left.iter().map(|(home, bytes)| (home, *bytes)).collect())
         .unwrap_or_default();
-    let counted = status.is_some_and(|status| status.left.is_some());
-    let ordered = state.parted.keys().filter(|_| !counted && vault_of(state).is_some());
-    let homes: BTreeSet<&HomeName> = told.keys().copied().chain(ordered).collect();
+    let is_counted = status.is_some_and(|status| status.left.is_some());
+    let mut homes: BTreeSet<&HomeName> = reported.keys().copied().collect();
+    if !is_counted && vault_of(state).is_some() {
+        homes.extend(state.parted.keys());
+    }
+
     let line = |home: &HomeName| RemovedFriendLine {
         home: home.to_string(),
-        used_bytes: told.get(home).copied(),
+        used_bytes: reported.get(home).copied(),
         deleting: state.parted.contains_key(home),
     };
-    homes.into_iter().filter(|home| !lent(state, home)).map(line).collect()
+    homes.into_iter().filter(|home| !is_confirmed_friend(state, home)).map(line).collect()
 }
 
-fn lent(state: &State, home: &HomeName) -> bool {
+fn is_confirmed_friend(state: &State, home: &HomeName) -> bool {
     state.friends.get(home).is_some_and(|friend| friend.is_confirmed())
 }
 
@@ -106,9 +110,9 @@ mod tests {
         state.parted.insert(home("bob"), 5);
         let line =
             |name: &str, used_bytes, deleting| RemovedFriendLine { home: name.into(), used_bytes, deleting };
-        let told = status(Some(&[("alice", 3), ("bob", 4)]));
+        let reported = status(Some(&[("alice", 3), ("bob", 4)]));
         assert_eq!(
-            left_backups(&state, Some(&told)),
+            left_backups(&state, Some(&reported)),
             [line("alice", Some(3), false), line("bob", Some(4), true)]
         );
         assert_eq!(left_backups(&state, Some(&status(Some(&[])))), [], "the vault has deleted it");
@@ -118,9 +122,19 @@ mod tests {
 
     #[test]
     fn only_what_was_left_here_is_deleted_of_one_that_is_no_friend() {
-        let told = status(Some(&[("alice", 0)]));
-        assert_eq!(known_to(&told, &home("alice")), Ok(()));
-        assert!(known_to(&told, &home("alcie")).unwrap_err().to_string().contains("has left no data here"));
-        assert!(known_to(&status(None), &home("alice")).unwrap_err().to_string().contains("try again"));
+        let reported = status(Some(&[("alice", 0)]));
+        assert_eq!(ensure_has_left_data(&reported, &home("alice")), Ok(()));
+        assert!(
+            ensure_has_left_data(&reported, &home("alcie"))
+                .unwrap_err()
+                .to_string()
+                .contains("has left no data here")
+        );
+        assert!(
+            ensure_has_left_data(&status(None), &home("alice"))
+                .unwrap_err()
+                .to_string()
+                .contains("try again")
+        );
     }
 }

@@ -35,6 +35,7 @@ pub async fn connect_to_place(
     let state = node.state().borrow();
     let lacks_data =
         |service| state.blocked_by_restore(service).is_some() || state.unrestored_since(service).is_some();
+
     // A copy of a vault that an earlier recovery has used can't tell whether the friend has something newer.
     if matches!(subject, Subject::Service(service) if lacks_data(service) && state.backup_check(service).is_none())
         && let Some(kit) = kit_for(node, &state, place)?
@@ -46,26 +47,32 @@ pub async fn connect_to_place(
             return Ok(VaultConnection::to_place(PlaceServer::open(copy, None, None).await?));
         }
     }
+
     if !state.is_spread(place) {
         return connect_to_vault(node, place).await;
     }
     let connection = connect_to_spread(node, data, &state, subject, None).await?;
-    connection.spread().map_or(Ok(()), SpreadServer::ensure_readable)?;
+    if let Some(spread) = connection.spread() {
+        spread.ensure_readable()?;
+    }
     Ok(connection)
 }
 
-/// Whether a spread backup still goes by the previous kit: a new one takes over when all of its friends have confirmed it
-/// and it opens the repository.
+/// Whether a spread backup still uses the previous kit. A new kit takes over when all friends of the backup have
+/// confirmed it and it opens the repository.
 pub fn keeps_old_kit(state: &State, subject: &Subject, record: &SpreadRecord) -> bool {
     record.present_holders().any(|(friend, _)| state.accepts_only_old_kit(friend))
         || record.head.is_some() && state.closed_to_new_kit().any(|closed| closed == subject)
 }
 
+/// The folder in each friend's vault that has the shares of a subject's spread backup.
 pub fn spread_folder(state: &State, subject: &Subject) -> anyhow::Result<Folder> {
     let name = state.backup_folder_at(subject, &HomeName::spread());
     Folder::new(&name).with_context(|| format!("a vault can't have a folder `{name}`"))
 }
 
+/// How the server of a spread backup reaches one friend's vault.
+#[deprecated = "access=>holder_access"]
 pub fn access(connection: &VaultConnection, data: &Path, folder: &Folder) -> HolderAccess {
     HolderAccess {
         at: connection.local_address(),
@@ -90,10 +97,11 @@ pub async fn connect_to_spread(
     let kit = kit.context("the home has no recovery kit")?;
     let folder = spread_folder(state, subject)?;
     let home = state.home.clone().context("this home is not created yet")?;
-    let asked = record.holders.iter().filter(|(name, holder)| {
+
+    let holders = record.holders.iter().filter(|(name, holder)| {
         !holder.is_former || record.needs_filling() && state.friends.contains_key(*name)
     });
-    let attempts = asked.map(|(friend, _)| async move {
+    let attempts = holders.map(|(friend, _)| async move {
         let connected = match (connect_to_vault(node, friend).await, new_kit) {
             (Err(_), Some(new)) if state.accepts_only_old_kit(friend) => {
                 connect_with_kit(state, friend, new).await
@@ -102,17 +110,20 @@ pub async fn connect_to_spread(
         };
         (friend.clone(), connected)
     });
+
     let mut reached = BTreeMap::new();
     let mut friends = Vec::new();
     for (friend, connected) in join_all(attempts).await {
-        let way = connected.as_ref().map(|connection| access(connection, data, &folder)).map_err(|error| {
-            let there = state.name_at(&friend).unwrap_or(&home);
-            let hint = error.downcast_ref::<DialError>().map(|error| confirmation_hint(error, there));
-            (passes_of(error), format!("is not available ({error:#}{})", hint.unwrap_or_default()))
-        });
-        reached.insert(friend, way);
+        let availability =
+            connected.as_ref().map(|connection| access(connection, data, &folder)).map_err(|error| {
+                let there = state.name_at(&friend).unwrap_or(&home);
+                let hint = error.downcast_ref::<DialError>().map(|error| confirmation_hint(error, there));
+                (passes_of(error), format!("is not available ({error:#}{})", hint.unwrap_or_default()))
+            });
+        reached.insert(friend, availability);
         friends.extend(connected);
     }
+
     let setup = SpreadSetup {
         home: home.clone(),
         generation: state.generation,

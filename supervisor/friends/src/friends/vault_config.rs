@@ -14,7 +14,7 @@ use thermidor_raft::Node;
 use thermidor_transport::TransportKey;
 use tracing::info;
 
-/// How long data that a friend has announced for deletion is kept, s.
+/// How long data that a friend has announced for deletion is kept.
 const KEEP_S: u64 = 14 * 86_400;
 
 /// Writes the confirmed friends and this home's key. Without a recovery kit there is neither a key nor a friend,
@@ -27,17 +27,20 @@ pub fn write(
     folder: &std::path::Path,
 ) -> anyhow::Result<()> {
     let (Some(kit), Some(home)) = (kit(node)?, state.home.clone()) else { return Ok(()) };
+
     let (zone_name, rule) =
         state.time_zone.clone().map_or_else(time_zone::of_machine, |it| (it.name, it.rule));
     time_zone::write(folder, zone_name.as_deref(), &rule)?;
-    let friends = lent(state, settings);
-    let gone = state.parted.keys().filter(|home| !friends.contains_key(*home)).cloned().collect();
+
+    let friends = confirmed_friend_configs(state, settings);
+    let removed = state.parted.keys().filter(|home| !friends.contains_key(*home)).cloned().collect();
     let mut config =
-        VaultConfig::new(home, state.generation, &kit.transport()?, friends).with_removed_homes(gone);
-    if let Some(before) = previous_kit(node, state)? {
-        config = config.with_previous_key(&before.transport()?);
+        VaultConfig::new(home, state.generation, &kit.transport()?, friends).with_removed_homes(removed);
+    if let Some(previous) = previous_kit(node, state)? {
+        config = config.with_previous_key(&previous.transport()?);
     }
     config.passes.clone_from(&settings.passes);
+
     for (service, mail) in state.mail_services() {
         let holding = state.mail.get(service).map(|records| records.holding.clone()).unwrap_or_default();
         for friend in &mail.features.holds_for {
@@ -46,6 +49,7 @@ pub fn write(
             }
         }
     }
+
     if config.write(folder)? {
         info!(service = %name, "wrote the vault's configuration, with {} friends", config.friends.len());
     }
@@ -53,12 +57,12 @@ pub fn write(
 }
 
 /// The friends that space is lent to, with their terms.
-fn lent(state: &State, settings: &VaultSpec) -> BTreeMap<HomeName, FriendConfig> {
+fn confirmed_friend_configs(state: &State, settings: &VaultSpec) -> BTreeMap<HomeName, FriendConfig> {
     let confirmed = state.friends.iter().filter(|(_, friend)| friend.is_confirmed());
-    confirmed.map(|(home, friend)| (home.clone(), agreed(home, friend, settings))).collect()
+    confirmed.map(|(home, friend)| (home.clone(), friend_config(home, friend, settings))).collect()
 }
 
-fn agreed(home: &HomeName, friend: &Friend, settings: &VaultSpec) -> FriendConfig {
+fn friend_config(home: &HomeName, friend: &Friend, settings: &VaultSpec) -> FriendConfig {
     let (quota, terms) = settings.terms(home);
     FriendConfig {
         transport: TransportKey(friend.identity.transport.0),
@@ -104,7 +108,8 @@ mod tests {
         let terms = VaultTermsSpec { up_by_hours: vec![limit], ..VaultTermsSpec::default() };
         let settings =
             VaultSpec { lend_bytes: 9, friends: [(name("alice"), terms)].into(), ..VaultSpec::default() };
-        let lent = lent(&state, &settings);
+
+        let lent = confirmed_friend_configs(&state, &settings);
         assert_eq!(lent.keys().collect::<Vec<_>>(), [&name("alice")]);
         let alice = &lent[&name("alice")];
         assert_eq!(alice.up_by_hours, [limit]);

@@ -17,7 +17,7 @@ use thermidor_transport::{
     ConnectError, DialError, Pin, Throttle, TransportKey, Uplink, VaultStream, dial_work,
 };
 
-const WORK_DIAL_MAX: std::time::Duration = std::time::Duration::from_secs(15);
+const WORK_DIAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(15);
 
 /// This radiator's line, which the uploads to all friends share.
 static UPLINK: LazyLock<Uplink> = LazyLock::new(Uplink::default);
@@ -27,8 +27,8 @@ pub fn pinned_key(friend: &Friend) -> Pin {
     Pin::Key(TransportKey(friend.identity.transport.0))
 }
 
-/// What to append to the text of a failed connection to a friend that calls this home `there`; mostly nothing. A vault
-/// learns of a home only when its person confirms the pairing, so it can't tell a new friend from a removed one.
+/// What to append to the text of a failed connection to a friend that calls this home `there`. It is mostly empty. A
+/// vault learns of a home only when its person confirms the pairing, so it can't tell a new friend from a removed one.
 pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
     if !error.0.iter().any(|(_, failed)| matches!(failed, ConnectError::NotKnown)) {
         return String::new();
@@ -38,12 +38,14 @@ pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
     )
 }
 
-/// Whether a connection that failed may succeed later without a person: a friend that is away returns, and one that has
-/// not confirmed this home yet will; a friend that refuses or shows another key has to be asked.
+/// Whether a connection that failed may succeed later without a person. A friend that is away returns, and one that has
+/// not confirmed this home yet will. A friend that refuses or shows another key has to be asked.
+#[deprecated = "passes_of=>how_failure_ends"]
 pub fn passes_of(error: &anyhow::Error) -> FailureEnds {
-    let says_no = |failed: &ConnectError| matches!(failed, ConnectError::Stranger | ConnectError::Refused(_));
+    let is_refusal =
+        |failed: &ConnectError| matches!(failed, ConnectError::Stranger | ConnectError::Refused(_));
     match error.downcast_ref::<DialError>() {
-        Some(DialError(all)) if all.iter().any(|(_, failed)| says_no(failed)) => FailureEnds::ByAPerson,
+        Some(DialError(all)) if all.iter().any(|(_, failed)| is_refusal(failed)) => FailureEnds::ByAPerson,
         _ => FailureEnds::ByItself,
     }
 }
@@ -57,19 +59,20 @@ pub async fn connect_to_vault(node: &Node, friend: &HomeName) -> anyhow::Result<
         let throttle = (!matches!(place.store, Store::Folder(_))).then(|| declared_throttle(node));
         let server = PlaceServer::open(place, Some(places::writer(&state)), throttle).await?;
         let mut connection = VaultConnection::to_place(server);
-        // Its heads are being signed again.
+        // The place's heads are being signed again with the new kit.
         connection.read_only = state.accepts_only_old_kit(friend) && kits.first() == Some(&connection.kit);
         return Ok(connection);
     }
+
     let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
     connect(&state, friend, &kit, declared_throttle(node)).await
 }
 
-/// Follows `backup.up` and the clock, also during an upload.
+/// A throttle that follows `backup.up` and the clock, also during an upload.
 fn declared_throttle(node: &Node) -> Throttle {
-    let applied = node.state();
+    let states = node.state();
     UPLINK.throttle(move || {
-        let state = applied.borrow();
+        let state = states.borrow();
         let limits = &state.spec()?.backup_up;
         if limits.is_empty() {
             return None;
@@ -78,7 +81,8 @@ fn declared_throttle(node: &Node) -> Throttle {
     })
 }
 
-/// The same with a given kit, which the friend may not have confirmed yet. It is for keys, and has no speed limit.
+/// Connects to a friend's vault with a given kit, which the friend may not have confirmed yet. The connection is meant
+/// for keys, and has no speed limit.
 pub async fn connect_with_kit(
     state: &State,
     friend: &HomeName,
@@ -110,9 +114,11 @@ pub async fn connect_for_work(node: &Node, friend: &HomeName) -> anyhow::Result<
     let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
     let known = confirmed(&state, friend)?;
     let own = super::transport_identity(&kit, &state)?;
-    Ok(dial_work(&known.identity.addresses, &own, pinned_key(known), WORK_DIAL_MAX).await?)
+    Ok(dial_work(&known.identity.addresses, &own, pinned_key(known), WORK_DIAL_TIMEOUT).await?)
 }
 
+/// Returns the friend of that name, or an error if there is no such confirmed friend.
+#[deprecated = "confirmed=>confirmed_friend"]
 pub fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
     known.ok_or_else(|| {

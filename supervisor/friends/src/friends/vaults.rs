@@ -31,26 +31,31 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 /// How often the declared vaults are checked.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a vault is asked for its status.
-const ASK_EVERY: Duration = Duration::from_secs(5);
-/// How long it may take to answer.
-const STATUS_MAX: Duration = Duration::from_secs(2);
+const STATUS_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a vault may take to respond.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long another radiator may take to answer for its vault.
-const CALL_MAX: Duration = Duration::from_secs(4);
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How many guests one vault may have at once.
 const GUESTS_MAX: usize = 4;
+
 /// Time limit for recording what a vault reports.
-const PROPOSE_MAX: Duration = Duration::from_secs(5);
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// If a friend that has backups here sends none for longer, a warning is shown: over there it may have gone unnoticed.
+/// A friend that sends no backup for longer causes a warning here, because it may have gone unnoticed over there.
 const QUIET_MS: u64 = 7 * DAY_MS;
 
-/// The warning about such a friend; `newest` is when its newest backup arrived.
-fn quiet(friend: &HomeName, newest: Option<UnixMs>, now: UnixMs) -> Option<String> {
+/// The warning about a friend that has stopped sending backups. `newest` is when its newest backup arrived.
+fn quiet_warning(friend: &HomeName, newest: Option<UnixMs>, now: UnixMs) -> Option<String> {
     let age = now.saturating_sub(newest?);
-    (age > QUIET_MS)
-        .then(|| format!("{friend} has sent no backup for {} days: ask somebody there", age / DAY_MS))
+    if age <= QUIET_MS {
+        return None;
+    }
+    Some(format!("{friend} has sent no backup for {} days: ask somebody there", age / DAY_MS))
 }
 
 fn vaults(state: &State) -> impl Iterator<Item = &ServiceName> {
@@ -58,9 +63,10 @@ fn vaults(state: &State) -> impl Iterator<Item = &ServiceName> {
     services.filter(|(_, spec)| matches!(spec.recipe, Some(RecipeSpec::Vault(_)))).map(|(name, _)| name)
 }
 
-struct Listening(JoinHandle<()>);
+/// The task that accepts the guests of one vault. It is aborted when this is dropped.
+struct ListenerTask(JoinHandle<()>);
 
-impl Drop for Listening {
+impl Drop for ListenerTask {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -73,7 +79,7 @@ pub struct VaultMonitor {
     shared: SharedObserved,
     states: StateWatch,
     has_vaults: bool,
-    listeners: BTreeMap<ServiceName, Listening>,
+    listeners: BTreeMap<ServiceName, ListenerTask>,
     /// When the vaults are next asked for their status.
     status_due: Instant,
 }
@@ -87,7 +93,7 @@ impl VaultMonitor {
             shared,
             has_vaults: false,
             listeners: BTreeMap::new(),
-            status_due: next_tick(ASK_EVERY),
+            status_due: next_tick(STATUS_INTERVAL),
         }
     }
 
@@ -99,8 +105,8 @@ impl VaultMonitor {
             if self.listeners.get(name).is_none_or(|task| task.0.is_finished()) {
                 match listen(&self.paths, name) {
                     Ok(listener) => {
-                        let task = thermidor_worker::spawn(receive(self.node.clone(), listener));
-                        self.listeners.insert(name.clone(), Listening(task));
+                        let task = thermidor_worker::spawn(accept_guests(self.node.clone(), listener));
+                        self.listeners.insert(name.clone(), ListenerTask(task));
                     }
                     Err(e) => warn!(service = %name, "can't listen for homes that want to pair: {e}"),
                 }
@@ -115,7 +121,7 @@ impl Worker for VaultMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        self.has_vaults.then_some(LOOK)
+        self.has_vaults.then_some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -124,7 +130,7 @@ impl Worker for VaultMonitor {
         self.update_listeners(&state);
 
         if Instant::now() >= self.status_due {
-            self.status_due = next_tick(ASK_EVERY);
+            self.status_due = next_tick(STATUS_INTERVAL);
             record_friend_status(&self.node, &self.paths, &self.shared, &state).await;
         }
         Ok(())
@@ -146,10 +152,10 @@ fn listen(paths: &Paths, name: &ServiceName) -> std::io::Result<UnixListener> {
     UnixListener::bind(&path)
 }
 
-async fn receive(node: Node, listener: UnixListener) {
-    let places = Arc::new(Semaphore::new(GUESTS_MAX));
+async fn accept_guests(node: Node, listener: UnixListener) {
+    let permits = Arc::new(Semaphore::new(GUESTS_MAX));
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, _)) => {
                 let node = node.clone();
@@ -157,12 +163,12 @@ async fn receive(node: Node, listener: UnixListener) {
                     if let Err(e) = receive_guest(&node, stream).await {
                         info!("a pairing failed: {e:#}");
                     }
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(e) => {
                 warn!("can't accept a connection for pairing: {e}");
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
     }
@@ -187,17 +193,18 @@ pub enum VaultUnknown {
     Elsewhere { radiator: String, vault: ServiceName, why: MemberError },
 }
 
-/// Answers a request of another member.
+/// Handles another member's request for the status of a vault.
+#[deprecated = "answer=>handle_show_vault"]
 pub async fn answer(paths: &Paths, ShowVault(name): ShowVault) -> Result<Status, StatusError> {
     vault_status_of(paths, &name).await
 }
 
 /// The status of the vault that runs on this radiator.
 pub async fn vault_status_of(paths: &Paths, name: &ServiceName) -> Result<Status, StatusError> {
-    Status::ask(&run_folder(paths, name), STATUS_MAX).await
+    Status::ask(&run_folder(paths, name), STATUS_TIMEOUT).await
 }
 
-/// The status of the home's vault, wherever it runs; `None`: the home has none.
+/// The status of the home's vault, wherever it runs. Returns `None` if the home has none.
 pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<Result<Status, VaultUnknown>> {
     let (name, _, _) = vault_of(state)?;
     let Some(active) = state.active_radiator(name) else {
@@ -206,7 +213,8 @@ pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<R
     if active == node.id() {
         return Some(vault_status_of(paths, name).await.map_err(VaultUnknown::Here));
     }
-    let status = call(node, active, &ShowVault(name.clone()), CALL_MAX).await;
+
+    let status = call(node, active, &ShowVault(name.clone()), CALL_TIMEOUT).await;
     Some(status.map_err(|why| VaultUnknown::Elsewhere {
         radiator: state.name_of(active),
         vault: name.clone(),
@@ -215,28 +223,31 @@ pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<R
 }
 
 /// Records that a friend claims to have another recovery kit.
-async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &Friend, said: NewKeys) {
-    let key = PublicKey(said.key.0);
-    let transport = PublicKey(said.transport.0);
+async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &Friend, claimed: NewKeys) {
+    let key = PublicKey(claimed.key.0);
+    let transport = PublicKey(claimed.transport.0);
     let is_known = friend.kit_claims.iter().any(|known| known.key == key && known.transport == transport);
-    let Some(own) = state.name_at(home).cloned().filter(|_| !is_known && friend.identity.key != key) else {
+    let Some(own) = state.name_at(home).cloned() else { return };
+    if is_known || friend.identity.key == key {
         return;
-    };
+    }
     // The home stores no more claims than this, and the vault repeats this one every few seconds.
     if friend.kit_claims.len() >= KIT_CLAIMS_MAX {
         return debug!(friend = %home, "it claims yet another recovery kit");
     }
+
     let between = HomeAndVault { home: home.clone(), vault: own };
     let known = HomeKey(friend.identity.key.0);
-    let words = tokio::task::spawn_blocking(move || said.words(&known, &between).map(str::to_owned)).await;
+    let words = tokio::task::spawn_blocking(move || claimed.words(&known, &between).map(str::to_owned)).await;
     let words = match words {
         Ok(words) => words,
         Err(e) => return warn!(friend = %home, "can't compute the words of its new recovery kit: {e}"),
     };
+
     let claim = KitClaim { key, transport, words, heard_ms: unix_ms() };
-    match node.propose(Command::HearKit { home: home.clone(), claim }, within(PROPOSE_MAX)).await {
-        Ok(Outcome::Refused(why)) => {
-            warn!(friend = %home, "the home did not record its new recovery kit: {why}")
+    match node.propose(Command::HearKit { home: home.clone(), claim }, within(PROPOSE_TIMEOUT)).await {
+        Ok(Outcome::Refused(reason)) => {
+            warn!(friend = %home, "the home did not record its new recovery kit: {reason}")
         }
         Ok(_) => {}
         Err(e) => warn!(friend = %home, "can't record its new recovery kit yet: {e}"),
@@ -252,6 +263,7 @@ async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserve
         if !state.is_active_on(name, node.id()) {
             continue;
         }
+
         let status = match vault_status_of(paths, name).await {
             Ok(status) => status,
             Err(e) => {
@@ -260,23 +272,26 @@ async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserve
                 continue;
             }
         };
-        for (home, seen) in status.friends {
+
+        for (home, reported) in status.friends {
             let Some(friend) = state.friends.get(&home) else { continue };
-            quiet_friends.extend(quiet(&home, seen.newest, unix_ms()));
-            if let Some(said) = seen.kit_said {
-                record_kit_claim(node, state, &home, friend, said).await;
+            quiet_friends.extend(quiet_warning(&home, reported.newest, unix_ms()));
+            if let Some(claimed) = reported.kit_said {
+                record_kit_claim(node, state, &home, friend, claimed).await;
             }
-            let generation = seen.generation_heard;
+
+            let generation = reported.generation_heard;
             let known = friend.claims.unwrap_or(0).max(friend.identity.generation);
             if generation <= known {
                 continue;
             }
             let command = Command::HearGeneration { home: home.clone(), generation };
-            if let Err(e) = node.propose(command, within(PROPOSE_MAX)).await {
+            if let Err(e) = node.propose(command, within(PROPOSE_TIMEOUT)).await {
                 warn!(friend = %home, generation, "can't record its new generation yet: {e}");
             }
         }
     }
+
     if is_known {
         shared.lock().set_troubles(thermidor_model::ProblemCode::FriendQuiet, quiet_friends);
     }
@@ -290,10 +305,10 @@ mod tests {
     fn a_friend_that_sends_nothing_for_a_week_is_reported() {
         let friend = HomeName::new("alice").unwrap();
         let now = 1_000 * DAY_MS;
-        assert_eq!(quiet(&friend, None, now), None, "it never sent any");
-        assert_eq!(quiet(&friend, Some(now - QUIET_MS), now), None);
-        let words = quiet(&friend, Some(now - 9 * DAY_MS), now).unwrap();
+        assert_eq!(quiet_warning(&friend, None, now), None, "it never sent any");
+        assert_eq!(quiet_warning(&friend, Some(now - QUIET_MS), now), None);
+        let words = quiet_warning(&friend, Some(now - 9 * DAY_MS), now).unwrap();
         assert_eq!(words, "alice has sent no backup for 9 days: ask somebody there");
-        assert_eq!(quiet(&friend, Some(now + DAY_MS), now), None, "a clock that was set back");
+        assert_eq!(quiet_warning(&friend, Some(now + DAY_MS), now), None, "a clock that was set back");
     }
 }

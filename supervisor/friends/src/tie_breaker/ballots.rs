@@ -20,7 +20,7 @@ use thermidor_raft::Node;
 /// radiators don't replace them at the same moment.
 const KEY: [u8; 32] = *b"the tie-breaker of a home of two";
 
-/// The declared place, that of the last round, and one that is tested.
+/// How many places stay open: the declared place, the place of the last round, and one that is being tested.
 const OPEN_MAX: usize = 3;
 
 /// Any port serves for finding a route.
@@ -30,7 +30,7 @@ const DISCARD_PORT: u16 = 9;
 #[derive(Clone)]
 pub struct Ballots {
     node: Node,
-    /// The one that was used last comes first.
+    /// The place that was used last comes first.
     open: Arc<Mutex<Vec<OpenPlace>>>,
     last_addresses: Arc<Mutex<Option<PlaceAddresses>>>,
 }
@@ -46,16 +46,17 @@ impl Ballots {
         Self { node, open: Arc::default(), last_addresses: Arc::default() }
     }
 
-    /// When the place is opened again, it is reached there until DNS answers.
+    /// Remembers a place's addresses. When the place is opened again, it is reached at them until the DNS responds.
     pub fn remember(&self, place: &TiePlace, addresses: &[IpAddr]) {
         *self.last_addresses.lock() = Some((place.clone(), addresses.to_vec()));
     }
 
+    /// Returns the ballot at a place, and opens the place with its sealed password if necessary.
     pub async fn at(&self, place: &TiePlace) -> Result<Arc<Ballot>> {
         self.with_password(place, None).await
     }
 
-    /// Without `password` the sealed one is used. No lock is held while the place is opened.
+    /// Like [`Self::at`], but a given `password` replaces the sealed one. No lock is held while the place is opened.
     pub async fn with_password(&self, place: &TiePlace, password: Option<&str>) -> Result<Arc<Ballot>> {
         let state = self.node.state().borrow();
         let access = self.access(&state, place, password)?;
@@ -68,6 +69,7 @@ impl Ballots {
         {
             ballot.assume_addresses(addresses);
         }
+
         let mut open = self.open.lock();
         open.retain(|(known, _)| *known != access);
         open.insert(0, (access, ballot.clone()));
@@ -80,7 +82,7 @@ impl Ballots {
         self.open.lock().clear();
     }
 
-    /// Also fails if the server would be lost together with a member.
+    /// Probes a place. This also fails if its server would be lost together with a member.
     pub async fn probe(&self, place: &TiePlace, ballot: &Ballot) -> Result<()> {
         ensure_not_through_home(&self.node.state().borrow(), place)?;
         ballot.probe().await?;
@@ -105,6 +107,7 @@ impl Ballots {
         Ok(hasher.finalize())
     }
 
+    /// Returns the ballot that is open with this access, and marks it as the last used.
     fn reuse(&self, access: Access) -> Option<Arc<Ballot>> {
         let mut open = self.open.lock();
         let at = open.iter().position(|(known, _)| *known == access)?;
@@ -135,7 +138,8 @@ impl Ballots {
     }
 }
 
-/// Such a place may resolve to the router's public address, which [`ensure_apart`] can't recognize.
+/// Refuses a place that is reached through this home. Such a place may resolve to the router's public address, which
+/// [`ensure_apart`] can't recognize.
 fn ensure_not_through_home(state: &State, place: &TiePlace) -> Result<()> {
     let addresses = match place {
         TiePlace::Friend(name) => {
@@ -152,6 +156,7 @@ fn ensure_not_through_home(state: &State, place: &TiePlace) -> Result<()> {
             PlaceKind::Folder(_) | PlaceKind::Sftp { .. } => return Ok(()),
         },
     };
+
     let is_own = |host: &&str| state.spec().is_some_and(|spec| spec.is_own_host(state, host));
     if let Some(host) = addresses.iter().filter_map(|address| host_name(address)).find(is_own) {
         bail!(
@@ -168,12 +173,13 @@ fn host_name(address: &str) -> Option<&str> {
     (!host.contains(':') && host.parse::<IpAddr>().is_err()).then_some(host)
 }
 
-/// A machine reaches its own address from that address. One that it has no route to is not its own.
+/// A machine reaches its own address from that address. An address to which it has no route is not its own.
 fn is_local_address(ip: IpAddr) -> bool {
     source_towards((ip, DISCARD_PORT).into()).is_ok_and(|source| source == ip)
 }
 
-/// The state has one address of each member. Only the radiator itself knows its others, such as that of its Wi-Fi.
+/// Refuses a server that is on a member or at the floating address. The state has one address of each member. Only the
+/// radiator itself knows its other addresses, such as that of its Wi-Fi.
 fn ensure_apart(state: &State, server: &[IpAddr], is_local: impl Fn(IpAddr) -> bool) -> Result<()> {
     let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
     for ip in server.iter().map(IpAddr::to_canonical) {
@@ -238,6 +244,7 @@ mod tests {
             let friend =
                 Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: Vec::new() };
             state.friends.insert(name.clone(), friend);
+
             let vault = VaultSpec {
                 addresses: Vec::new(),
                 lend_bytes: 0,
@@ -248,6 +255,7 @@ mod tests {
             services.get_mut(&mail()).unwrap().recipe = Some(RecipeSpec::Vault(vault));
             refusal_of(&state, &TiePlace::Friend(name.clone()))
         };
+
         assert!(refusal("198.51.100.9/alpes", true).unwrap().contains("this home's own gateway"));
         assert_eq!(refusal("198.51.100.9/alpes", false), None, "the gateway is another home");
         assert_eq!(refusal("alpes.example:7471", true), None);

@@ -21,14 +21,14 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-/// The pause after a claim that has failed or is undecided. It doubles up to the second one.
+/// The first delay after a claim that has failed or is undecided. It doubles up to `CLAIM_RETRY_DELAY_MAX`.
 const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(50);
 const CLAIM_RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 
 const EVENT_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// How long `rescue` tries the claim.
-const LAST_CLAIM_MAX: Duration = Duration::from_secs(15);
+const LAST_CLAIM_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What has come of a claim before a `rescue`.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl Worker for PartnerWatcher {
 
     async fn work(&mut self) -> Result<()> {
         let situation = self.tie_breaker.situation();
-        let next = situation.watch(&self.tie_breaker.found.lock());
+        let next = situation.watch(&self.tie_breaker.findings.lock());
 
         match next {
             Watch::Wait(delay) => {
@@ -157,9 +157,10 @@ impl TieBreaker {
     async fn claim(&self, round: &Round) -> Result<Claim> {
         let began = Instant::now();
         // Even an attempt that fails may have left a claim there.
-        self.record(|found| found.spent = Some(round.number));
+        self.record(|findings| findings.spent = Some(round.number));
         let claim = self.ballots.at(&round.place).await?.claim(round, self.node.id()).await?;
         let ms = began.elapsed().as_millis();
+
         match claim {
             Claim::Won => {
                 self.node.win_round(round.number).await.context("can't store the win")?;
@@ -169,7 +170,7 @@ impl TieBreaker {
             Claim::Lost => info!(round = round.number, ms, "this radiator has lost the tie-breaker"),
             Claim::Undecided => return Ok(claim),
         }
-        self.record(|found| found.decided = Some(round.number));
+        self.record(|findings| findings.decided = Some(round.number));
         Ok(claim)
     }
 
@@ -178,9 +179,11 @@ impl TieBreaker {
         if tie.is_won {
             return Ok(LastClaim::Won);
         }
+
         let situation = self.situation();
         let round = situation.round.filter(|round| round.number == tie.round && situation.may_claim);
         let Some(round) = round else { return Ok(LastClaim::NotPossible) };
+
         loop {
             match self.claim(&round).await? {
                 Claim::Won => return Ok(LastClaim::Won),
@@ -204,15 +207,16 @@ pub async fn claim_without_daemon(paths: &Paths, listen: SocketAddr) -> Result<L
         StartOptions { data, listen, advertise: None, handlers: BTreeMap::new(), snapshot_every: None };
     let node = Node::start(options).await?;
 
-    let this =
+    let tie_breaker =
         TieBreaker::new(node.clone(), Leader::new(node.clone()), paths.clone(), SharedObserved::default());
-    this.ballots.remember(&note.round.place, &note.addresses);
-    let claimed = tokio::time::timeout(stretched(LAST_CLAIM_MAX), async {
+    tie_breaker.ballots.remember(&note.round.place, &note.addresses);
+    let claimed = tokio::time::timeout(stretched(LAST_CLAIM_TIMEOUT), async {
         // Consensus publishes its voters a moment after its start.
         node.leadership().wait_for(|it| !it.voters.is_empty()).await.map(drop)?;
-        this.claim_until_decided().await
+        tie_breaker.claim_until_decided().await
     });
     let claimed = claimed.await.context("the place has not decided in time").flatten();
+
     let is_armed = node.tie().is_some();
     node.shutdown().await;
     match claimed {

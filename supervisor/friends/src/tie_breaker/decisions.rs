@@ -4,7 +4,8 @@ use std::time::Duration;
 use thermidor_model::NodeId;
 use thermidor_model::tie_breaker::{Round, TieReport};
 
-/// After a power cut both radiators start together, and need this long to elect a leader. A claim would spend the round.
+/// After a power cut both radiators start together, and need this long to elect a leader. A claim in that time would
+/// spend the round.
 const FIRST_CLAIM_DELAY: Duration = Duration::from_secs(2);
 
 /// What the radiator knows of the home.
@@ -12,25 +13,27 @@ const FIRST_CLAIM_DELAY: Duration = Duration::from_secs(2);
 pub struct Situation {
     pub me: NodeId,
     pub round: Option<Round>,
-    /// It knows its leader, and no stand-in votes. So nobody can have claimed the round yet.
+    /// Whether the radiator knows its leader and no stand-in votes. Nobody can have claimed the round then.
     pub is_unarmed: bool,
     pub may_claim: bool,
-    /// The round in which a win would give it a majority, and how long its partner has been silent.
+    /// The round in which a win would give the radiator a majority, and how long its partner has been silent.
     pub tie: Option<(u64, Duration)>,
     /// After this silence the partner is missed.
     pub silence_max: Duration,
-    /// Since the daemon's start.
+    /// The time since the daemon's start.
     pub uptime: Duration,
 }
 
-/// What the radiator has found out at the place. Numbers are those of rounds.
+/// What the radiator has found out at the place. The numbers identify rounds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// `None`: the declared place has not been probed yet.
+    /// `None` if the declared place has not been probed yet.
     pub probe: Option<Probe>,
+    /// The round that was found ready for a claim.
     pub ready: Option<u64>,
+    /// The round that was found claimed or missing, or that this radiator has tried to claim.
     pub spent: Option<u64>,
-    /// It has won or lost this one.
+    /// The round that this radiator has won or lost.
     pub decided: Option<u64>,
 }
 
@@ -43,14 +46,15 @@ pub enum Probe {
 /// What the open round needs at the place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Chore {
-    /// It is not known to be ready: look again soon.
+    /// The round is not known to be ready, so it is inspected again soon.
     Await,
-    /// The same, and write its file if that is missing.
+    /// Like `Await`, but the round's file is also written if it is missing.
     Prepare,
-    /// Look with each probe whether it is still there and unclaimed.
+    /// Each probe checks whether the round is still there and unclaimed.
     Check,
 }
 
+/// What the radiator does next while it watches its partner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Watch<'a> {
     Claim(&'a Round),
@@ -63,10 +67,11 @@ impl Situation {
         self.round.as_ref().filter(|round| [round.preferred, round.other].contains(&self.me))
     }
 
-    /// `is_noted`: the radiator has worked on the open round before, perhaps before a restart.
-    pub fn chore(&self, found: &Findings, is_noted: bool) -> Option<(&Round, Chore)> {
-        let round = self.own_round().filter(|round| found.spent != Some(round.number))?;
-        let chore = if found.ready == Some(round.number) {
+    /// The open round and what it needs. `is_noted` says whether the radiator has worked on that round before, perhaps
+    /// before a restart.
+    pub fn chore(&self, findings: &Findings, is_noted: bool) -> Option<(&Round, Chore)> {
+        let round = self.own_round().filter(|round| findings.spent != Some(round.number))?;
+        let chore = if findings.ready == Some(round.number) {
             Chore::Check
         } else if round.preferred == self.me && self.is_unarmed {
             // Once armed or prepared, a missing file may mean that the partner's claim is missing too.
@@ -77,29 +82,36 @@ impl Situation {
         Some((round, chore))
     }
 
-    /// No probe counts here: a radiator that has just started may be alone.
-    pub fn watch(&self, found: &Findings) -> Watch<'_> {
-        let undecided = self.own_round().filter(|round| found.decided != Some(round.number));
+    /// Decides whether to claim now. Probes don't count here, because a radiator that has just started may be alone.
+    pub fn watch(&self, findings: &Findings) -> Watch<'_> {
+        let undecided = self.own_round().filter(|round| findings.decided != Some(round.number));
         match (undecided, self.tie) {
             (Some(round), Some((number, silent))) if number == round.number && self.may_claim => {
-                let start_left = FIRST_CLAIM_DELAY.saturating_sub(self.uptime);
-                let left = self.silence_max.saturating_sub(silent).max(start_left);
-                if left.is_zero() { Watch::Claim(round) } else { Watch::Wait(left) }
+                let start_remaining = FIRST_CLAIM_DELAY.saturating_sub(self.uptime);
+                let remaining = self.silence_max.saturating_sub(silent).max(start_remaining);
+                if remaining.is_zero() { Watch::Claim(round) } else { Watch::Wait(remaining) }
             }
             _ => Watch::Wait(self.silence_max / 4),
         }
     }
 
-    pub fn report(&self, found: &Findings) -> Option<TieReport> {
+    /// What the leader is told. Returns `None` before the first probe, unless the open round is spent.
+    pub fn report(&self, findings: &Findings) -> Option<TieReport> {
         let open = self.own_round().map(|round| round.number);
-        let has_spent = open.filter(|_| found.spent == open);
-        let ready_for = open.filter(|_| found.ready == open && has_spent.is_none());
-        let trouble = match &found.probe {
+        let has_spent = if findings.spent == open { open } else { None };
+        let ready_for = if findings.ready == open && has_spent.is_none() { open } else { None };
+
+        let trouble = match &findings.probe {
             None if has_spent.is_none() => return None,
             None | Some(Probe::Passed) => None,
-            Some(Probe::Failed(why)) => Some(why.clone()),
+            Some(Probe::Failed(reason)) => Some(reason.clone()),
         };
-        Some(TieReport { reaches_place: found.probe == Some(Probe::Passed), trouble, ready_for, has_spent })
+        Some(TieReport {
+            reaches_place: findings.probe == Some(Probe::Passed),
+            trouble,
+            ready_for,
+            has_spent,
+        })
     }
 }
 
@@ -131,9 +143,9 @@ mod tests {
             silence_max: ms(300),
             uptime: FIRST_CLAIM_DELAY,
         };
-        let mut found = Findings::default();
-        change(&mut situation, &mut found);
-        (situation, found)
+        let mut findings = Findings::default();
+        change(&mut situation, &mut findings);
+        (situation, findings)
     }
 
     #[test]
@@ -146,21 +158,21 @@ mod tests {
             ("it is the other one", |it, _| it.me = 2, claim()),
             (
                 "its last probe has failed",
-                |_, found| found.probe = Some(Probe::Failed("away".into())),
+                |_, findings| findings.probe = Some(Probe::Failed("away".into())),
                 claim(),
             ),
-            ("its claim is undecided", |_, found| found.spent = Some(7), claim()),
-            ("it has won an earlier round", |_, found| found.decided = Some(6), claim()),
+            ("its claim is undecided", |_, findings| findings.spent = Some(7), claim()),
+            ("it has won an earlier round", |_, findings| findings.decided = Some(6), claim()),
             ("the partner was just heard", |it, _| it.tie = Some((7, ms(40))), Watch::Wait(ms(260))),
             ("the partner may be starting too", |it, _| it.uptime = ms(300), Watch::Wait(ms(1700))),
             ("it lacks the data", |it, _| it.may_claim = false, idle()),
-            ("it has won or lost", |_, found| found.decided = Some(7), idle()),
+            ("it has won or lost", |_, findings| findings.decided = Some(7), idle()),
             ("a win would give no majority", |it, _| it.tie = None, idle()),
             ("its state has an earlier round", |it, _| it.tie = Some((8, ms(300))), idle()),
         ];
         for (case, change, expected) in cases {
-            let (situation, found) = changed(change);
-            assert_eq!(situation.watch(&found), expected, "{case}");
+            let (situation, findings) = changed(change);
+            assert_eq!(situation.watch(&findings), expected, "{case}");
         }
     }
 
@@ -170,21 +182,25 @@ mod tests {
             ("it is new", |it, _| it.is_unarmed = true, Some(Chore::Prepare)),
             ("it is the other one", |it, _| (it.me, it.is_unarmed) = (2, true), Some(Chore::Await)),
             ("it has restarted while armed", |_, _| {}, Some(Chore::Await)),
-            ("it was found", |it, found| (it.is_unarmed, found.ready) = (true, Some(7)), Some(Chore::Check)),
-            ("it is spent", |it, found| (it.is_unarmed, found.spent) = (true, Some(7)), None),
+            (
+                "it was found",
+                |it, findings| (it.is_unarmed, findings.ready) = (true, Some(7)),
+                Some(Chore::Check),
+            ),
+            ("it is spent", |it, findings| (it.is_unarmed, findings.spent) = (true, Some(7)), None),
             ("it is a third radiator", |it, _| it.me = 3, None),
             ("it is closed", |it, _| it.round = None, None),
         ];
         for (case, change, expected) in cases {
-            let (situation, found) = changed(change);
-            assert_eq!(situation.chore(&found, false).map(|(_, chore)| chore), expected, "{case}");
+            let (situation, findings) = changed(change);
+            assert_eq!(situation.chore(&findings, false).map(|(_, chore)| chore), expected, "{case}");
         }
     }
 
     #[test]
     fn a_round_is_not_prepared_again_after_a_restart() {
-        let (situation, found) = changed(|it, _| it.is_unarmed = true);
-        assert_eq!(situation.chore(&found, true), Some((&round(), Chore::Check)));
+        let (situation, findings) = changed(|it, _| it.is_unarmed = true);
+        assert_eq!(situation.chore(&findings, true), Some((&round(), Chore::Check)));
     }
 
     #[test]

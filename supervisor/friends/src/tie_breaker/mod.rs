@@ -1,4 +1,4 @@
-//! A radiator's share in the tie-breaker. One loop talks to the place while all is well, and another claims the round
+//! A radiator's share in the tie-breaker. One worker talks to the place while all is well, and another claims the round
 //! when the partner is missed, so a claim never waits for a probe.
 
 mod ballots;
@@ -29,7 +29,7 @@ use tokio::sync::{Notify, watch};
 use tracing::warn;
 use upkeep::PlaceKeeper;
 
-/// Cheap to clone.
+/// What the tie-breaker's workers and the test of a place share on one radiator. Cheap to clone.
 #[derive(Clone)]
 pub struct TieBreaker {
     node: Node,
@@ -37,11 +37,11 @@ pub struct TieBreaker {
     paths: Paths,
     shared: SharedObserved,
     ballots: Ballots,
-    found: Arc<Mutex<Findings>>,
+    findings: Arc<Mutex<Findings>>,
     /// The number of the last round that this daemon has won.
     won: watch::Sender<Option<u64>>,
     passed_test: Arc<Mutex<place_test::PassedTest>>,
-    /// Has the declared place probed at once.
+    /// Notified to have the declared place probed at once.
     probe_now: Arc<Notify>,
     started: Instant,
 }
@@ -56,7 +56,7 @@ impl TieBreaker {
             paths,
             shared,
             ballots,
-            found: Arc::default(),
+            findings: Arc::default(),
             won,
             passed_test: Arc::default(),
             probe_now: Arc::default(),
@@ -72,7 +72,7 @@ impl TieBreaker {
         });
         if let Some(note) = &notes.current {
             self.ballots.remember(&note.round.place, &note.addresses);
-            self.found.lock().spent = note.is_won.then_some(note.round.number);
+            self.findings.lock().spent = note.is_won.then_some(note.round.number);
         }
 
         // The reporter subscribes to wins before there can be one.
@@ -100,15 +100,16 @@ impl TieBreaker {
     /// Changes the findings, and lets the leader know what that means.
     fn record(&self, change: impl FnOnce(&mut Findings)) {
         let situation = self.situation();
-        let mut found = self.found.lock();
-        change(&mut found);
-        let report = situation.report(&found);
+        let mut findings = self.findings.lock();
+        change(&mut findings);
+        let report = situation.report(&findings);
         if std::mem::replace(&mut self.shared.lock().tie, report.clone()) != report {
             self.shared.report_now.notify_one();
         }
     }
 }
 
+/// Whether a round's stand-in is among the voters, which means that the round is armed.
 fn has_stand_in(leadership: &Leadership) -> bool {
     leadership.voters.iter().any(|voter| round_of(*voter).is_some())
 }

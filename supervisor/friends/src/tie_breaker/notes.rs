@@ -10,7 +10,7 @@ use thermidor_model::tie_breaker::Round;
 
 const FILE: &str = "tie-breaker.json";
 
-/// A place that never returns must not let the file grow.
+/// How many finished rounds are kept. A place that never returns must not let the file grow.
 const FINISHED_MAX: usize = 64;
 
 /// This radiator's rounds, until their files are deleted at the place.
@@ -25,7 +25,7 @@ pub struct Notes {
 pub struct RoundNote {
     pub round: Round,
     pub is_won: bool,
-    /// Those of the round's place. The home's own DNS app does not run before somebody has won.
+    /// The addresses of the round's place. The home's own DNS app does not run before somebody has won.
     pub addresses: Vec<IpAddr>,
 }
 
@@ -34,7 +34,7 @@ impl Notes {
         self.current.as_ref().is_some_and(|it| it.round == *round) || self.finished.contains(round)
     }
 
-    /// Makes it the current round. Another that was current is finished.
+    /// Makes `round` the current round. Another round that was current is finished.
     pub fn enter(&mut self, round: &Round, addresses: Vec<IpAddr>) {
         let is_won = self.current.take_if(|it| it.round == *round).is_some_and(|it| it.is_won);
         self.finish();
@@ -42,6 +42,7 @@ impl Notes {
         self.current = Some(RoundNote { round: round.clone(), is_won, addresses });
     }
 
+    /// Moves the current round to the finished ones.
     pub fn finish(&mut self) {
         self.finished.extend(self.current.take().map(|it| it.round));
         if self.finished.len() > FINISHED_MAX {
@@ -57,9 +58,10 @@ pub fn read(paths: &Paths) -> Result<Notes> {
     Ok(notes.unwrap_or_default())
 }
 
+/// Stores the notes, or removes their file if they are empty.
 pub async fn write(paths: &Paths, notes: &Notes) -> Result<()> {
     let path = paths.data.join(FILE);
-    let bytes = (*notes != Notes::default()).then(|| serde_json::to_vec(notes)).transpose()?;
+    let bytes = if *notes == Notes::default() { None } else { Some(serde_json::to_vec(notes)?) };
     let written = blocking(move || match bytes {
         Some(bytes) => write_atomic(&path, &bytes),
         None => remove_if_there(&path).map(drop),

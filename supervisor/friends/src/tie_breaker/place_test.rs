@@ -1,5 +1,5 @@
-//! Tests whether a place can break a tie: every radiator probes it, and then they race for rounds that count for nothing.
-//! That finds bad places, and proves none good.
+//! Tests whether a place can break a tie: every radiator probes it, and then they race for rounds that count for
+//! nothing. That finds bad places, but can't prove a place good.
 
 use super::TieBreaker;
 use super::ballots::Access;
@@ -19,22 +19,22 @@ use thermidor_radiator::member_call::{MemberCall, call};
 
 const ROUNDS: usize = 50;
 
-/// So many rounds are prepared and deleted at once.
-const BATCH: usize = 5;
+/// How many rounds are prepared and deleted at once.
+const BATCH_SIZE: usize = 5;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// How long a share's list may come from a cache.
-const SETTLE_MAX: Duration = Duration::from_secs(5);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// For so long the `apply` that follows a test does not repeat it.
-const PASSED_LIFE: Duration = Duration::from_secs(600);
+/// How long a passed test spares the `apply` that follows it from repeating the test.
+const PASSED_AGE_MAX: Duration = Duration::from_secs(600);
 
 /// The last test that has passed, and when.
 pub(super) type PassedTest = Option<(Access, Instant)>;
 
-/// One step of a test, for a radiator. It is answered with whether a claim has won.
+/// One step of a test, for a radiator. The response says whether a claim has won.
 #[derive(Serialize, Deserialize)]
 pub struct TestCall {
     place: TiePlace,
@@ -78,7 +78,11 @@ impl TieBreaker {
         radiators.push(self.node.id());
 
         let test = Test { tie_breaker: self, place, password };
-        let tested = test.run(&radiators).await.and_then(|()| self.ballots.access(&state, place, password));
+        let tested = match test.run(&radiators).await {
+            Ok(()) => self.ballots.access(&state, place, password),
+            Err(error) => Err(error),
+        };
+
         let name = place.name();
         let access = tested.map_err(|e| {
             CommandError::new(format!("{name} can't break a tie: {e:#}; nothing was changed"))
@@ -92,7 +96,7 @@ impl TieBreaker {
     pub async fn test_if_new(&self, spec: &HomeSpec) -> Result<(), CommandError> {
         let state = self.node.state().borrow();
         let Some(place) = named_place(spec) else { return Ok(()) };
-        // The declaration itself is refused then, in better words.
+        // A declaration that is refused anyway gets a better message from that refusal.
         let is_refused = spec.tie_breaker_refusal(&state).is_some();
         if is_refused || state.spec().and_then(named_place).as_ref() == Some(&place) {
             return Ok(());
@@ -100,25 +104,27 @@ impl TieBreaker {
 
         let passed = *self.passed_test.lock();
         let has_passed = passed.is_some_and(|(access, at)| {
-            at.elapsed() < PASSED_LIFE
+            at.elapsed() < PASSED_AGE_MAX
                 && self.ballots.access(&state, &place, None).is_ok_and(|it| it == access)
         });
         if has_passed { Ok(()) } else { self.test(&place, None).await }
     }
 
-    /// Answers the radiator that runs a test.
+    /// Carries out a step for the radiator that runs a test.
+    #[deprecated = "answer=>handle_test_call"]
     pub async fn answer(&self, from: NodeId, TestCall { place, password, step }: TestCall) -> Result<bool> {
-        // It could have a sealed password sent to a server of its choice.
+        // A witness could have a sealed password sent to a server of its choice.
         ensure!(
             self.node.state().borrow().is_radiator(from),
             "a witness holds no keys: run this on a radiator"
         );
+
         let ballot = self.ballots.with_password(&place, password.as_deref()).await?;
         let began = Instant::now();
         match step {
             Step::Probe => {
                 self.ballots.probe(&place, &ballot).await?;
-                // It may just have been repaired, and the person waits for it to be armed.
+                // The place may just have been repaired, and the person waits for it to be armed.
                 if self.node.state().borrow().tie_place().as_ref() == Some(&place) {
                     self.probe_now.notify_one();
                 }
@@ -126,7 +132,7 @@ impl TieBreaker {
             Step::Prepare(round) => ballot.prepare(&round).await?,
             Step::ExpectReady(round) => {
                 while ballot.inspect(&round).await? != RoundState::Ready {
-                    let may_be_cached = is_share(&place) && began.elapsed() < stretched_less(SETTLE_MAX);
+                    let may_be_cached = is_share(&place) && began.elapsed() < stretched_less(SETTLE_TIMEOUT);
                     ensure!(may_be_cached, "it does not list at once what another radiator has written");
                     tokio::time::sleep(SETTLE_POLL_INTERVAL).await;
                 }
@@ -153,18 +159,18 @@ fn is_share(place: &TiePlace) -> bool {
 
 impl Test<'_> {
     async fn run(&self, radiators: &[NodeId]) -> Result<()> {
-        let probes = Vec::from_iter(radiators.iter().map(|radiator| self.ask(*radiator, Step::Probe)));
+        let probes = Vec::from_iter(radiators.iter().map(|radiator| self.run_step(*radiator, Step::Probe)));
         try_join_all(probes).await?;
 
-        for first in (0..ROUNDS).step_by(BATCH) {
+        for first in (0..ROUNDS).step_by(BATCH_SIZE) {
             self.run_batch(radiators, first).await?;
         }
         Ok(())
     }
 
-    /// The radiators take turns at the two sides. One that is alone plays both.
+    /// Runs one batch of races. The radiators take turns at the two sides, and a radiator that is alone plays both.
     async fn run_batch(&self, radiators: &[NodeId], first: usize) -> Result<()> {
-        let races = Vec::from_iter((first..first + BATCH).map(|turn| Race {
+        let races = Vec::from_iter((first..first + BATCH_SIZE).map(|turn| Race {
             // No real round has this number with this nonce.
             round: Round {
                 number: 0,
@@ -175,6 +181,7 @@ impl Test<'_> {
             },
             players: [turn, turn + 1].map(|at| radiators[at % radiators.len()]),
         }));
+
         let raced = self.race(&races).await;
         let forgotten = join_all(Vec::from_iter(races.iter().map(|race| self.forget(race)))).await;
         raced?;
@@ -183,6 +190,7 @@ impl Test<'_> {
 
     async fn race(&self, races: &[Race]) -> Result<()> {
         try_join_all(Vec::from_iter(races.iter().map(|race| self.prepare(race)))).await?;
+
         for race in races {
             let mut wins = self.claim(race).await?;
             // If their claims have met, one side has withdrawn by now.
@@ -200,31 +208,31 @@ impl Test<'_> {
 
     /// Both sides claim at once. Returns which have won.
     async fn claim(&self, Race { round, players }: &Race) -> Result<(bool, bool)> {
-        let preferred = self.ask(players[0], Step::Claim(round.clone(), round.preferred));
-        let other = self.ask(players[1], Step::Claim(round.clone(), round.other));
+        let preferred = self.run_step(players[0], Step::Claim(round.clone(), round.preferred));
+        let other = self.run_step(players[1], Step::Claim(round.clone(), round.other));
         try_join(preferred, other).await
     }
 
     async fn prepare(&self, Race { round, players }: &Race) -> Result<()> {
-        self.ask(players[0], Step::Prepare(round.clone())).await?;
-        self.ask(players[1], Step::ExpectReady(round.clone())).await.map(drop)
+        self.run_step(players[0], Step::Prepare(round.clone())).await?;
+        self.run_step(players[1], Step::ExpectReady(round.clone())).await.map(drop)
     }
 
     async fn forget(&self, Race { round, players }: &Race) -> Result<()> {
-        self.ask(players[0], Step::Forget(round.clone(), round.preferred)).await?;
-        self.ask(players[1], Step::Forget(round.clone(), round.other)).await.map(drop)
+        self.run_step(players[0], Step::Forget(round.clone(), round.preferred)).await?;
+        self.run_step(players[1], Step::Forget(round.clone(), round.other)).await.map(drop)
     }
 
-    async fn ask(&self, radiator: NodeId, step: Step) -> Result<bool> {
+    async fn run_step(&self, radiator: NodeId, step: Step) -> Result<bool> {
         let node = &self.tie_breaker.node;
         let request =
             TestCall { place: self.place.clone(), password: self.password.map(str::to_owned), step };
-        let answer = if radiator == node.id() {
+        let response = if radiator == node.id() {
             self.tie_breaker.answer(radiator, request).await
         } else {
             call(node, radiator, &request, stretched_less(STEP_TIMEOUT)).await.map_err(anyhow::Error::from)
         };
-        answer.with_context(|| format!("tested from {}", node.state().borrow().name_of(radiator)))
+        response.with_context(|| format!("tested from {}", node.state().borrow().name_of(radiator)))
     }
 }
 

@@ -72,7 +72,7 @@ impl Worker for PlaceKeeper {
         let place = state.tie_place();
         if place != self.place {
             self.place = place;
-            tie_breaker.record(|found| found.probe = None);
+            tie_breaker.record(|findings| findings.probe = None);
             self.probe_due = Instant::now();
         }
 
@@ -113,18 +113,19 @@ impl Worker for PlaceKeeper {
 }
 
 impl TieBreaker {
-    /// Probes the place if that is due, and does what the open round needs. Returns when to come again.
+    /// Probes the place if that is due, and does what the open round needs. Returns when the next visit is due.
     async fn visit(&self, place: &TiePlace, probe_due: &mut Instant, notes: &mut Notes) -> Result<Instant> {
         let is_probe_due = *probe_due <= Instant::now();
-        if !is_probe_due && self.found.lock().probe != Some(Probe::Passed) {
+        if !is_probe_due && self.findings.lock().probe != Some(Probe::Passed) {
             return Ok(*probe_due);
         }
+
         let ballot = self.ballots.at(place).await?;
         if is_probe_due {
             self.ballots.probe(place, &ballot).await?;
             self.ballots.remember(place, &ballot.addresses());
             *probe_due = within(ballot.probe_interval());
-            // Before a round is prepared, which needs room in a vault.
+            // This comes before a round is prepared, which needs room in a vault.
             if let Err(e) = self.forget_finished(place, notes).await {
                 warn!("can't delete the files of the tie-breaker's earlier rounds yet: {e:#}");
             }
@@ -132,54 +133,59 @@ impl TieBreaker {
 
         let situation = self.situation();
         let is_noted = situation.round.as_ref().is_some_and(|round| notes.has(round));
-        let chore = situation.chore(&self.found.lock(), is_noted).filter(|(round, _)| round.place == *place);
+        let chore =
+            situation.chore(&self.findings.lock(), is_noted).filter(|(round, _)| round.place == *place);
         let mut next = *probe_due;
         if let Some((round, chore)) = chore {
-            // Before the round is reported as ready, so that this radiator can claim it after a power cut.
-            self.note(notes, |it| it.enter(round, ballot.addresses())).await?;
+            // The round is stored before it is reported as ready, so that this radiator can claim it after a power cut.
+            self.update_notes(notes, |it| it.enter(round, ballot.addresses())).await?;
 
-            let mut seen = ballot.inspect(round).await?;
-            if chore == Chore::Prepare && matches!(seen, RoundState::Missing) {
+            let mut round_state = ballot.inspect(round).await?;
+            if chore == Chore::Prepare && matches!(round_state, RoundState::Missing) {
                 ballot.prepare(round).await?;
-                seen = ballot.inspect(round).await?;
+                round_state = ballot.inspect(round).await?;
             }
+
             let was_there = chore != Chore::Await || situation.tie.is_some_and(|(it, _)| it == round.number);
-            match seen {
-                RoundState::Ready => self.record(|found| found.ready = Some(round.number)),
+            match round_state {
+                RoundState::Ready => self.record(|findings| findings.ready = Some(round.number)),
                 RoundState::Missing if !was_there => next = within(ROUND_POLL_INTERVAL),
                 RoundState::Missing | RoundState::Claimed => {
-                    self.record(|found| found.spent = Some(round.number))
+                    self.record(|findings| findings.spent = Some(round.number))
                 }
             }
         }
-        self.record(|found| found.probe = Some(Probe::Passed));
+
+        self.record(|findings| findings.probe = Some(Probe::Passed));
         Ok(next)
     }
 
-    fn record_failure(&self, why: String) {
-        self.record(|found| {
-            if !matches!(found.probe, Some(Probe::Failed(_))) {
-                warn!("the tie-breaker's place can't be used: {why}");
+    fn record_failure(&self, reason: String) {
+        self.record(|findings| {
+            if !matches!(findings.probe, Some(Probe::Failed(_))) {
+                warn!("the tie-breaker's place can't be used: {reason}");
             }
-            found.probe = Some(Probe::Failed(why));
+            findings.probe = Some(Probe::Failed(reason));
         });
     }
 
     /// Renews a won claim for as long as the loser may not know of it, because the place may be put back to an older
-    /// state. Then it deletes the round's files.
+    /// state. Deletes the round's files once it is over.
     async fn follow_round(&self, state: &State, notes: &mut Notes) -> Result<()> {
         let Some(mut last) = notes.current.clone() else { return Ok(()) };
         let number = last.round.number;
         last.is_won |= *self.won.borrow() == Some(number)
             || self.node.tie().is_some_and(|tie| tie.round == number && tie.is_won);
-        self.note(notes, |it| it.current = Some(last.clone())).await?;
+        self.update_notes(notes, |it| it.current = Some(last.clone())).await?;
 
         let is_over = match &state.tie_round {
             Some(open) => *open != last.round,
-            None => self.situation().is_unarmed && !(last.is_won && self.misses(state, &last.round).await),
+            None => {
+                self.situation().is_unarmed && !(last.is_won && self.misses_partner(state, &last.round).await)
+            }
         };
         if is_over {
-            self.note(notes, Notes::finish).await?;
+            self.update_notes(notes, Notes::finish).await?;
             info!(round = number, "a round of the tie-breaker is over");
             self.forget_finished(&last.round.place, notes).await?;
         } else if last.is_won {
@@ -188,26 +194,27 @@ impl TieBreaker {
         Ok(())
     }
 
-    /// Deletes the files of the finished rounds at that place. The newest comes first, because it may still be armed there.
+    /// Deletes the files of the finished rounds at that place. The newest comes first, as it may still be armed there.
     async fn forget_finished(&self, place: &TiePlace, notes: &mut Notes) -> Result<()> {
         let finished = notes.finished.clone();
         for round in finished.iter().rev() {
             if round.place == *place {
                 self.ballots.at(place).await?.forget(round, self.node.id()).await?;
-                self.note(notes, |it| it.finished.retain(|other| other != round)).await?;
+                self.update_notes(notes, |it| it.finished.retain(|other| other != round)).await?;
             }
         }
         Ok(())
     }
 
     /// Whether the partner in that round is still a member, and does not report to the leader.
-    async fn misses(&self, state: &State, round: &Round) -> bool {
+    async fn misses_partner(&self, state: &State, round: &Round) -> bool {
         let partner = partner_of(round, self.node.id());
         state.members.contains_key(&partner)
             && self.leader.ask_view().await.is_none_or(|view| !view.reports.contains_key(&partner))
     }
 
-    async fn note(&self, notes: &mut Notes, change: impl FnOnce(&mut Notes)) -> Result<()> {
+    /// Changes the notes, but only once the change is on the disk.
+    async fn update_notes(&self, notes: &mut Notes, change: impl FnOnce(&mut Notes)) -> Result<()> {
         let mut new = notes.clone();
         change(&mut new);
         if *notes != new {
@@ -245,7 +252,7 @@ mod tests {
         let place = TiePlace::Friend(HomeName::new("alpes").unwrap());
         let round = Round { number: 1, nonce: 1, preferred: me, other: me + 1, place: place.clone() };
         let mut kept = Notes::default();
-        tie_breaker.note(&mut kept, |it| it.finished.push(round.clone())).await.unwrap();
+        tie_breaker.update_notes(&mut kept, |it| it.finished.push(round.clone())).await.unwrap();
 
         assert!(tie_breaker.forget_finished(&place, &mut kept).await.is_err(), "there is no such friend yet");
         assert!(notes::read(&home.paths).unwrap().has(&round));

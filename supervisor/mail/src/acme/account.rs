@@ -1,9 +1,10 @@
 //! In a home with a gateway: keeps a copy of the web server's ACME account, and checks that the CAA records allow no
-//! other. The radiator on which the web server is active does it; that of mail checks a host that has another certificate.
+//! other. The radiator on which the web server is active does that. A host with another certificate is checked by the
+//! radiator that runs its mail.
 
-use super::{AWAITED_EVERY, RENEWED_EVERY, storage, stored};
+use super::{AWAITED_POLL_INTERVAL, RENEWAL_POLL_INTERVAL, WebStorage, storage, stored};
 use crate::daemon_parts::MailParts;
-use crate::turns::{LastTroubles, propose};
+use crate::turns::{LastErrors, propose};
 use std::time::Duration;
 use thermidor_dns::{DnsError, Kind, Resolver};
 use thermidor_model::mail::caa::{ACCOUNT_SECRET, CaaBinding, CaaStanding, is_open};
@@ -16,11 +17,11 @@ use tokio::time::Instant;
 use tracing::warn;
 
 /// How often records that were right are read again. Others are read in each round.
-const RIGHT_EVERY: Duration = Duration::from_secs(600);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 const UNGUARDED: &str = "no CAA record keeps the gateway from getting a certificate for";
 
-/// The copy is kept up once it exists, because the records may outlast the gateway.
+/// Whether this radiator copies the account. A copy that exists is kept up, because records may outlast the gateway.
 fn keeps_account(state: &State, me: NodeId) -> bool {
     let Some(spec) = state.spec().filter(|spec| spec.gateway.is_some() || state.acme_account.is_some())
     else {
@@ -29,6 +30,7 @@ fn keeps_account(state: &State, me: NodeId) -> bool {
     spec.web_server().is_some_and(|(server, ..)| state.is_active_on(server, me))
 }
 
+/// The host names of mail here whose certificates don't come from the web server.
 fn other_hosts(state: &State, me: NodeId) -> Vec<String> {
     let here = state.hosts_without_acme().into_iter().filter(|(service, _)| state.is_active_on(service, me));
     here.map(|(_, host)| host.clone()).collect()
@@ -49,7 +51,7 @@ struct GuardedNames {
 pub(crate) struct AcmeAccountKeeper {
     parts: MailParts,
     states: StateWatch,
-    errors: LastTroubles<&'static str>,
+    errors: LastErrors<&'static str>,
     /// The names whose records were last found right, and when.
     verified: Option<(GuardedNames, Instant)>,
     /// `None` while this radiator has nothing to do.
@@ -58,13 +60,7 @@ pub(crate) struct AcmeAccountKeeper {
 
 impl AcmeAccountKeeper {
     pub fn new(parts: MailParts) -> Self {
-        Self {
-            states: parts.node.state(),
-            parts,
-            errors: LastTroubles::new(),
-            verified: None,
-            interval: None,
-        }
+        Self { states: parts.node.state(), parts, errors: LastErrors::new(), verified: None, interval: None }
     }
 
     fn report(&self, problems: Vec<Problem>) {
@@ -99,24 +95,24 @@ impl Worker for AcmeAccountKeeper {
         }
 
         let has_web = keeps_account(&state, me);
-        if has_web && let Some(why) = self.errors.news("account", keep_copy(&self.parts, &state).await) {
-            warn!("can't keep a copy of the web server's ACME account: {why}");
+        if has_web && let Some(error) = self.errors.record("account", keep_copy(&self.parts, &state).await) {
+            warn!("can't keep a copy of the web server's ACME account: {error}");
         }
 
         let binding = if has_web { state.caa_binding() } else { None };
         let names = GuardedNames { binding, other_hosts: other_hosts(&state, me) };
-        self.verified.take_if(|(known, at)| *known != names || at.elapsed() > RIGHT_EVERY);
+        self.verified.take_if(|(known, at)| *known != names || at.elapsed() > RECHECK_INTERVAL);
         if names == GuardedNames::default() {
             self.report(Vec::new());
         } else if self.verified.is_none() {
             let checked = self.check_records(&state, names).await;
-            if let Some(why) = self.errors.news("records", checked) {
-                warn!("can't read the CAA records: {why}");
+            if let Some(error) = self.errors.record("records", checked) {
+                warn!("can't read the CAA records: {error}");
             }
         }
 
         let awaits_account = has_web && state.acme_account.is_none();
-        self.interval = Some(if awaits_account { AWAITED_EVERY } else { RENEWED_EVERY });
+        self.interval = Some(if awaits_account { AWAITED_POLL_INTERVAL } else { RENEWAL_POLL_INTERVAL });
         Ok(())
     }
 
@@ -131,16 +127,18 @@ impl Worker for AcmeAccountKeeper {
 }
 
 async fn keep_copy(parts: &MailParts, state: &State) -> anyhow::Result<()> {
-    let Some((web, volume, below)) = storage(parts, state)? else { return Ok(()) };
+    let Some(WebStorage { web, volume, below }) = storage(parts, state)? else { return Ok(()) };
     let web = web.clone();
     let thefts = state.keys.sealed_under;
     let reading = move || stored::account(&volume, &below, &web, thefts);
     let Some((account, url)) = tokio::task::spawn_blocking(reading).await?? else { return Ok(()) };
+
     if web_config::acme_account(&parts.node, state)?.as_ref() != Some(&account) {
         let sealed = Some(home_keys::seal(&parts.node, ACCOUNT_SECRET, &serde_json::to_vec(&account)?)?);
         propose(parts, Command::SetSecret { name: ACCOUNT_SECRET.into(), sealed }).await?;
     }
-    // Second, so that no record is written for an account that a recovery would lose.
+
+    // The URL comes second, so that no record is written for an account that a recovery would lose.
     if state.acme_account.as_ref() != Some(&url) {
         propose(parts, Command::NoteAcmeAccount { url }).await?;
     }
@@ -161,6 +159,7 @@ async fn applying_records(resolver: &Resolver, mut name: &str) -> Result<Vec<Str
 async fn problems(state: &State, names: &GuardedNames) -> Result<Vec<Problem>, DnsError> {
     let dns = state.mail_services().find_map(|(_, settings)| settings.features.dns.as_ref());
     let resolver = Resolver::new(dns.and_then(|dns| dns.resolver.as_deref())).await?;
+
     let mut all = Vec::new();
     for host in &names.other_hosts {
         if is_open(&applying_records(&resolver, host).await?) {
@@ -169,6 +168,7 @@ async fn problems(state: &State, names: &GuardedNames) -> Result<Vec<Problem>, D
             all.push(Problem::new(ProblemCode::Caa, format!("{UNGUARDED} {host}")).advise("; ", hint));
         }
     }
+
     let Some(binding) = &names.binding else { return Ok(all) };
     let mut open = Vec::new();
     let mut texts = Vec::new();
@@ -192,6 +192,7 @@ async fn problems(state: &State, names: &GuardedNames) -> Result<Vec<Problem>, D
     if !open.is_empty() {
         texts.push(format!("{UNGUARDED} {}", open.join(", ")));
     }
+
     let writes = binding.authority.is_some() && dns.is_some_and(|dns| dns.provider.is_some());
     let command = if writes { "; `thermidor mail dns --write` does that in mail's domains" } else { "" };
     let hint = format!("the only CAA record with `issue` there must be {}{command}", binding.value());

@@ -1,4 +1,5 @@
-//! Reads certificates and the account from Caddy's storage. The web server faces the internet, so nothing there is taken on trust.
+//! Reads certificates and the account from Caddy's storage. The web server faces the internet, so nothing there is
+//! taken on trust.
 
 use anyhow::Context as _;
 use std::io::{self, Read};
@@ -12,8 +13,8 @@ use thermidor_services::recipe::web_config::{AcmeAccount, LETS_ENCRYPT};
 
 const FILE_MAX: u64 = 32 << 10;
 
-/// The checked certificate of `host` from this ACME directory; `None` if Caddy has none. `below` is the web server's
-/// folder in the volume. It blocks.
+/// Returns the checked certificate of `host` from this ACME directory, or `None` if Caddy has none. `below` is the web
+/// server's folder in the volume. This function blocks.
 pub(super) fn read(
     volume: &Path,
     below: &Path,
@@ -24,21 +25,22 @@ pub(super) fn read(
     let Some(issuers) = OpenFolder::open(volume)?.folder(below.join("caddy/certificates"))? else {
         return Ok(None);
     };
-    let wanted = letters(directory.unwrap_or(LETS_ENCRYPT));
-    let issuer = issuers.names()?.into_iter().find(|name| letters(&name.to_string_lossy()) == wanted);
+    let wanted = normalize(directory.unwrap_or(LETS_ENCRYPT));
+    let issuer = issuers.names()?.into_iter().find(|name| normalize(&name.to_string_lossy()) == wanted);
     let Some(issuer) = issuer else { return Ok(None) };
     let Some(folder) = issuers.folder(Path::new(&issuer).join(host))? else { return Ok(None) };
+
     let file = |ending: &str| {
         let name = format!("{host}.{ending}");
-        text(&folder, &name).with_context(|| format!("can't read {name}"))
+        read_text(&folder, &name).with_context(|| format!("can't read {name}"))
     };
-    let found = ChainAndKey { chain_pem: file("crt")?, key_pem: file("key")? };
-    anyhow::ensure!(!found.chain_pem.contains("PRIVATE KEY"), "its chain, which is public, contains a key");
-    certificate::check(&found.chain_pem, &found.key_pem, host, now_ms)?;
-    Ok(Some(found))
+    let pair = ChainAndKey { chain_pem: file("crt")?, key_pem: file("key")? };
+    anyhow::ensure!(!pair.chain_pem.contains("PRIVATE KEY"), "its chain, which is public, contains a key");
+    certificate::check(&pair.chain_pem, &pair.key_pem, host, now_ms)?;
+    Ok(Some(pair))
 }
 
-/// The account that Caddy uses with these settings, and its URL; `None` if it has none. It blocks.
+/// Returns the account that Caddy uses with these settings and its URL, or `None` if it has none. This function blocks.
 pub(super) fn account(
     volume: &Path,
     below: &Path,
@@ -48,47 +50,57 @@ pub(super) fn account(
     let Some(data) = OpenFolder::open(volume)?.folder(below.join("."))? else { return Ok(None) };
     // Until the container has left this mark, the account there may be the stolen one.
     let is_secret = thefts == 0 || data.about(format!("theft-{thefts}"))?.is_some();
-    let Some(issuers) = data.folder("caddy/acme")?.filter(|_| is_secret) else { return Ok(None) };
-    let wanted = letters(web.acme.as_deref().unwrap_or(LETS_ENCRYPT));
-    let Some(issuer) = plain_names(&issuers)?.into_iter().find(|name| letters(name) == wanted) else {
+    let Some(issuers) = data.folder("caddy/acme")? else { return Ok(None) };
+    if !is_secret {
+        return Ok(None);
+    }
+
+    let wanted = normalize(web.acme.as_deref().unwrap_or(LETS_ENCRYPT));
+    let Some(issuer) = plain_names(&issuers)?.into_iter().find(|name| normalize(name) == wanted) else {
         return Ok(None);
     };
     let Some(users) = issuers.folder(format!("{issuer}/users"))? else { return Ok(None) };
-    let mut found = Vec::new();
-    for user in plain_names(&users)?
-        .into_iter()
-        .filter(|user| web.email.as_ref().is_none_or(|it| letters(it) == letters(user)))
-    {
-        let changed = users.about(&user)?.map(|about| about.modified()).transpose()?;
-        let names = plain_names(&users.existing_folder(&user)?)?;
-        found.extend(
-            names.iter().filter_map(|name| Some((changed, format!("{user}/{}", name.strip_suffix(".key")?)))),
-        );
-    }
-    // Without a mail address, Caddy takes the newest.
-    let Some((_, name)) = found.into_iter().max() else { return Ok(None) };
-    let json = text(&users, &format!("{name}.json"))?;
-    let key_pem = text(&users, &format!("{name}.key"))?;
+    let Some(name) = newest_account(&users, web.email.as_deref())? else { return Ok(None) };
+
+    let json = read_text(&users, &format!("{name}.json"))?;
+    let key_pem = read_text(&users, &format!("{name}.key"))?;
     anyhow::ensure!(key_pem.matches("PRIVATE KEY-----").count() == 2, "its key is incomplete");
     let url = serde_json::from_str::<serde_json::Value>(&json)?["location"].as_str().map(String::from);
     let url = url.filter(|url| is_account_url(url)).context("it has no usable URL")?;
     Ok(Some((AcmeAccount { path: format!("{issuer}/users/{name}"), json, key_pem, thefts }, url)))
 }
 
-/// Those that can stand in a line of a file.
+/// The newest account, of this mail address if one is given, as `USER/NAME`. Without an address Caddy takes the newest.
+fn newest_account(users: &OpenFolder, email: Option<&str>) -> anyhow::Result<Option<String>> {
+    let mut accounts = Vec::new();
+    for user in plain_names(users)? {
+        if email.is_some_and(|email| normalize(email) != normalize(&user)) {
+            continue;
+        }
+        let changed = users.about(&user)?.map(|about| about.modified()).transpose()?;
+        let names = plain_names(&users.existing_folder(&user)?)?;
+        accounts.extend(
+            names.iter().filter_map(|name| Some((changed, format!("{user}/{}", name.strip_suffix(".key")?)))),
+        );
+    }
+    Ok(accounts.into_iter().max().map(|(_, name)| name))
+}
+
+/// The names in a folder that can safely stand in a line of a file.
 fn plain_names(folder: &OpenFolder) -> io::Result<Vec<String>> {
     let is_plain = |name: &String| name.chars().all(|c| c.is_ascii_alphanumeric() || "@._-".contains(c));
     Ok(folder.names()?.into_iter().filter_map(|name| name.into_string().ok()).filter(is_plain).collect())
 }
 
-/// Caddy names an issuer's folder after the host and path of its directory, with other punctuation.
-fn letters(directory: &str) -> String {
+/// Reduces a name to its letters and digits. Caddy names an issuer's folder after the host and path of its directory,
+/// with other punctuation.
+fn normalize(directory: &str) -> String {
     let place = directory.split_once("://").map_or(directory, |(_, rest)| rest);
     let place = place.chars().take_while(|c| *c != '?');
     place.filter(char::is_ascii_alphanumeric).map(|c| c.to_ascii_lowercase()).collect()
 }
 
-fn text(folder: &OpenFolder, name: &str) -> io::Result<String> {
+fn read_text(folder: &OpenFolder, name: &str) -> io::Result<String> {
     let mut text = String::new();
     folder.file(name, false)?.take(FILE_MAX + 1).read_to_string(&mut text)?;
     if text.len() as u64 > FILE_MAX { Err(io::Error::other("it is too large")) } else { Ok(text) }
@@ -116,6 +128,7 @@ mod tests {
             let web = WebSpec { email: Some("Marie@example.org".into()), ..WebSpec::default() };
             account(volume.path(), Path::new(""), &web, thefts).map(|found| found.map(|(_, url)| url))
         };
+
         register("default", "default", "https://ca/1");
         assert_eq!(url(0).unwrap(), None);
         register("marie@example.org", "marie", "https://ca/2");
@@ -131,6 +144,7 @@ mod tests {
         let volume = tempfile::tempdir().unwrap();
         let of = |directory| read(volume.path(), Path::new(""), directory, HOST, 1_780_000_000_000);
         assert!(of(None).unwrap().is_none());
+
         let folder =
             volume.path().join("caddy/certificates/acme-v02.api.letsencrypt.org-directory").join(HOST);
         let chain = folder.join(format!("{HOST}.crt"));
@@ -143,8 +157,10 @@ mod tests {
             made.cert.pem()
         };
         let refusal = || format!("{:#}", of(None).err().unwrap());
+
         issue("www.example.org");
         assert!(refusal().contains("not for mail.example.org"), "{}", refusal());
+
         let pem = issue(HOST);
         let found = of(None).unwrap().unwrap();
         assert_eq!(found.chain_pem, pem);

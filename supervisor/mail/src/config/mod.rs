@@ -28,7 +28,7 @@ use tracing::info;
 pub struct MailConfigs {
     node: Node,
     paths: Paths,
-    /// Hashes of the passwords that home.yaml refers to.
+    /// For each account, the password that was hashed last and its hash.
     hashes: Arc<Mutex<BTreeMap<String, (String, String)>>>,
 }
 
@@ -37,6 +37,7 @@ impl MailConfigs {
         Self { node, paths, hashes: Arc::default() }
     }
 
+    /// Opens a secret. Returns `None` if it is not available.
     pub fn secret(&self, state: &State, name: &SecretName) -> Option<String> {
         home_keys::open_if_set(&self.node, state, name)
     }
@@ -45,7 +46,7 @@ impl MailConfigs {
         self.secret(state, name).with_context(|| RecipeError::NoSecret(name.0.clone()))
     }
 
-    /// Writes the accounts of YAML and CLI, and the certificate.
+    /// Writes the container's configuration into `folder`.
     pub fn write_mail_config(
         &self,
         state: &State,
@@ -70,6 +71,48 @@ impl MailConfigs {
             anyhow::bail!(RecipeError::NoSecret(first.0.clone()));
         }
 
+        let accounts = self.accounts(state, name, settings)?;
+        let probe_password = probe_password(&self.node, name)?;
+        let probe_hash = Some(self.hash(&format!("{name}/{PROBE_ACCOUNT}"), &probe_password)?);
+
+        let ChainAndKey { chain_pem: certificate_pem, key_pem } = match &settings.certificate {
+            None => self.certificate_for(state, name, settings, &settings.hostname)?,
+            Some(given) => {
+                let key_pem = self.required_secret(state, &given.key)?;
+                certificate::fits(&given.chain_pem, &key_pem)?;
+                ChainAndKey { chain_pem: given.chain_pem.clone(), key_pem }
+            }
+        };
+
+        let mut files = self.people_files(state, name, settings)?;
+        files.extend(mail::search_files(settings));
+        let signing_key = if settings.features.dkim { self.signing_key(state, name)? } else { None };
+        files.extend(mail_filter::files(settings, signing_key.as_ref()));
+        files.extend(mail::dots_in_folders_file(settings));
+        files.extend(self.route_files(state, name, settings)?);
+        files.extend(mail::calendar_files(settings));
+        files.extend(mail::webmail_files(settings));
+        files.extend(mail::former_name_files(self.former_certificates(state, name, settings)?)?);
+
+        Ok(mail::MailConfig {
+            domain: settings.domain.clone(),
+            hostname: settings.hostname.clone(),
+            message_max_bytes: settings.message_max_bytes,
+            accounts,
+            probe_hash,
+            certificate_pem,
+            key_pem,
+            files,
+        })
+    }
+
+    /// The accounts of home.yaml and of the command line.
+    fn accounts(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        settings: &MailSpec,
+    ) -> anyhow::Result<BTreeMap<String, mail::Account>> {
         let mut accounts = BTreeMap::new();
         for (account, declared) in &settings.accounts {
             // Without its secret an account keeps its mail and filters, under a password that nobody is told.
@@ -83,52 +126,26 @@ impl MailConfigs {
             let aliases = declared.aliases.iter().filter(|alias| !alias.contains('@')).cloned().collect();
             accounts.insert(account.clone(), mail::Account { password_hash, aliases });
         }
+
         for (account, made) in state.mail_accounts.get(name).into_iter().flatten() {
             let password_hash = made.password_hash.clone();
             accounts.insert(account.clone(), mail::Account { password_hash, aliases: made.aliases.clone() });
         }
-        let probe_password = probe_password(&self.node, name)?;
-        let probe_hash = Some(self.hash(&format!("{name}/{PROBE_ACCOUNT}"), &probe_password)?);
-        let ChainAndKey { chain_pem: certificate_pem, key_pem } = match &settings.certificate {
-            None => self.certificate_for(state, name, settings, &settings.hostname)?,
-            Some(given) => {
-                let key_pem = self.required_secret(state, &given.key)?;
-                certificate::fits(&given.chain_pem, &key_pem)?;
-                ChainAndKey { chain_pem: given.chain_pem.clone(), key_pem }
-            }
-        };
-        let mut files = self.people_files(state, name, settings)?;
-        files.extend(mail::search_files(settings));
-        let signing_key = if settings.features.dkim { self.signing_key(state, name)? } else { None };
-        files.extend(mail_filter::files(settings, signing_key.as_ref()));
-        files.extend(mail::dots_in_folders_file(settings));
-        files.extend(self.route_files(state, name, settings)?);
-        files.extend(mail::calendar_files(settings));
-        files.extend(mail::webmail_files(settings));
-        files.extend(mail::former_name_files(self.former_certificates(state, name, settings)?)?);
-        Ok(mail::MailConfig {
-            domain: settings.domain.clone(),
-            hostname: settings.hostname.clone(),
-            message_max_bytes: settings.message_max_bytes,
-            accounts,
-            probe_hash,
-            certificate_pem,
-            key_pem,
-            files,
-        })
+        Ok(accounts)
     }
 
-    /// The hash of a password; the same on every radiator for as long as the password stays the same.
-    pub(super) fn hash(&self, whose: &str, password: &str) -> anyhow::Result<String> {
+    /// The hash of a password. It is the same on every radiator for as long as the password stays the same.
+    pub(super) fn hash(&self, owner: &str, password: &str) -> anyhow::Result<String> {
         let mut hashes = self.hashes.lock();
-        if let Some((_, hash)) = hashes.get(whose).filter(|(of, _)| of == password) {
+        if let Some((_, hash)) = hashes.get(owner).filter(|(of, _)| of == password) {
             return Ok(hash.clone());
         }
-        let drawn = home_keys::derive(&self.node, &format!("salt of {whose}"))?;
+
+        let derived = home_keys::derive(&self.node, &format!("salt of {owner}"))?;
         let mut seed = [0; mail::SALT];
-        seed.copy_from_slice(&drawn[..mail::SALT]);
+        seed.copy_from_slice(&derived[..mail::SALT]);
         let hash = mail::hash_password_with(password, &seed)?;
-        hashes.insert(whose.to_string(), (password.to_string(), hash.clone()));
+        hashes.insert(owner.to_string(), (password.to_string(), hash.clone()));
         Ok(hash)
     }
 
@@ -155,15 +172,18 @@ impl MailConfigs {
         ChainAndKey::from_secret(&self.secret(state, &SecretName(secret))?)
     }
 
-    /// Those of its former host names. A certificate from a person's files is shown for every name.
+    /// The certificates of a service's former host names. A certificate from a person's files is shown for every name.
     fn former_certificates<'s>(
         &self,
         state: &'s State,
         name: &ServiceName,
         settings: &MailSpec,
     ) -> anyhow::Result<Vec<(&'s str, ChainAndKey)>> {
+        if settings.certificate.is_some() {
+            return Ok(Vec::new());
+        }
         let mut all = Vec::new();
-        for host in state.former_mail_hosts(name).into_iter().filter(|_| settings.certificate.is_none()) {
+        for host in state.former_mail_hosts(name) {
             all.push((host.as_str(), self.certificate_for(state, name, settings, host)?));
         }
         Ok(all)
@@ -181,6 +201,7 @@ impl MailConfigs {
         if state.mail_certificates.contains_key(host) || identity.own.keys != state.keys.number {
             return Ok(None);
         }
+
         let place = format!("{host}-{}", &identity.fingerprint()[..16]);
         let dir = self.paths.service(name.as_str()).join("tls").join(place);
         let pem = dir.join("pem");
@@ -194,7 +215,7 @@ impl MailConfigs {
         }))
     }
 
-    /// `None` until the first is made, which takes a running container.
+    /// The DKIM key that signs. Returns `None` until the first key is made, which takes a running container.
     fn signing_key(&self, state: &State, name: &ServiceName) -> anyhow::Result<Option<SigningKey>> {
         let signing = state.mail.get(name).and_then(|records| records.dkim.signing.as_ref());
         let Some(public) = signing.map(|key| &key.public) else { return Ok(None) };
@@ -224,12 +245,12 @@ impl MailConfigs {
     }
 }
 
-/// The probe's password: derived from the home key, so that every radiator knows it and none stores it.
+/// The probe's password. It is derived from the home key, so that every radiator knows it and none stores it.
 pub fn probe_password(node: &Node, name: &ServiceName) -> anyhow::Result<String> {
     derived_password(node, &format!("probe password of {name}"))
 }
 
-/// The same for [`mail::IMPORT_LOGIN`].
+/// The password of [`mail::IMPORT_LOGIN`], which is derived like the probe's.
 pub(crate) fn import_password(node: &Node, name: &ServiceName) -> anyhow::Result<String> {
     derived_password(node, &format!("import password of {name}"))
 }

@@ -22,6 +22,7 @@ impl MailConfigs {
         {
             app_passwords.extend(own.values().map(|password| (account.clone(), password.hash.clone())));
         }
+
         let quota = |account: String| state.mail_quota_bytes(name, &account).map(|bytes| (account, bytes));
         let import_password = import_password(&self.node, name)?;
         let people = PeopleConfig {
@@ -60,6 +61,7 @@ impl MailConfigs {
     }
 }
 
+/// From where the login for imports must work at present.
 fn import_clients(records: &MailRecords) -> Vec<ImportClient> {
     let host = records.imports.running().next().map(|_| ImportClient::Host);
     host.into_iter().chain(records.people.importers.keys().copied().map(ImportClient::Radiator)).collect()
@@ -89,10 +91,12 @@ mod tests {
             progress: ImportProgress::default(),
             ended: None,
         });
+
         assert_eq!(import_clients(&records), [ImportClient::Host]);
         records.imports.jobs[0].ended =
             Some(ImportEnd { reason: ImportEndReason::Stopped, was_behind: false });
         assert!(import_clients(&records).is_empty());
+
         let address = [192, 0, 2, 1].into();
         records.people.importers.insert(address, 1);
         assert_eq!(import_clients(&records), [ImportClient::Radiator(address)]);

@@ -10,7 +10,7 @@ use thermidor_gateway::Dialer;
 use thermidor_model::gateway::MailGateway;
 use thermidor_model::spec::MailSpec;
 
-/// Its public IPv4 addresses, as the internet sees them.
+/// The gateway's public IPv4 addresses, as the internet sees them.
 pub(super) async fn addresses(gateway: &MailGateway, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
     of_gateway(gateway, resolver).await.map_err(|e| e.to_string())
 }
@@ -27,7 +27,7 @@ pub(super) async fn receives(
         || addresses(gateway, resolver).await.is_ok_and(|own| own.iter().any(|ip| given.contains(ip)))
 }
 
-/// The first line of a mail server, to which the gateway connects.
+/// Returns the greeting of a mail server, to which the gateway connects for this home.
 pub(super) async fn greeting_through(parts: &MailParts, server: SocketAddr) -> Result<String, DnsError> {
     let connecting = async {
         let state = parts.node.state().borrow();
@@ -35,8 +35,8 @@ pub(super) async fn greeting_through(parts: &MailParts, server: SocketAddr) -> R
         let access = access.ok_or_else(|| io::Error::other("the home has no gateway"))?;
         let name = access.name.clone();
         let connected = async { Dialer::new(access)?.connect_mail(server.ip()).await };
-        connected.await.map_err(|why| io::Error::other(format!("the gateway {name} {why}")))
+        connected.await.map_err(|error| io::Error::other(format!("the gateway {name} {error}")))
     };
-    // Boxed, or each check that may take this way would have room for a handshake.
+    // The future is boxed, or each check that may take this way would need room for a handshake.
     greeting::over(server, Box::pin(connecting)).await
 }

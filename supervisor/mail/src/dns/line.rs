@@ -1,4 +1,4 @@
-//! Looks at the home's line and its domains. `thermidor_model::mail::findings` judges what is seen.
+//! Inspects the home's line and its domains. `thermidor_model::mail::findings` judges what is observed.
 
 use super::gateway::{self, greeting_through};
 use super::lookup;
@@ -17,7 +17,7 @@ use thermidor_model::mail::findings::{
 };
 use thermidor_model::spec::{MailSpec, RelayUse};
 
-/// `record` is `None` before the service is declared.
+/// Runs all checks of the line and the domains. `record` is `None` before the service is declared.
 pub(super) async fn findings(
     parts: &MailParts,
     settings: &MailSpec,
@@ -35,18 +35,20 @@ pub(super) async fn findings(
             None
         }
     };
-    // Boxed: all of them together would not fit on a thread's stack.
+
+    // The futures are boxed, because together they would not fit on a thread's stack.
     let (mut ipv4, ipv6, direct, through_gateway, of_domains, left_over) = tokio::join!(
-        Box::pin(ipv4(settings, resolver, addresses, record, is_at_router)),
-        ipv6(settings, resolver),
+        Box::pin(ipv4_facts(settings, resolver, addresses, record, is_at_router)),
+        ipv6_facts(settings, resolver),
         greeting::of_large_provider(resolver, SMTP_PORT, greeting::of),
         Box::pin(through_gateway),
-        Box::pin(domains(settings, resolver)),
-        Box::pin(leftovers(settings, resolver)),
+        Box::pin(domain_findings(settings, resolver)),
+        Box::pin(leftover_findings(settings, resolver)),
     );
     if let (None, Ok(facts)) = (record, &mut ipv4) {
         facts.expect_record_of(&settings.hostname);
     }
+
     let are_open = [Some(&direct), through_gateway.as_ref()].map(|way| matches!(way, Some(Ok(Ok(_)))));
     let gateway = match gateway {
         Some(gateway) => Some(
@@ -54,6 +56,7 @@ pub(super) async fn findings(
         ),
         None => None,
     };
+
     let outgoing = through_gateway.unwrap_or(direct);
     let relays = settings.features.relays.iter().map(|relay| match relay.used_for {
         RelayUse::All => Relayed::All,
@@ -61,13 +64,13 @@ pub(super) async fn findings(
         RelayUse::Domains(_) => Relayed::Nothing,
     });
     let relayed = relays.max().unwrap_or(Relayed::Nothing);
-    let outgoing = seen(outgoing.map(seen));
+    let outgoing = or_unseen(outgoing.map(or_unseen));
     let line = LineFacts { hostname: settings.hostname.clone(), relayed, outgoing, ipv4, ipv6, gateway };
     [findings::of_line(&line), of_domains, left_over].concat()
 }
 
-/// Home and gateway are in two places, so each can test port 25 of the other. `are_open`: whether port 25 leads out of
-/// the home's line, and out of the gateway. `arriving` has the greeting as the home has seen it.
+/// Home and gateway are in two places, so each can test port 25 of the other. The two flags say whether port 25 leads
+/// out of the home's line, and out of the gateway. `arriving` has the greeting as the home has seen it.
 async fn gateway_facts(
     parts: &MailParts,
     settings: &MailSpec,
@@ -83,24 +86,25 @@ async fn gateway_facts(
         if receives && (is_line_open || greeting.is_ok()) {
             seen_from = Vantage::Outside;
         } else if sends && (receives || is_gateway_open) {
-            *greeting = seen(greeting_through(parts, SocketAddr::new(*address, SMTP_PORT)).await);
+            *greeting = or_unseen(greeting_through(parts, SocketAddr::new(*address, SMTP_PORT)).await);
             seen_from = if receives { Vantage::GatewayItself } else { Vantage::Outside };
         }
     }
+
     let sender = if sends && !receives {
-        Some(ipv4(settings, resolver, &gateway::addresses(&gateway, resolver).await, None, false).await)
+        Some(ipv4_facts(settings, resolver, &gateway::addresses(&gateway, resolver).await, None, false).await)
     } else {
         None
     };
     GatewayFacts { name: gateway.name, receives, sends, sender, seen_from }
 }
 
-fn seen<T>(result: Result<T, DnsError>) -> Result<T, Unseen> {
+fn or_unseen<T>(result: Result<T, DnsError>) -> Result<T, Unseen> {
     result.map_err(Unseen::failed)
 }
 
-fn entry(listing: Result<Listing, DnsError>) -> Result<ListEntry, Unseen> {
-    Ok(match seen(listing)? {
+fn list_entry(listing: Result<Listing, DnsError>) -> Result<ListEntry, Unseen> {
+    Ok(match or_unseen(listing)? {
         Listing::Clean => ListEntry::Clean,
         Listing::HomeLine => ListEntry::HomeLine,
         Listing::Listed => ListEntry::Listed,
@@ -114,7 +118,7 @@ fn first_ipv4(addresses: &[IpAddr]) -> Option<Ipv4Addr> {
     })
 }
 
-async fn ipv4(
+async fn ipv4_facts(
     settings: &MailSpec,
     resolver: &Resolver,
     addresses: &Result<Vec<IpAddr>, String>,
@@ -123,17 +127,18 @@ async fn ipv4(
 ) -> Result<AddressFacts, Unseen> {
     let v4 = first_ipv4(addresses.as_ref().map_err(Unseen::failed)?).ok_or(Unseen::NoIpv4)?;
     let address = IpAddr::V4(v4);
+
     let lists = async {
         let mut lists = Vec::new();
         for list in ADDRESS_LISTS.map(String::from) {
             let listing = block_list::of_address(resolver, &list, v4).await;
-            lists.push((list, entry(listing)));
+            lists.push((list, list_entry(listing)));
         }
         lists
     };
     let incoming = async {
         match record {
-            Some(_) => Some(seen(greeting::of(SocketAddr::new(address, SMTP_PORT)).await)),
+            Some(_) => Some(or_unseen(greeting::of(SocketAddr::new(address, SMTP_PORT)).await)),
             None => None,
         }
     };
@@ -141,8 +146,9 @@ async fn ipv4(
         if !is_at_router {
             return None;
         }
-        Some(seen(router::outer_address().await).map(|outer| (outer, public_address::is_private(outer))))
+        Some(or_unseen(router::outer_address().await).map(|outer| (outer, public_address::is_private(outer))))
     };
+
     let (reverse, lists, incoming, router) =
         tokio::join!(reverse_name(settings, resolver, address), lists, incoming, router);
     let changed_ago_ms =
@@ -150,8 +156,8 @@ async fn ipv4(
     Ok(AddressFacts { address, reverse, lists, incoming, router, changed_ago_ms })
 }
 
-/// `None` if the home has no IPv6.
-async fn ipv6(settings: &MailSpec, resolver: &Resolver) -> Option<(IpAddr, ReverseName)> {
+/// The home's IPv6 address and its reverse name. Returns `None` if the home has no IPv6.
+async fn ipv6_facts(settings: &MailSpec, resolver: &Resolver) -> Option<(IpAddr, ReverseName)> {
     let given = lookup::given_addresses(settings);
     let address = if given.is_empty() {
         public_address::ipv6(resolver).await.ok()?
@@ -162,28 +168,28 @@ async fn ipv6(settings: &MailSpec, resolver: &Resolver) -> Option<(IpAddr, Rever
 }
 
 async fn reverse_name(settings: &MailSpec, resolver: &Resolver, address: IpAddr) -> ReverseName {
-    let names = seen(resolver.reverse_names(address).await)?;
+    let names = or_unseen(resolver.reverse_names(address).await)?;
     let name = if names.contains(&settings.hostname) { Some(&settings.hostname) } else { names.first() };
     let Some(name) = name else { return Ok(None) };
     let kind = if address.is_ipv4() { Kind::A } else { Kind::AAAA };
-    let back = seen(resolver.at_source(name).await.values(name, kind).await)?;
+    let back = or_unseen(resolver.at_source(name).await.values(name, kind).await)?;
     Ok(Some((name.clone(), back.contains(&address.to_string()))))
 }
 
-async fn domains(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> {
+async fn domain_findings(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> {
     let mut all = Vec::new();
     for domain in lookup::domains(settings) {
         let (listing, dates) =
             tokio::join!(block_list::of_domain(resolver, &domain), registration::of(resolver, &domain));
-        all.push(findings::of_domain_list(&domain, DOMAIN_LIST, &entry(listing)));
-        let dates = seen(dates).map(|dates| (dates.registered_ms, dates.expires_ms));
+        all.push(findings::of_domain_list(&domain, DOMAIN_LIST, &list_entry(listing)));
+        let dates = or_unseen(dates).map(|dates| (dates.registered_ms, dates.expires_ms));
         all.extend(findings::of_registration(&domain, &dates, unix_ms()));
     }
     all
 }
 
-/// The records of a former provider that keep senders from the home.
-async fn leftovers(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> {
+/// Checks for records of a former provider that keep senders from the home.
+async fn leftover_findings(settings: &MailSpec, resolver: &Resolver) -> Vec<CheckFinding> {
     let host = &settings.hostname;
     let tlsa =
         lookup::published(resolver, &format!("_25._tcp.{host}"), Kind::TLSA).await.map_err(Unseen::failed);
@@ -201,11 +207,12 @@ async fn other_policy(settings: &MailSpec, resolver: &Resolver, domain: &str) ->
     if !texts.iter().any(|text| text.starts_with("v=STSv1")) {
         return Ok(OtherPolicy::Absent);
     }
+
     let alias = lookup::published(resolver, &format!("mta-sts.{domain}"), Kind::CNAME)
         .await
         .map_err(Unseen::failed)?;
     if settings.features.pages && alias.contains(&settings.hostname) {
         return Ok(OtherPolicy::Absent);
     }
-    Ok(OtherPolicy::Announced(seen(sts_policy::of(resolver, domain).await)))
+    Ok(OtherPolicy::Announced(or_unseen(sts_policy::of(resolver, domain).await)))
 }

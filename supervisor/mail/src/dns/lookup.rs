@@ -13,6 +13,7 @@ pub(super) async fn resolver(settings: &MailSpec) -> Result<Resolver, DnsError> 
     Resolver::new(chosen).await
 }
 
+/// The addresses that a person has given under `dns:`.
 pub(super) fn given_addresses(settings: &MailSpec) -> &[IpAddr] {
     settings.features.dns.as_ref().map(|dns| dns.addresses.as_slice()).unwrap_or_default()
 }
@@ -31,11 +32,12 @@ pub(super) fn is_at_router(settings: &MailSpec, gateway: Option<&MailGateway>) -
     addresses::is_at_router(given_addresses(settings), gateway)
 }
 
+/// The values at a name, as its own name servers publish them.
 pub(super) async fn published(resolver: &Resolver, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
     resolver.at_source(name).await.values(name, kind).await
 }
 
-/// The values at a name. Texts are joined from their pieces.
+/// The published values at a name. Texts are joined from their chunks.
 pub(crate) async fn values(settings: &MailSpec, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
     published(&resolver(settings).await?, name, kind).await
 }
@@ -62,6 +64,7 @@ pub(crate) async fn mx_has_turned(
             return Ok(false);
         }
     }
+
     // The old provider's server may have had the same name.
     let own = addresses(settings, gateway, &resolver).await.map_err(anyhow::Error::msg)?;
     let kind = if own.iter().any(IpAddr::is_ipv4) { Kind::A } else { Kind::AAAA };
@@ -69,7 +72,7 @@ pub(crate) async fn mx_has_turned(
     Ok(!there.is_empty() && there.iter().all(|value| own.iter().any(|address| address.to_string() == *value)))
 }
 
-/// As a list, for a task can't keep the iterator while it waits.
+/// The service's domains as a list, because a task can't keep the iterator while it waits.
 pub(crate) fn domains(settings: &MailSpec) -> Vec<String> {
     settings.all_domains().map(String::from).collect()
 }

@@ -16,12 +16,12 @@ use thermidor_api::mail::dns::{DnsReport, DnsRequest};
 use thermidor_api::{CommandError, EncodedAnswer, Warned};
 use thermidor_model::ServiceName;
 
-pub(super) async fn answer(
+pub(super) async fn handle(
     parts: &MailParts,
     service: ServiceName,
-    ask: DnsRequest,
+    request: DnsRequest,
 ) -> Result<EncodedAnswer, CommandError> {
-    let (scope, reply) = match ask {
+    let (scope, reply) = match request {
         DnsRequest::CheckBefore { settings, reply } => {
             let resolver = lookup::resolver(&settings).await.map_err(|e| CommandError::new(e.to_string()))?;
             let gateway = parts.node.state().borrow().mail_gateway();
@@ -34,11 +34,13 @@ pub(super) async fn answer(
         DnsRequest::Show(reply) => (None, reply),
         DnsRequest::Write { turn_mx, reply } => (Some(WriteScope::All { turn_mx }), reply),
     };
+
     let mut dns = ServiceDns::of(parts, &service).await?;
     let outcome = match scope {
         Some(scope) => dns.write(scope).await?,
         None => dns.show().await?,
     };
+
     let report = DnsReport {
         provider: dns.provider().map(|provider| provider.name.clone()),
         hostname: dns.settings.hostname.clone(),

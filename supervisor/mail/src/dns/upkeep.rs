@@ -1,4 +1,4 @@
-//! On the radiator that runs mail: follows the home's address, writes what has changed, and runs the checks each night.
+//! On the radiator that runs mail: follows the home's address, writes what has changed, and runs the nightly checks.
 
 use super::service_dns::{ServiceDns, WriteScope, inputs_of};
 use crate::daemon_parts::MailParts;
@@ -19,15 +19,16 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-/// How often the address is asked for, and a failed write is tried again.
-const EVERY: Duration = Duration::from_secs(300);
+/// How often the address is looked up, and a failed write is tried again.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Time until the first check, if the certificate of the host name waits for it.
-const FIRST: Duration = Duration::from_secs(60);
+const FIRST_CHECK_DELAY: Duration = Duration::from_secs(60);
 
-/// So many failed writes in a row are a problem.
+/// How many failed writes in a row are a problem.
 const FAILURES_REPORTED: u32 = 3;
 
+/// The hour of the nightly checks, by the local clock.
 const NIGHT_HOUR: i8 = 3;
 
 /// What the records of a service depend on in the home's state.
@@ -76,7 +77,7 @@ impl DnsKeeper {
     fn is_due(&self) -> bool {
         // `next_due` is late after a sleep of the machine, or once its clock has been set.
         Instant::now() >= self.next_due
-            || Duration::from_millis(unix_ms().abs_diff(self.maintained_ms)) >= EVERY
+            || Duration::from_millis(unix_ms().abs_diff(self.maintained_ms)) >= MAINTENANCE_INTERVAL
     }
 }
 
@@ -102,7 +103,7 @@ impl Worker for DnsKeeper {
         self.memories.retain(|service, _| present.contains_key(service));
         for service in present.keys() {
             let memory = self.memories.entry(service.clone()).or_default();
-            if let Err(e) = tend(&self.parts, service, memory, may_check).await {
+            if let Err(e) = maintain(&self.parts, service, memory, may_check).await {
                 warn!(%service, "can't look after its DNS records: {e}");
             }
         }
@@ -110,7 +111,7 @@ impl Worker for DnsKeeper {
         let is_first =
             present.keys().any(|service| certificate_awaits_records(&self.states.borrow(), service));
         self.duties = present;
-        self.next_due = within(if is_first { FIRST } else { EVERY });
+        self.next_due = within(if is_first { FIRST_CHECK_DELAY } else { MAINTENANCE_INTERVAL });
         Ok(())
     }
 
@@ -122,18 +123,20 @@ impl Worker for DnsKeeper {
     }
 }
 
-async fn tend(
+/// Writes a service's records if they may differ, and runs its checks if they are due.
+async fn maintain(
     parts: &MailParts,
     service: &ServiceName,
     memory: &mut WriteMemory,
     may_check: bool,
 ) -> Result<(), CommandError> {
     let mut dns = ServiceDns::of(parts, service).await?;
-    dns.note_own().await?;
-    let record = dns.record();
+    dns.record_own_values().await?;
+    let record = dns.checks_record();
     let now_ms = unix_ms();
     let is_check_due =
         may_check && record.is_due(now_ms, last_night_ms(now_ms, thermidor_host::time_zone::get()));
+
     let goal = |dns: &ServiceDns<'_>| Some((dns.settings.clone(), dns.inputs.clone()));
     if dns.provider().is_some() && (is_check_due || memory.written != goal(&dns)) {
         let failure = match dns.write(WriteScope::Automatic).await {
@@ -150,9 +153,10 @@ async fn tend(
 
         let has_lasted = record.unwritten.is_some() || memory.failures >= FAILURES_REPORTED;
         if has_lasted && failure != record.unwritten {
-            dns.note(ChecksChange::Written { failure }).await?;
+            dns.record_change(ChecksChange::Written { failure }).await?;
         }
     }
+
     if is_check_due {
         dns.check(false).await?;
     }

@@ -9,7 +9,7 @@ use thermidor_model::mail::dns_records::{RecordKind, RecordPurpose, WantedRecord
 use thermidor_model::mail::spf;
 use thermidor_model::spec::MailSpec;
 
-/// How many SPF records of others are read.
+/// How many included SPF records of other domains are read.
 const INCLUDED_MAX: usize = 40;
 
 pub(super) fn library_kind(kind: RecordKind) -> Kind {
@@ -30,11 +30,13 @@ struct DomainZone {
     source: Resolver,
 }
 
+/// The zones of a service's domains. They are read at the provider if there is a `writer`.
 pub(super) struct MailZones<'a> {
     settings: &'a MailSpec,
     resolver: &'a Resolver,
     writer: Option<Writer>,
-    /// By mail domain. One that fails here is not asked again for each record: a provider may lock a wrong login out.
+    /// The zone of each mail domain. A zone that fails here is not requested again for each record, because a provider
+    /// may lock a wrong login out.
     zones: BTreeMap<String, Result<DomainZone, DnsError>>,
 }
 
@@ -56,20 +58,23 @@ impl<'a> MailZones<'a> {
         Self { settings, resolver, writer, zones }
     }
 
+    /// Reads what the zones have at the names of the wanted records.
     pub(super) async fn survey(&self, wanted: &[WantedRecord], own: BTreeSet<String>) -> ZoneSurvey {
         let hostname = self.settings.hostname.clone();
-        let mut asked: BTreeMap<String, Vec<RecordKind>> = BTreeMap::new();
+        let mut queries: BTreeMap<String, Vec<RecordKind>> = BTreeMap::new();
         for (name, kind) in questions(&hostname, wanted) {
-            asked.entry(name).or_default().push(kind);
+            queries.entry(name).or_default().push(kind);
         }
+
         let mut wildcards = BTreeSet::new();
         for domain in lookup::domains(self.settings) {
             wildcards.extend(
                 self.read(&format!("{UNUSED_LABEL}.{domain}"), Kind::CNAME).await.unwrap_or_default(),
             );
         }
+
         let mut found = FoundRecords::new();
-        for (name, kinds) in asked {
+        for (name, kinds) in queries {
             let alias = self.read(&name, Kind::CNAME).await;
             let target = alias.clone().unwrap_or_default().pop();
             // Other names may have been given the wildcard's value on purpose.
@@ -79,12 +84,13 @@ impl<'a> MailZones<'a> {
                 let values = match (kind, &target) {
                     _ if is_unused => Ok(Vec::new()),
                     (RecordKind::Cname, _) => alias.clone(),
-                    (_, Some(target)) => self.behind_alias(target, library_kind(kind)).await,
+                    (_, Some(target)) => self.read_behind_alias(target, library_kind(kind)).await,
                     (_, None) => self.read(&name, library_kind(kind)).await,
                 };
                 found.insert((name.clone(), kind), values.map_err(Unseen::failed));
             }
         }
+
         // A provider does not list what its wildcard answers, and the old mail server may be found that way.
         let host = (hostname.clone(), RecordKind::A);
         if self.writer.is_some()
@@ -94,6 +100,7 @@ impl<'a> MailZones<'a> {
             let public = self.resolver.at_source(&hostname).await.values(&hostname, Kind::A).await;
             found.insert(host, public.map_err(Unseen::failed));
         }
+
         let included = self.included(included_names(wanted, &found)).await;
         ZoneSurvey { hostname, own, found, included }
     }
@@ -104,11 +111,13 @@ impl<'a> MailZones<'a> {
         if mx_hosts.contains(hostname) {
             return Ok(true);
         }
+
         let parent = hostname.split_once('.').map_or("", |(_, parent)| parent);
         let wildcard = self.resolver.values(&format!("{UNUSED_LABEL}.{parent}"), Kind::A).await?;
         if wildcard.is_empty() {
             return Ok(false);
         }
+
         for host in mx_hosts {
             if self.resolver.values(&host, Kind::A).await?.iter().any(|address| wildcard.contains(address)) {
                 return Ok(true);
@@ -124,7 +133,7 @@ impl<'a> MailZones<'a> {
 
     async fn read(&self, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
         match (self.zone(name)?, &self.writer) {
-            // What a provider calls an alias there stands beside the other records.
+            // At a zone's origin, what a provider calls an alias stands beside the other records.
             (Some(zone), _) if kind == Kind::CNAME && name == zone.origin => Ok(Vec::new()),
             (Some(zone), Some(writer)) => writer.values(&zone.origin, name, kind).await,
             (Some(zone), None) => zone.source.values(name, kind).await,
@@ -132,8 +141,9 @@ impl<'a> MailZones<'a> {
         }
     }
 
-    /// The host's own address is read where it is written, for a resolver may still have the one before.
-    async fn behind_alias(&self, target: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
+    /// Reads the values at an alias's target. The host's own address is read where it is written, because a resolver
+    /// may still have the former one.
+    async fn read_behind_alias(&self, target: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
         if target == self.settings.hostname {
             let values = self.read(target, kind).await?;
             if !values.is_empty() {
@@ -143,7 +153,7 @@ impl<'a> MailZones<'a> {
         self.resolver.values(target, kind).await
     }
 
-    /// A record that can't be read counts as one that brings in no other.
+    /// Reads the SPF records at these names, and all that they include. An unreadable record includes no other.
     async fn included(&self, mut names: Vec<String>) -> BTreeMap<String, String> {
         let mut included = BTreeMap::new();
         while let Some(name) = names.pop() {
@@ -182,12 +192,12 @@ fn mx_hosts(found: &FoundRecords) -> Vec<String> {
     of_mx.flat_map(|(_, values)| values.iter().flatten()).map(|value| mx_parts(value).1.to_owned()).collect()
 }
 
-/// The names that our SPF records and those that are there bring in.
+/// The names that the wanted and the existing SPF records include.
 fn included_names(wanted: &[WantedRecord], found: &FoundRecords) -> Vec<String> {
     let mut names = Vec::new();
     for record in wanted.iter().filter(|record| record.purpose == RecordPurpose::Spf) {
-        let there = found.get(&(record.name.clone(), RecordKind::Txt)).into_iter().flatten().flatten();
-        let records = there.chain(&record.values).filter(|text| spf::is_record(text));
+        let existing = found.get(&(record.name.clone(), RecordKind::Txt)).into_iter().flatten().flatten();
+        let records = existing.chain(&record.values).filter(|text| spf::is_record(text));
         names.extend(records.flat_map(|text| spf::lookups(text).1));
     }
     names

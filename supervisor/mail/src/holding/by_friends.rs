@@ -1,9 +1,9 @@
 //! Asks the friends in `held_by` to hold this home's mail, and records what they answer.
 
-use super::{OrderPace, TURN};
+use super::{OrderPace, POLL_INTERVAL};
 use crate::daemon_parts::MailParts;
 use crate::in_container::{Tool, run_in};
-use crate::turns::{LastTroubles, Turn, Turns, propose, record};
+use crate::turns::{LastErrors, Turn, Turns, propose, record};
 use anyhow::Context as _;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,25 +23,25 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::net::TcpStream;
 use tracing::{info, warn};
 
-const PATIENCE: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// After so many tries, about 40 minutes, a friend's silence is a problem.
-const SILENT_TRIES: u32 = 30;
+const SILENT_TRIES_MAX: u32 = 30;
 
 /// Asks friends to hold this home's mail, and records their responses.
 pub(crate) struct HoldRequester {
     parts: MailParts,
     turns: Turns,
     pace: OrderPace,
-    errors: LastTroubles<(ServiceName, HomeName)>,
+    errors: LastErrors<(ServiceName, HomeName)>,
 }
 
 impl HoldRequester {
     pub fn new(parts: MailParts) -> Self {
-        let turns = Turns::new(&parts, TURN, |state, service, settings| {
-            !concerned(state, service, settings).is_empty()
+        let turns = Turns::new(&parts, POLL_INTERVAL, |state, service, settings| {
+            !concerned_friends(state, service, settings).is_empty()
         });
-        Self { parts, turns, pace: OrderPace::default(), errors: LastTroubles::new() }
+        Self { parts, turns, pace: OrderPace::default(), errors: LastErrors::new() }
     }
 }
 
@@ -60,11 +60,11 @@ impl Worker for HoldRequester {
         let Some(Turn { state, services }) = self.turns.begin() else { return Ok(()) };
 
         for (service, settings) in &services {
-            for friend in concerned(&state, service, settings) {
-                let whose = (service.clone(), friend.clone());
-                let outcome = tend(&self.parts, &state, &mut self.pace, whose.clone(), settings).await;
-                if let Some(why) = self.errors.news(whose, outcome) {
-                    warn!(%service, %friend, "can't ask this friend to hold mail yet: {why}");
+            for friend in concerned_friends(&state, service, settings) {
+                let key = (service.clone(), friend.clone());
+                let outcome = maintain(&self.parts, &state, &mut self.pace, key.clone(), settings).await;
+                if let Some(error) = self.errors.record(key, outcome) {
+                    warn!(%service, %friend, "can't ask this friend to hold mail yet: {error}");
                 }
             }
         }
@@ -77,57 +77,65 @@ impl Worker for HoldRequester {
 }
 
 /// The friends that are to hold mail, and those that still count as doing so.
-fn concerned(state: &State, service: &ServiceName, settings: &MailSpec) -> BTreeSet<HomeName> {
+fn concerned_friends(state: &State, service: &ServiceName, settings: &MailSpec) -> BTreeSet<HomeName> {
     let known = state.mail.get(service).into_iter().flat_map(|records| &records.holding.held_by);
     let unended = known.filter(|(_, holder)| **holder != MailHolder::default()).map(|(friend, _)| friend);
     unended.chain(&settings.features.held_by).cloned().collect()
 }
 
-async fn tend(
+/// Finds out whether one friend holds a service's mail, and records that if it has changed.
+async fn maintain(
     parts: &MailParts,
     state: &State,
     pace: &mut OrderPace,
-    whose: (ServiceName, HomeName),
+    key: (ServiceName, HomeName),
     settings: &MailSpec,
 ) -> anyhow::Result<()> {
-    let (service, friend) = whose.clone();
+    let (service, friend) = key.clone();
     let known = state.mail.get(&service).and_then(|records| records.holding.held_by.get(&friend));
     let first = state.mail_services().find(|(_, other)| other.features.held_by.contains(&friend));
+
     let holder = if !settings.features.held_by.contains(&friend) {
-        pace.forget(&whose);
+        pace.forget(&key);
         MailHolder::default()
     } else if !state.friends.get(&friend).is_some_and(Friend::lends) {
-        pace.forget(&whose);
+        pace.forget(&key);
         hindered(None, HoldObstacle::NoVault)
     } else if first.is_some_and(|(other, _)| *other != service) {
         hindered(None, HoldObstacle::OtherService)
     } else {
+        // The first round only makes the keys with which the friend seals the mail.
         let name = opening_key(&friend);
         let Some(sealed) = state.secrets.get(&name) else {
             let keys = run_in(parts, &service, Tool::DrawSealingKey).await?;
             let sealed = Some(home_keys::seal(&parts.node, &name, keys.as_bytes())?);
             return propose(parts, Command::SetSecret { name, sealed }).await;
         };
+
         let keys = home_keys::open(&parts.node, &name, sealed)?;
         let request = hold_request(settings, &state.mail_addresses(&service), &keys)
             .with_context(|| format!("the secret {name} is no key of age"))?;
-        if !pace.is_due(&whose, &request.order) {
+        if !pace.is_due(&key, &request.order) {
             return Ok(());
         }
+
         let host = known.and_then(|known| known.host.clone());
-        let heard = ask(parts, &friend, &request, host.clone()).await.unwrap_or_else(|e| {
+        let response = request_holding(parts, &friend, &request, host.clone()).await.unwrap_or_else(|e| {
             info!(%service, %friend, "can't ask this friend to hold mail: {e:#}");
             None
         });
-        // An answer that is not recorded yet is fetched again soon.
-        let is_settled = heard.as_ref().is_some_and(|heard| heard.obstacle.is_none() && Some(heard) == known);
-        let tries = pace.looked(whose, request.order, is_settled);
-        match heard {
-            Some(heard) => heard,
-            None if tries < SILENT_TRIES => return Ok(()),
+
+        // A response that is not recorded yet is fetched again soon.
+        let is_settled =
+            response.as_ref().is_some_and(|response| response.obstacle.is_none() && Some(response) == known);
+        let tries = pace.record_check(key, request.order, is_settled);
+        match response {
+            Some(response) => response,
+            None if tries < SILENT_TRIES_MAX => return Ok(()),
             None => hindered(host, HoldObstacle::Silent),
         }
     };
+
     if known == Some(&holder) {
         return Ok(());
     }
@@ -138,21 +146,23 @@ fn hindered(host: Option<String>, obstacle: HoldObstacle) -> MailHolder {
     MailHolder { host, obstacle: Some(obstacle) }
 }
 
-/// `None`: the friend has the request, and has not acted on it yet.
-async fn ask(
+/// Sends the request. Returns `None` if the friend has it, and has not acted on it yet.
+async fn request_holding(
     parts: &MailParts,
     friend: &HomeName,
     request: &HoldRequest,
     host: Option<String>,
 ) -> anyhow::Result<Option<MailHolder>> {
-    if let Err(why) = request.check() {
-        return Ok(Some(hindered(host, HoldObstacle::InvalidRequest(why))));
+    if let Err(error) = request.check() {
+        return Ok(Some(hindered(host, HoldObstacle::InvalidRequest(error))));
     }
+
     let connection = connect_to_vault(&parts.node, friend).await?;
     let stream = TcpStream::connect(connection.local_address()).await?;
     let home = connection.home.clone();
     let vault = connection.vault.clone();
-    let mut client = VaultClient::handshake(stream, home, vault, PATIENCE).await?;
+    let mut client = VaultClient::handshake(stream, home, vault, RESPONSE_TIMEOUT).await?;
+
     match client.ask_to_hold(request).await {
         Ok(offer) => Ok(holder_of(&request.order, &offer)),
         Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 403 && !connection.read_only => {
@@ -170,6 +180,7 @@ fn holder_of(order: &HoldOrder, offer: &HoldOffer) -> Option<MailHolder> {
     let Some(host) = mail_domain(&offer.host).filter(|host| *host != order.hostname) else {
         return Some(hindered(None, HoldObstacle::InvalidHost));
     };
+
     let domains = Vec::from_iter(order.domains.difference(&offer.domains).cloned());
     let obstacle = (!domains.is_empty()).then_some(HoldObstacle::AwaitsRecords { domains });
     Some(MailHolder { host: Some(host), obstacle })
@@ -197,6 +208,7 @@ mod tests {
             waiting.obstacle,
             Some(HoldObstacle::AwaitsRecords { domains: vec!["example.org".into()] })
         );
+
         offer.domains = order.domains.clone();
         assert_eq!(holder_of(&order, &offer).unwrap().obstacle, None);
         offer.host = "two words.example".into();

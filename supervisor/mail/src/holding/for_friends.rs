@@ -1,9 +1,9 @@
 //! Takes the requests of the friends in `holds_for` from the vault, and checks their domains in the DNS.
 
-use super::{OrderPace, TURN};
+use super::{OrderPace, POLL_INTERVAL};
 use crate::daemon_parts::MailParts;
 use crate::dns::lookup;
-use crate::turns::{LastTroubles, Turn, Turns, keep_secret, record};
+use crate::turns::{LastErrors, Turn, Turns, keep_secret, record};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_dns::Kind;
@@ -21,13 +21,14 @@ pub(crate) struct HoldRequestReceiver {
     parts: MailParts,
     turns: Turns,
     pace: OrderPace,
-    errors: LastTroubles<(ServiceName, HomeName)>,
+    errors: LastErrors<(ServiceName, HomeName)>,
 }
 
 impl HoldRequestReceiver {
     pub fn new(parts: MailParts) -> Self {
-        let turns = Turns::new(&parts, TURN, |_, _, settings| !settings.features.holds_for.is_empty());
-        Self { parts, turns, pace: OrderPace::default(), errors: LastTroubles::new() }
+        let turns =
+            Turns::new(&parts, POLL_INTERVAL, |_, _, settings| !settings.features.holds_for.is_empty());
+        Self { parts, turns, pace: OrderPace::default(), errors: LastErrors::new() }
     }
 }
 
@@ -62,12 +63,13 @@ impl Worker for HoldRequestReceiver {
                 if first.is_some_and(|(other, _)| other != service) {
                     continue;
                 }
+
                 let request = friends.remove(friend).and_then(|status| status.hold_request);
-                let whose = (service.clone(), friend.clone());
+                let key = (service.clone(), friend.clone());
                 let outcome =
-                    tend(&self.parts, &state, &mut self.pace, whose.clone(), settings, request).await;
-                if let Some(why) = self.errors.news(whose, outcome) {
-                    warn!(%service, %friend, "can't take this friend's request to hold mail: {why}");
+                    maintain(&self.parts, &state, &mut self.pace, key.clone(), settings, request).await;
+                if let Some(error) = self.errors.record(key, outcome) {
+                    warn!(%service, %friend, "can't take this friend's request to hold mail: {error}");
                 }
             }
         }
@@ -79,23 +81,26 @@ impl Worker for HoldRequestReceiver {
     }
 }
 
-async fn tend(
+/// Checks which domains of one friend's order name this home, and records that if it has changed.
+async fn maintain(
     parts: &MailParts,
     state: &State,
     pace: &mut OrderPace,
-    whose: (ServiceName, HomeName),
+    key: (ServiceName, HomeName),
     settings: &MailSpec,
     request: Option<HoldRequest>,
 ) -> anyhow::Result<()> {
-    let (service, friend) = whose.clone();
+    let (service, friend) = key.clone();
     let known = state.mail.get(&service).and_then(|records| records.holding.holds_for.get(&friend));
+
     // A vault forgets requests when it restarts.
     let order = request.as_ref().map(|request| &request.order).or(known.map(|known| &known.order));
-    let Some(order) = order.filter(|order| pace.is_due(&whose, order)).cloned() else { return Ok(()) };
+    let Some(order) = order.filter(|order| pace.is_due(&key, order)).cloned() else { return Ok(()) };
     if let Some(request) = &request {
         request.check()?;
         keep_secret(parts, state, sealing_key(&friend), &request.key).await?;
     }
+
     let mut proved = BTreeSet::new();
     for domain in &order.domains {
         let is_proved = match lookup::values(settings, domain, Kind::MX).await {
@@ -111,12 +116,13 @@ async fn tend(
             proved.insert(domain.clone());
         }
     }
+
     let is_settled = proved == order.domains;
     let held = HeldHome { order: order.clone(), proved };
     if known != Some(&held) {
         record(parts, &service, MailChange::Holding(HoldingChange::HoldsFor { friend, held })).await?;
     }
-    pace.looked(whose, order, is_settled);
+    pace.record_check(key, order, is_settled);
     Ok(())
 }
 

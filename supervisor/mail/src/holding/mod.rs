@@ -13,38 +13,41 @@ use thermidor_model::mail::holding::HoldOrder;
 use thermidor_model::name::HomeName;
 use tokio::time::Instant;
 
-const TURN: Duration = Duration::from_secs(5);
-const UNSETTLED_MAX: Duration = Duration::from_secs(600);
-const SETTLED: Duration = Duration::from_secs(3600);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The longest delay between two checks of an order that is not settled.
+const UNSETTLED_DELAY_MAX: Duration = Duration::from_secs(600);
+const SETTLED_INTERVAL: Duration = Duration::from_secs(3600);
 
-struct LastLook {
+struct LastCheck {
     order: HoldOrder,
+    /// How many checks in a row have found the order unsettled.
     unsettled: u32,
     next: Instant,
 }
 
-/// When to look at an order again: at once if it is new, ever more seldom while it is not settled, then hourly.
+/// When to check an order again: at once if it is new, ever more seldom while it is not settled, then hourly.
 #[derive(Default)]
-struct OrderPace(BTreeMap<(ServiceName, HomeName), LastLook>);
+struct OrderPace(BTreeMap<(ServiceName, HomeName), LastCheck>);
 
 impl OrderPace {
-    fn is_due(&self, whose: &(ServiceName, HomeName), order: &HoldOrder) -> bool {
-        self.0.get(whose).is_none_or(|last| last.order != *order || Instant::now() >= last.next)
+    fn is_due(&self, key: &(ServiceName, HomeName), order: &HoldOrder) -> bool {
+        self.0.get(key).is_none_or(|last| last.order != *order || Instant::now() >= last.next)
     }
 
-    /// Returns how many looks in a row have found it unsettled.
-    fn looked(&mut self, whose: (ServiceName, HomeName), order: HoldOrder, is_settled: bool) -> u32 {
-        let before = self.0.get(&whose).filter(|last| last.order == order).map_or(0, |last| last.unsettled);
-        let (unsettled, pause) = if is_settled {
-            (0, SETTLED)
+    /// Records a check. Returns how many checks in a row have found the order unsettled.
+    fn record_check(&mut self, key: (ServiceName, HomeName), order: HoldOrder, is_settled: bool) -> u32 {
+        let before = self.0.get(&key).filter(|last| last.order == order).map_or(0, |last| last.unsettled);
+        let unsettled = if is_settled { 0 } else { before + 1 };
+        let delay = if is_settled {
+            SETTLED_INTERVAL
         } else {
-            (before + 1, TURN.saturating_mul(before + 1).min(UNSETTLED_MAX))
+            POLL_INTERVAL.saturating_mul(unsettled).min(UNSETTLED_DELAY_MAX)
         };
-        self.0.insert(whose, LastLook { order, unsettled, next: Instant::now() + pause });
+        self.0.insert(key, LastCheck { order, unsettled, next: Instant::now() + delay });
         unsettled
     }
 
-    fn forget(&mut self, whose: &(ServiceName, HomeName)) {
-        self.0.remove(whose);
+    fn forget(&mut self, key: &(ServiceName, HomeName)) {
+        self.0.remove(key);
     }
 }

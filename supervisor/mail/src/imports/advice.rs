@@ -3,9 +3,11 @@
 use super::logins::LoginError;
 use thermidor_mail_import::ImportError;
 
-const MICROSOFT: [&str; 4] = ["outlook.com", "office365.com", "hotmail.com", "live.com"];
-/// By the domains of their IMAP servers.
-const APP_PASSWORDS: [(&[&str], &str); 4] = [
+/// The domains of Microsoft's IMAP servers, which take only OAuth.
+const MICROSOFT_DOMAINS: [&str; 4] = ["outlook.com", "office365.com", "hotmail.com", "live.com"];
+
+/// Advice for the providers that need an app password, by the domains of their IMAP servers.
+const APP_PASSWORD_ADVICE: [(&[&str], &str); 4] = [
     (
         &["gmail.com", "googlemail.com"],
         "Gmail takes only an app password: turn on 2-Step Verification, make one at \
@@ -26,15 +28,17 @@ const APP_PASSWORDS: [(&[&str], &str); 4] = [
         "AOL takes only an app password: make one at https://login.aol.com/account/security, and enter it here",
     ),
 ];
-const OTHERS: &str = "check the password, and that IMAP is turned on in the provider's settings; with two-factor login, \
-                      make an app password there and enter that";
-const USER: &str = "The name for logging in, usually the old address, goes in `--user`";
 
+const GENERAL_ADVICE: &str = "check the password, and that IMAP is turned on in the provider's settings; with two-factor login, \
+                      make an app password there and enter that";
+const USER_ADVICE: &str = "The name for logging in, usually the old address, goes in `--user`";
+
+/// Returns the hint for a login at `host` that has failed.
 pub fn after_failed_login(host: &str, account: &str, error: &LoginError) -> String {
     let is_at = |domains: &[&str]| {
         domains.iter().any(|domain| host == *domain || host.ends_with(&format!(".{domain}")))
     };
-    let known = APP_PASSWORDS.iter().find(|(domains, _)| is_at(domains)).map(|(_, advice)| *advice);
+    let known = APP_PASSWORD_ADVICE.iter().find(|(domains, _)| is_at(domains)).map(|(_, advice)| *advice);
     let only_oauth = || {
         format!(
             "{host} takes only OAuth, which the import lacks; an app password does not help. Add the old account to \
@@ -46,8 +50,10 @@ pub fn after_failed_login(host: &str, account: &str, error: &LoginError) -> Stri
 
     match error {
         LoginError::OnlyOauth(_) => only_oauth(),
-        LoginError::Imap(ImportError::Refused(_)) if is_at(&MICROSOFT) => only_oauth(),
-        LoginError::Imap(ImportError::Refused(_)) => format!("{}. {USER}", known.unwrap_or(OTHERS)),
+        LoginError::Imap(ImportError::Refused(_)) if is_at(&MICROSOFT_DOMAINS) => only_oauth(),
+        LoginError::Imap(ImportError::Refused(_)) => {
+            format!("{}. {USER_ADVICE}", known.unwrap_or(GENERAL_ADVICE))
+        }
         LoginError::Imap(ImportError::Later(_)) => match known {
             Some(advice) => format!("try again later. {advice}"),
             None => "try again later".into(),

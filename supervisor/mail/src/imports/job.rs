@@ -1,4 +1,4 @@
-//! Carries imports out: a round every few minutes, longer pauses after failures, and the end.
+//! Carries imports out: a round every few minutes, longer delays after failures, and the end.
 
 use super::logins::{self, IMAP_PORT, LoginError};
 use super::title;
@@ -21,18 +21,20 @@ use thermidor_services::recipe::mail::ImportClient;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-const ROUND_EVERY: Duration = Duration::from_secs(300);
+const ROUND_INTERVAL: Duration = Duration::from_secs(300);
 /// How often progress is written to the home's state during a round.
-const RECORD_EVERY: Duration = Duration::from_secs(10);
+const RECORD_INTERVAL: Duration = Duration::from_secs(10);
+
 const BACKOFF: Backoff = Backoff::from_secs(2, 1800);
-/// At this many failures in a row people are told; a move or a provider's hiccup causes fewer. A server that asks for a
-/// pause counts as so many at once.
-const FAILURES_TOLD: u32 = 7;
+/// After this many failures in a row the household is notified. A move or a provider's hiccup causes fewer. A server
+/// that asks for a pause counts as this many at once.
+const FAILURES_REPORTED: u32 = 7;
 
 struct RunningImport {
     parts: MailParts,
     service: ServiceName,
     job: ImportJob,
+    /// The progress that the home's state has.
     recorded: ImportProgress,
     failures: u32,
     due: Instant,
@@ -57,6 +59,7 @@ pub async fn take_turns(parts: MailParts, service: ServiceName, ids: Vec<u32>) {
         });
     }
     drop(state);
+
     loop {
         imports.sort_by_key(|import| import.due);
         let Some(next) = imports.first_mut() else { return };
@@ -72,46 +75,54 @@ impl RunningImport {
         self.parts.node.state().borrow()
     }
 
-    /// Returns whether the import has ended.
+    /// Runs one round, and sets when the next is due. Returns whether the import has ended.
     async fn turn(&mut self) -> bool {
-        let address = self.container().await;
+        let address = self.wait_for_container().await;
         let began_ms = unix_ms();
-        let mut pause = ROUND_EVERY;
+        let mut delay = ROUND_INTERVAL;
         if !self.state().mail_account_names(&self.service).contains(&self.job.account) {
-            self.due = Instant::now() + pause;
+            self.due = Instant::now() + delay;
             return self
                 .propose(ImportsChange::End { id: self.job.id, reason: ImportEndReason::AccountGone })
                 .await;
         }
+
         match self.round(address).await {
             Ok(()) => {
-                (self.failures, self.job.progress.paused) = (0, None);
-                self.record().await;
-                self.look_at_mx().await;
+                self.clear_failures();
+                self.record_progress().await;
+                self.check_mx().await;
             }
             Err(e) => {
                 self.failures += 1;
                 if matches!(e.downcast_ref::<ImportError>(), Some(ImportError::Later(_))) {
-                    self.failures = self.failures.max(FAILURES_TOLD);
+                    self.failures = self.failures.max(FAILURES_REPORTED);
                 }
-                pause = BACKOFF.delay(self.failures);
-                info!(service = %self.service, "{} pauses for {} s: {e:#}", title(&self.job), pause.as_secs());
-                if self.failures >= FAILURES_TOLD {
+                delay = BACKOFF.delay(self.failures);
+                info!(service = %self.service, "{} pauses for {} s: {e:#}", title(&self.job), delay.as_secs());
+                if self.failures >= FAILURES_REPORTED {
                     self.job.progress.paused = Some(format!("{e:#}"));
                 }
             }
         }
-        self.record().await;
-        self.due = Instant::now() + pause;
+
+        self.record_progress().await;
+        self.due = Instant::now() + delay;
         let may_end = self.failures == 0 || self.job.progress.paused.is_some();
-        match self.job.reason_to_end(began_ms).filter(|_| may_end) {
-            Some(reason) => self.propose(ImportsChange::End { id: self.job.id, reason }).await,
-            None => false,
+        match self.job.reason_to_end(began_ms) {
+            Some(reason) if may_end => self.propose(ImportsChange::End { id: self.job.id, reason }).await,
+            _ => false,
         }
     }
 
-    /// Waits for the container. It is asked directly, so that a radiator that has lost the service stores nothing.
-    async fn container(&self) -> SocketAddr {
+    fn clear_failures(&mut self) {
+        self.failures = 0;
+        self.job.progress.paused = None;
+    }
+
+    /// Waits for the container's address. The import connects to it directly, so that a radiator that has lost the
+    /// service stores nothing.
+    async fn wait_for_container(&self) -> SocketAddr {
         loop {
             let ip =
                 self.parts.shared.lock().containers.get(&self.service).and_then(|seen| seen.found.address);
@@ -132,29 +143,31 @@ impl RunningImport {
             let access = logins::access(node, &state, &self.service, &self.job.account, address)?;
             (home_keys::open(node, &name, sealed)?, access)
         };
+
         let source = logins::log_in(&self.job.source, &password).await.map_err(|e| match e {
-            LoginError::Imap(ImportError::Refused(said)) => {
-                ImportError::Later(format!("{said}; if the password has changed, start the import again"))
+            LoginError::Imap(ImportError::Refused(message)) => {
+                ImportError::Later(format!("{message}; if the password has changed, start the import again"))
             }
             LoginError::Imap(other) => other,
-            LoginError::OnlyOauth(why) => ImportError::Later(why.to_string()),
+            LoginError::OnlyOauth(error) => ImportError::Later(error.to_string()),
             untrusted @ LoginError::Untrusted { .. } => ImportError::Broken(untrusted.to_string()),
         })?;
         let Some(mut copy) = ImapCopy::begin(source, &access, self.job.id, &mut self.job.progress).await?
         else {
             return Ok(());
         };
+
         let mut recorded_at = Instant::now();
         let before = self.job.progress.counts.dealt_with();
         if self.job.progress.rounds == 0 {
-            self.record().await;
+            self.record_progress().await;
         }
         while copy.step(&mut self.job.progress).await? {
             if self.job.progress.counts.dealt_with() > before {
-                (self.failures, self.job.progress.paused) = (0, None);
+                self.clear_failures();
             }
-            if recorded_at.elapsed() >= RECORD_EVERY {
-                self.record().await;
+            if recorded_at.elapsed() >= RECORD_INTERVAL {
+                self.record_progress().await;
                 recorded_at = Instant::now();
             }
         }
@@ -162,7 +175,8 @@ impl RunningImport {
         Ok(())
     }
 
-    async fn look_at_mx(&mut self) {
+    /// Keeps track of since when the MX records lead to this home.
+    async fn check_mx(&mut self) {
         let Some(settings) = self.state().mail_settings(&self.service).cloned() else { return };
         let gateway = self.state().mail_gateway();
         let turned = &mut self.job.progress.mx_turned_ms;
@@ -173,8 +187,8 @@ impl RunningImport {
         }
     }
 
-    /// What is not recorded is only looked at again.
-    async fn record(&mut self) {
+    /// Records the progress if it has changed. Messages whose progress is not recorded are only inspected again.
+    async fn record_progress(&mut self) {
         let progress = self.job.progress.clone();
         if progress != self.recorded
             && self.propose(ImportsChange::Advance { id: self.job.id, progress: progress.clone() }).await
@@ -183,11 +197,12 @@ impl RunningImport {
         }
     }
 
+    /// Returns whether the home has recorded the change.
     async fn propose(&self, change: ImportsChange) -> bool {
         let command =
             Command::Mail { service: self.service.clone(), change: Box::new(MailChange::Imports(change)) };
-        let Err(why) = command_support::record(&self.parts.node, command).await else { return true };
-        warn!(service = %self.service, "can't record how far {} is: {why}", title(&self.job));
+        let Err(error) = command_support::record(&self.parts.node, command).await else { return true };
+        warn!(service = %self.service, "can't record how far {} is: {error}", title(&self.job));
         false
     }
 }

@@ -13,6 +13,7 @@ use thermidor_tls::{CertificateCheck, Distrust, ServerTrust};
 
 pub const IMAP_PORT: u16 = 993;
 
+/// The addresses and logins with which an import reaches an account of the home's own server.
 pub fn access(
     node: &Node,
     state: &State,
@@ -40,11 +41,12 @@ pub enum LoginError {
     Untrusted { host: String, why: Distrust },
     #[error(transparent)]
     OnlyOauth(ImportError),
-    /// [`ImportError::Refused`]: the server does not take user and password.
+    /// With [`ImportError::Refused`], the server does not accept the user and password.
     #[error(transparent)]
     Imap(#[from] ImportError),
 }
 
+/// Connects to the old provider, and logs in.
 pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession, LoginError> {
     let ImportSource { host, port, user, root_pem, certificate } = source;
     let broken = |error: &dyn std::error::Error| ImportError::Broken(format!("can't set TLS up: {error}"));

@@ -1,11 +1,11 @@
-//! Imports of old mailboxes: the commands, and the task that has the active radiator carry them out.
+//! Imports of old mailboxes: the commands, and the worker that has the active radiator carry them out.
 
 mod advice;
 mod job;
 mod logins;
 mod requests;
 
-pub(super) use requests::answer;
+pub(super) use requests::handle;
 
 use super::daemon_parts::MailParts;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +30,14 @@ fn title(job: &ImportJob) -> String {
     import_title(&job.source.user, &job.source.host, &job.account)
 }
 
+/// The imports that this radiator is to run.
 fn wanted(state: &State, me: NodeId) -> BTreeSet<AccountImports> {
     let mut wanted = BTreeSet::new();
     for (service, records) in &state.mail {
         let Some(placed) = state.services.get(service).filter(|placed| placed.active == Some(me)) else {
             continue;
         };
+
         let mut accounts: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
         for job in records.imports.running() {
             accounts.entry(&job.account).or_default().push(job.id);

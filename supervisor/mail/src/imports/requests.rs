@@ -1,4 +1,4 @@
-//! Answers `thermidor mail import`, on any radiator.
+//! Handles `thermidor mail import`, on any radiator.
 
 use super::logins::{self, IMAP_PORT};
 use super::{advice, title};
@@ -18,13 +18,13 @@ use thermidor_radiator::ingress::routes::client_address;
 use thermidor_raft::Node;
 use thermidor_services::recipe::mail::PROXY_OFFSET;
 
-/// Less than the command line waits.
-const LOGIN_MAX: Duration = Duration::from_secs(40);
+/// This is shorter than the command line's own timeout.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(40);
 
-pub async fn answer(
+pub async fn handle(
     parts: &MailParts,
     service: ServiceName,
-    ask: ImportsRequest,
+    request: ImportsRequest,
 ) -> Result<EncodedAnswer, CommandError> {
     let node = &parts.node;
     let service = &service;
@@ -33,7 +33,8 @@ pub async fn answer(
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the mail service with `--service`"));
     };
-    match ask {
+
+    match request {
         ImportsRequest::List { account, reply } => {
             let views: Vec<ImportView> =
                 jobs(&state, service, &account).into_iter().map(ImportView::from).collect();
@@ -52,6 +53,7 @@ pub async fn answer(
             if again {
                 forget(node, &state, service, &account).await?;
             }
+
             let id: u32 = rand::random();
             let password = home_keys::seal(node, &import_secret(id), password.as_bytes());
             let password = password.map_err(|e| CommandError::new(format!("{e:#}")))?;
@@ -60,7 +62,7 @@ pub async fn answer(
             reply.with(id)
         }
         ImportsRequest::Stop { account, reply } => {
-            let ids: Vec<u32> = running(&state, service, &account).iter().map(|job| job.id).collect();
+            let ids: Vec<u32> = running_jobs(&state, service, &account).iter().map(|job| job.id).collect();
             if ids.is_empty() {
                 return Err(CommandError::new(format!("no import into {account} is running")));
             }
@@ -72,12 +74,14 @@ pub async fn answer(
         }
         ImportsRequest::Access { account, again, reply } => {
             ensure_account(&state, service, &account)?;
-            if let Some(job) = running(&state, service, &account).iter().find(|job| job.progress.rounds == 0)
+            if let Some(job) =
+                running_jobs(&state, service, &account).iter().find(|job| job.progress.rounds == 0)
             {
                 return Err(CommandError::new(format!("{} is still copying", title(job))).with_hint(format!(
                     "wait until `thermidor mail import {account} --status` says `following`, or end it with `--stop`"
                 )));
             }
+
             if again {
                 forget(node, &state, service, &account).await?;
             }
@@ -93,7 +97,7 @@ fn jobs<'a>(state: &'a State, service: &ServiceName, account: &str) -> Vec<&'a I
     all.filter(|job| job.account == account).collect()
 }
 
-fn running<'a>(state: &'a State, service: &ServiceName, account: &str) -> Vec<&'a ImportJob> {
+fn running_jobs<'a>(state: &'a State, service: &ServiceName, account: &str) -> Vec<&'a ImportJob> {
     jobs(state, service, account).into_iter().filter(|job| job.ended.is_none()).collect()
 }
 
@@ -107,13 +111,14 @@ fn ensure_account(state: &State, service: &ServiceName, account: &str) -> Result
 }
 
 async fn try_login(source: &ImportSource, account: &str, password: &str) -> Result<(), CommandError> {
-    let Ok(tried) = tokio::time::timeout(LOGIN_MAX, logins::log_in(source, password)).await else {
+    let Ok(tried) = tokio::time::timeout(LOGIN_TIMEOUT, logins::log_in(source, password)).await else {
         return Err(CommandError::new(format!(
             "{} does not answer in {} s",
             source.host,
-            LOGIN_MAX.as_secs()
+            LOGIN_TIMEOUT.as_secs()
         )));
     };
+
     let error = match tried {
         Ok(session) => {
             session.log_out().await;
@@ -125,7 +130,7 @@ async fn try_login(source: &ImportSource, account: &str, password: &str) -> Resu
     Err(CommandError::new(format!("can't log in as {}: {error}", source.user)).with_hint(hint))
 }
 
-/// The way in by which mail programs come.
+/// Access to an account at the published port, which mail programs use too.
 fn published_access(
     node: &Node,
     state: &State,
@@ -136,6 +141,7 @@ fn published_access(
     let active = active.ok_or_else(|| {
         CommandError::new(format!("{service} does not run")).with_hint("`thermidor status` says why")
     })?;
+
     let spec = state.declared_service(service);
     let ports = [IMAP_PORT, IMAP_PORT + PROXY_OFFSET];
     let address = spec.and_then(|spec| client_address(state, active.address.ip(), spec, &ports));
@@ -146,13 +152,14 @@ fn published_access(
     logins::access(node, state, service, account, address).map_err(|e| CommandError::new(format!("{e:#}")))
 }
 
+/// Forgets what earlier imports have brought into an account, unless one is still running.
 async fn forget(
     node: &Node,
     state: &State,
     service: &ServiceName,
     account: &str,
 ) -> Result<(), CommandError> {
-    if !running(state, service, account).is_empty() {
+    if !running_jobs(state, service, account).is_empty() {
         return Err(CommandError::new(format!("an import into {account} is running"))
             .with_hint(format!("end it first: `thermidor mail import {account} --stop`")));
     }

@@ -1,6 +1,6 @@
-//! Serves one connection of the web server: one request and its answer, each within a time limit.
+//! Serves one connection of the web server: one request and its response, each within a time limit.
 
-use super::forms::AnswerPage;
+use super::forms::ResponsePage;
 use super::request::PostedForm;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -13,35 +13,37 @@ use tokio::net::UnixStream;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// No more bytes are read from a connection.
+/// The most bytes that are read from a connection.
 const REQUEST_MAX: u64 = 16 << 10;
 
-/// So many header fields fit into a request.
+/// The most header fields that fit into a request.
 const FIELDS_MAX: usize = REQUEST_MAX as usize / "a:\r\n".len();
 
-/// For a request, and for its answer. The web server has the whole form before it connects.
-const TRANSFER_MAX: Duration = Duration::from_secs(5);
+/// Time limit for a request, and for its response. The web server has the whole form before it connects.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request that is no form. It stands in for one that is cut off, which hyper would leave without an answer.
+/// A request that is no form. It stands in for one that is cut off, which hyper would leave without a response.
 const NO_FORM: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 
-/// Once a form has arrived, `answer` runs to its end: it has no time limit, and the client can't stop it by hanging up.
-pub(super) async fn take_form<F: Future<Output = AnswerPage>>(
+/// Serves one form. Once it has arrived, `respond` runs to its end: it has no time limit, and the client can't stop it
+/// by hanging up.
+pub(super) async fn take_form<F: Future<Output = ResponsePage>>(
     mut stream: UnixStream,
-    answer: impl Fn(PostedForm) -> F,
+    respond: impl Fn(PostedForm) -> F,
 ) -> io::Result<()> {
     let arrived = Notify::new();
-    let answered = Notify::new();
+    let responded = Notify::new();
     let service = service_fn(|request| async {
         let form = PostedForm::read(request).await;
         arrived.notify_one();
         let page = match form {
-            Some(form) => answer(form).await,
-            None => AnswerPage::bad_request(),
+            Some(form) => respond(form).await,
+            None => ResponsePage::bad_request(),
         };
-        answered.notify_one();
+        responded.notify_one();
         Ok::<_, Infallible>(page.to_http())
     });
+
     let mut http = http1::Builder::new();
     http.keep_alive(false).half_close(true).max_headers(FIELDS_MAX);
     http.title_case_headers(true).auto_date_header(false);
@@ -55,10 +57,11 @@ pub(super) async fn take_form<F: Future<Output = AnswerPage>>(
             served => served,
         }
     };
+
     let too_slow = async {
-        if timeout(TRANSFER_MAX, arrived.notified()).await.is_ok() {
-            answered.notified().await;
-            sleep(TRANSFER_MAX).await;
+        if timeout(TRANSFER_TIMEOUT, arrived.notified()).await.is_ok() {
+            responded.notified().await;
+            sleep(TRANSFER_TIMEOUT).await;
         }
     };
     tokio::select! {
@@ -85,9 +88,9 @@ mod tests {
         )
     }
 
-    async fn echo(form: PostedForm) -> AnswerPage {
+    async fn echo(form: PostedForm) -> ResponsePage {
         let fields = ["account", "new", "again"].map(|name| form.field(name)).join("|");
-        AnswerPage::new(
+        ResponsePage::new(
             StatusCode::OK,
             "Read",
             format!("{} {} {} {fields}", form.host, form.path, form.client),
@@ -95,14 +98,14 @@ mod tests {
     }
 
     /// Returns both ends of a connection over which these bytes were sent.
-    async fn sent(request: &str) -> (UnixStream, UnixStream) {
+    async fn send(request: &str) -> (UnixStream, UnixStream) {
         let (mut client, server) = UnixStream::pair().unwrap();
         client.write_all(request.as_bytes()).await.unwrap();
         (client, server)
     }
 
     async fn answer_to(request: &str) -> String {
-        let (mut client, server) = sent(request).await;
+        let (mut client, server) = send(request).await;
         client.shutdown().await.unwrap();
         take_form(server, echo).await.unwrap();
         // A single read gets all of the answer. A second one would fail where the server has left bytes unread.
@@ -152,16 +155,17 @@ mod tests {
     async fn only_the_transfer_has_a_time_limit_and_hanging_up_stops_no_change() {
         let request = post(OWN, "new=a");
         let stalls_after = async |bytes: usize| {
-            let (_client, server) = sent(&request[..bytes]).await;
+            let (_client, server) = send(&request[..bytes]).await;
             assert_eq!(take_form(server, echo).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
         };
         let is_done = AtomicBool::new(false);
         let slow_change = |form| async {
-            sleep(TRANSFER_MAX + Duration::from_millis(200)).await;
+            sleep(TRANSFER_TIMEOUT + Duration::from_millis(200)).await;
             is_done.store(true, Ordering::Relaxed);
             echo(form).await
         };
-        let (client, server) = sent(&request).await;
+
+        let (client, server) = send(&request).await;
         drop(client);
         let (.., hung_up) =
             tokio::join!(stalls_after(30), stalls_after(request.len() - 1), take_form(server, slow_change));

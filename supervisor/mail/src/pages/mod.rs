@@ -23,9 +23,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 use tracing::debug;
 
+/// How many forms are handled at once.
 const FORMS_MAX: usize = 8;
 
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Accepts the forms of mail's page while the web server is active on this radiator.
 pub(super) struct FormServer {
@@ -56,8 +57,8 @@ impl FormServer {
         let parts = self.parts.clone();
         thermidor_worker::spawn(async move {
             let parts = &parts;
-            let answer = |form| async move { forms::answer(parts, &form).await };
-            if let Err(e) = connection::take_form(stream, answer).await {
+            let handle = |form| async move { forms::handle(parts, &form).await };
+            if let Err(e) = connection::take_form(stream, handle).await {
                 debug!("a form of mail's page got no answer: {e}");
             }
             drop(permit);
@@ -90,7 +91,7 @@ impl Worker for FormServer {
         let connection_or_retry = async {
             match &self.socket {
                 Some(socket) => self.accepted = Some(socket.accept().await),
-                None if self.server.is_some() => sleep(AGAIN).await,
+                None if self.server.is_some() => sleep(RETRY_DELAY).await,
                 None => std::future::pending().await,
             }
         };

@@ -11,29 +11,32 @@ pub(super) const BODY_MAX: usize = 4000;
 
 pub(super) struct PostedForm {
     pub path: String,
-    /// In lower case, without a port.
+    /// The site's name in lower case, without a port.
     pub host: String,
     pub client: IpAddr,
     fields: BTreeMap<String, String>,
 }
 
 impl PostedForm {
-    /// `None` for anything but a form that was sent from a page of the same site.
+    /// Returns `None` for anything but a form that was sent from a page of the same site.
     pub async fn read(request: Request<Incoming>) -> Option<Self> {
         let (head, body) = request.into_parts();
         let header = |name: &str| {
             let last = head.headers.get_all(name).iter().next_back()?;
             Some(last.to_str().ok()?.to_ascii_lowercase())
         };
+
         let length: usize = header("content-length")?.parse().ok()?;
         if head.method != Method::POST || head.version != Version::HTTP_11 || length > BODY_MAX {
             return None;
         }
         let body = Limited::new(body, BODY_MAX).collect().await.ok()?.to_bytes();
+
         let site = header("host")?;
         if header("origin")?.strip_prefix("https://")? != site {
             return None;
         }
+
         // A form is encoded as a query is.
         let mut url = Url::parse("form:").ok()?;
         url.set_query(Some(std::str::from_utf8(&body).ok()?));
