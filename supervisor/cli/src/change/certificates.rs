@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 /// Private keys, by the name of the secret that will hold them.
 pub type PrivateKeys = BTreeMap<String, Zeroizing<String>>;
 
-fn given(spec: &HomeSpec) -> impl Iterator<Item = (&str, &MailSpec, &CertificateSpec)> {
+fn own_certificates(spec: &HomeSpec) -> impl Iterator<Item = (&str, &MailSpec, &CertificateSpec)> {
     spec.services.iter().filter_map(|(name, service)| match &service.recipe {
         Some(RecipeSpec::Mail(mail)) => Some((name.as_str(), mail, mail.certificate.as_ref()?)),
         _ => None,
@@ -28,7 +28,8 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
     let now_ms = thermidor_host::clock::unix_ms();
     let folder = file.parent().map(Path::to_path_buf).unwrap_or_default();
     let mut keys = PrivateKeys::new();
-    for (service, mail, given) in given(spec) {
+
+    for (service, mail, given) in own_certificates(spec) {
         let refuse = |field: &str, message: String, help: Option<&str>| {
             let path = ["services", service, "settings", "certificate", field];
             let name = file.display().to_string();
@@ -36,6 +37,7 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
             write_rendered(&error);
             CommandError::new(format!("{name}: 1 error; nothing was changed"))
         };
+
         let Some(key_file) = &given.key_file else {
             // This key is a secret, which only radiators can open: they check that it fits.
             if let Err(e) = certificate::check_chain(&given.chain_pem, &mail.hostname, now_ms) {
@@ -43,6 +45,7 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
             }
             continue;
         };
+
         let path = folder.join(key_file);
         let key = crate::console::text_file::read(&path).map(Zeroizing::new);
         let key = key.map_err(|e| refuse("key", format!("{}: {e}", path.display()), None))?;
@@ -58,7 +61,7 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
     Ok(keys)
 }
 
-/// Stores the keys as secrets. Nothing refers to a new one before home.yaml is applied.
+/// Stores the keys as secrets. Nothing refers to a new key before home.yaml is applied.
 pub fn seal(paths: &Paths, keys: &PrivateKeys) -> Result<(), CommandError> {
     for (name, key) in keys {
         let value = Some(key.as_str().to_owned());
@@ -82,12 +85,12 @@ mod tests {
 
     fn home(dir: &Path, names: &[&str]) -> (String, String) {
         let names: Vec<String> = names.iter().map(|n| (*n).to_owned()).collect();
-        let made = rcgen::generate_simple_self_signed(names).unwrap();
-        std::fs::write(dir.join("chain.pem"), made.cert.pem()).unwrap();
-        std::fs::write(dir.join("key.pem"), made.signing_key.serialize_pem()).unwrap();
+        let generated = rcgen::generate_simple_self_signed(names).unwrap();
+        std::fs::write(dir.join("chain.pem"), generated.cert.pem()).unwrap();
+        std::fs::write(dir.join("key.pem"), generated.signing_key.serialize_pem()).unwrap();
         let yaml = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\nservices:\n  mail:\n    recipe: mail\n    settings:\n      domain: example.org\n      \
                     certificate: { chain: chain.pem, key: key.pem }\n    volumes: [ mail ]\nvolumes: { mail: {} }\n";
-        (yaml.into(), made.cert.pem())
+        (yaml.into(), generated.cert.pem())
     }
 
     fn spec(dir: &Path, yaml: &str) -> HomeSpec {
@@ -106,6 +109,7 @@ mod tests {
         let keys = read_keys(&dir.path().join("home.yaml"), &yaml, &spec).unwrap();
         let (name, key) = keys.first_key_value().unwrap();
         assert!(name.starts_with(CERTIFICATE_KEYS) && key.contains("PRIVATE KEY"), "{name}");
+
         let declared = serde_json::to_string(&spec).unwrap();
         assert!(!declared.contains("PRIVATE KEY") && declared.contains(chain.lines().nth(1).unwrap()));
     }
@@ -116,11 +120,14 @@ mod tests {
         let (yaml, _) = home(dir.path(), &["www.example.org"]);
         let read = || read_keys(&dir.path().join("home.yaml"), &yaml, &spec(dir.path(), &yaml));
         assert!(read().unwrap_err().to_string().contains("nothing was changed"), "another name");
+
         let (_, _) = home(dir.path(), &["mail.example.org"]);
         assert!(read().is_ok());
+
         let stranger = rcgen::KeyPair::generate().unwrap().serialize_pem();
         std::fs::write(dir.path().join("key.pem"), stranger).unwrap();
         assert!(read().is_err(), "another key");
+
         std::fs::remove_file(dir.path().join("key.pem")).unwrap();
         assert!(read().is_err(), "no key");
     }

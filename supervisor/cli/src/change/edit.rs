@@ -39,22 +39,25 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
     home_yaml::ensure_no_witness(paths)?;
-    let of_home = HomeCopy::of(paths, &state)?;
+
+    // Use the home.yaml on this machine if it has no edits of its own, and otherwise a scratch copy.
+    let home_copy = HomeCopy::of(paths, &state)?;
     let scratch = home_yaml::scratch_folder(paths)?;
-    let own = of_home.file_here()?.or(of_home.own_file()?);
+    let own = home_copy.file_here()?.or(home_copy.own_file()?);
     let file = match &own {
         Some(file) => file.clone(),
         None => {
-            of_home.outside_of(scratch.path())?.replace_clashing(args.yes)?;
-            of_home.write_scratch(scratch.path())?
+            home_copy.outside_of(scratch.path())?.replace_clashing(args.yes)?;
+            home_copy.write_scratch(scratch.path())?
         }
     };
     let own_file = own.as_deref().map(|path| HomeFile::of(path, &state)).transpose()?;
+
     let propose = |text: String| {
         if own.is_none() {
             return apply::Proposal::of(paths, &file, text, args.keep_overrides);
         }
-        let files = LocalFiles::of(&of_home, &file)?;
+        let files = LocalFiles::of(&home_copy, &file)?;
         files.replace_clashing(args.yes)?;
         files.catch_up()?;
         let borrowed = files.borrow(|_| true)?;
@@ -62,12 +65,13 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
         proposal.note_borrowed(&borrowed);
         Ok(proposal)
     };
+
     let mut draft =
         tempfile::Builder::new().prefix("home-").suffix(".yaml").tempfile_in(&paths.run).map_err(refused)?;
     draft.write_all(declared.text.as_bytes()).map_err(refused)?;
     let consent = Consent { dry_run: false, yes: args.yes, keep_overrides: args.keep_overrides };
     let error = loop {
-        let text = match edited(draft.path()) {
+        let text = match run_editor(draft.path()) {
             Ok(text) if text == declared.text => {
                 eprintln!("No changes.");
                 if declared.spec.services.values().any(|it| it.app.is_some()) {
@@ -80,11 +84,13 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
             Ok(text) => text,
             Err(error) => break error,
         };
+
         let copy = match own_file.as_ref().map(|file| file.draft(&text)).transpose() {
             Ok(copy) => copy,
             Err(error) => break error,
         };
-        let why = match propose(text) {
+
+        let message = match propose(text) {
             Ok(proposal) if proposal.revision() != declared.revision => break CommandError::new(STALE),
             Ok(mut proposal) => {
                 proposal.keep_folder();
@@ -110,18 +116,22 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
                 error.to_string()
             }
         };
+
         if !can_ask() {
-            break CommandError::new(why);
+            break CommandError::new(message);
         }
-        eprintln!("{why}");
+        eprintln!("{message}");
         if !confirmed("Edit it again?")? {
             break CommandError::new("your changes are not applied");
         }
     };
+
+    // Keep the draft, so that the person's edits are not lost.
     let (_, path) = draft.keep().map_err(refused)?;
     Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
 }
 
+#[deprecated = "elsewhere=>terminal_only_error"]
 pub fn elsewhere(text: &str) -> CommandError {
     CommandError::new(text).with_hint("run `thermidor edit` on a radiator")
 }
@@ -132,9 +142,9 @@ pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> R
         if declared.revision != revision {
             return Err(CommandError::new(STALE).with_hint("copy your changes, and open the editor again"));
         }
-        edited_on_page(&declared.text, typed).map_err(|why| match why {
-            EditRefusal::Unreadable { .. } => CommandError::new(why.to_string()),
-            _ => elsewhere(&why.to_string()),
+        edited_on_page(&declared.text, typed).map_err(|refusal| match refusal {
+            EditRefusal::Unreadable { .. } => CommandError::new(refusal.to_string()),
+            _ => elsewhere(&refusal.to_string()),
         })
     })
 }
@@ -155,7 +165,8 @@ pub fn set_schedule(
     })
 }
 
-/// The kept files may differ from what runs, as after an upgrade. The family must not apply that with a schedule.
+/// Whether a change does more than a schedule may. The kept files may differ from what runs, as after an upgrade, and
+/// the family must not apply that difference with a schedule.
 fn is_beyond_heating(change: &Change) -> bool {
     takes_something_away(change)
         || matches!(change.what.split('.').next(), Some("apps" | "services" | "volumes"))
@@ -174,8 +185,8 @@ pub fn remove_app(paths: &Paths, name: &ServiceName, is_final: bool) -> Result<(
     })
 }
 
-/// Shows the plan for the text that `new_text` makes, or applies it. It is read beside the files that the home keeps, so
-/// nothing that has changed on this machine since gets in with it.
+/// Shows the plan for the text that `new_text` makes, or applies it. The text is read beside the files that the home
+/// keeps, so nothing that has changed on this machine since gets in with it.
 pub fn change_for_page(
     paths: &Paths,
     is_final: bool,
@@ -185,23 +196,28 @@ pub fn change_for_page(
     let state: State = client::ask(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
     let text = new_text(declared)?;
-    let of_home = HomeCopy::of(paths, &state)?;
-    let (_scratch, file) = of_home.enter("run `thermidor edit` on a radiator")?;
+
+    let home_copy = HomeCopy::of(paths, &state)?;
+    let (_scratch, file) = home_copy.enter("run `thermidor edit` on a radiator")?;
     apply::without_excerpts(&file, &text)?;
     ensure_places_take_backups(&state, &declared.spec, &apply::validate(&file, &text)?.0)?;
-    let own = if is_final { of_home.own_file()? } else { None };
+
+    let own = if is_final { home_copy.own_file()? } else { None };
     let copy = own.as_deref().map(|file| Draft::of(file, &text)).transpose()?;
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
     proposal.ensure_revision(declared.revision)?;
     if let Some(change) = proposal.difference.changes.iter().find(|change| is_refused(change)) {
         return Err(elsewhere(&format!("the page may not make this change: {change}")));
     }
+
     proposal.keep_folder();
     let consent = Consent { dry_run: !is_final, yes: true, keep_overrides: true };
     let save = || {
-        copy.map_or(Ok(()), Draft::save)?;
+        if let Some(copy) = copy {
+            copy.save()?;
+        }
         if let Some(file) = &own {
-            LocalFiles::of(&of_home, file)?.catch_up()?;
+            LocalFiles::of(&home_copy, file)?.catch_up()?;
             home_yaml::note_applied(paths, file, &text);
         }
         Ok(())
@@ -209,7 +225,7 @@ pub fn change_for_page(
     apply::carry_out(paths, proposal, &consent, &Default::default(), Wait::default(), || Ok(()), save)
 }
 
-/// A terminal only warns of a misspelt place. The page must not end a service's backups in that way either.
+/// Refuses a new, misspelt place, which would end a service's backups. A terminal only warns of it.
 fn ensure_places_take_backups(state: &State, old: &HomeSpec, new: &HomeSpec) -> Result<(), CommandError> {
     let known = unusable_names(old, state);
     let mut unusable = unusable_names(new, state);
@@ -217,7 +233,7 @@ fn ensure_places_take_backups(state: &State, old: &HomeSpec, new: &HomeSpec) -> 
     let Some(first) = unusable.first() else { return Ok(()) };
 
     let places = state.friends_and_places().filter(|name| state.takes_backups(name));
-    let places = Vec::from_iter(places.map(ToString::to_string));
+    let places: Vec<_> = places.map(ToString::to_string).collect();
     let hint = if places.is_empty() {
         "`thermidor add backup` on a radiator sets the first place up".to_owned()
     } else {
@@ -227,7 +243,7 @@ fn ensure_places_take_backups(state: &State, old: &HomeSpec, new: &HomeSpec) -> 
     Err(CommandError::new(text).with_hint(hint))
 }
 
-/// Whether it loses data, or removes a radiator, a volume or a service's backups.
+/// Whether a change loses data, or removes a radiator, a volume or a service's backups.
 pub fn takes_something_away(change: &Change) -> bool {
     let steps: Vec<&str> = change.what.split('.').collect();
     change.loses
@@ -235,12 +251,13 @@ pub fn takes_something_away(change: &Change) -> bool {
             && matches!(steps[..], ["radiators" | "volumes", _] | [_, _, "backup"]))
 }
 
-/// As with git, the variable may have arguments.
-fn edited(file: &Path) -> Result<String, CommandError> {
+/// Opens a file in the person's editor, and returns its new text. As with git, the variable may have arguments.
+fn run_editor(file: &Path) -> Result<String, CommandError> {
     let chosen =
         ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
     let editor = chosen
         .unwrap_or_else(|| if Path::new("/usr/bin/editor").exists() { "editor" } else { "vi" }.to_owned());
+
     let status = Command::new("sh")
         .args(["-c", &format!("{editor} \"$1\""), "sh"])
         .arg(file)

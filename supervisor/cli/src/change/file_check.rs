@@ -45,6 +45,7 @@ pub fn main(args: &FileCheckArgs) -> Result<(), CommandError> {
         }
         path.push(HOME_FILE);
     }
+
     let text = apply::read(&path)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if is_compose_file(&name, &text) {
@@ -57,7 +58,7 @@ pub fn main(args: &FileCheckArgs) -> Result<(), CommandError> {
     check_home(&path, &text)
 }
 
-/// A home.yaml that has only `services:` lacks its `home:`.
+/// Whether a file is a Compose file. A file named home.yaml that has only `services:` merely lacks its `home:`.
 fn is_compose_file(name: &str, text: &str) -> bool {
     let keys = written_keys(text, &[]);
     let has_any = |names: &[&str]| names.iter().any(|name| keys.contains(*name));
@@ -71,7 +72,8 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
     notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
     apply::pack_contexts(file, &mut spec)?;
     certificates::read_keys(file, text, &spec)?;
-    spec.own_channel_warnings(&Default::default()).iter().for_each(|words| eprintln!("warning: {words}"));
+    spec.own_channel_warnings(&Default::default()).iter().for_each(|message| eprintln!("warning: {message}"));
+
     for (name, app) in
         spec.services.iter().filter_map(|(name, service)| Some((name, service.app.as_deref()?)))
     {
@@ -79,10 +81,10 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
     }
 
     let omissions = Omission::all_in(&spec, &Default::default());
-    let mut refusals = Vec::from_iter(omissions.iter().map(|it| format!("{}: {}", it.text(), it.hint())));
+    let mut refusals: Vec<_> = omissions.iter().map(|it| format!("{}: {}", it.text(), it.hint())).collect();
     refusals.extend(crate::heat::time_zone::refusal(None, &spec));
     if !refusals.is_empty() {
-        refusals.iter().for_each(|words| eprintln!("! {words}"));
+        refusals.iter().for_each(|message| eprintln!("! {message}"));
         let name = file.display();
         return Err(CommandError::new(format!("a home refuses {name}, unless it has these entries already")));
     }
@@ -90,7 +92,7 @@ fn check_home(file: &Path, text: &str) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// `compose` is the name of a file in the folder, or empty for the folder's usual files.
+/// Checks a Compose project. `compose` is the name of a file in the folder, or empty for the folder's usual files.
 fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), CommandError> {
     let file = folder.join(ASSUMED_FILE);
     let name = app_name(folder);
@@ -99,10 +101,11 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
     let home = assumed_home(lines);
     let text_with =
         |lines: &[String]| format!("{home}\napps:\n  {name}:\n    {compose}\n{}", indented(lines));
+
     // The socket's refusal would hide all else that the project needs.
     let mut needed = lines.to_vec();
     let ((mut spec, notices), refusal) = match apply::validate(&file, &text_with(lines)) {
-        Ok(found) => (found, None),
+        Ok(validated) => (validated, None),
         Err(error) => {
             let error = error
                 .with_hint("`--with 'KEY: VALUE'` checks the project with a line in its entry of home.yaml");
@@ -121,26 +124,31 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
             (apply::validate(&file, &text_with(&needed))?, Some(error))
         }
     };
+
     needed.extend(notices.iter().filter_map(|notice| notice.remedy.clone()));
     // `pull:` may be the way around a context that is too large.
     let packed = apply::pack_contexts(&file, &mut spec).map(drop);
+
     let prefix = format!("{name}: ");
-    let of_reader = notices.iter().map(|notice| match notice.message.trim_start_matches(&prefix) {
+    let reader_notices = notices.iter().map(|notice| match notice.message.trim_start_matches(&prefix) {
         message if notice.place.file == 0 => message.to_owned(),
         message => format!("{}:{}: {message}", notice.file, notice.place.line),
     });
-    let mut differences: Vec<String> = of_reader.collect();
+    let mut differences: Vec<String> = reader_notices.collect();
     for app in spec.services.values().filter_map(|service| service.app.as_deref()) {
         ensure_configs_exist(folder, app)?;
         differences.extend(differences_of(&spec, &name, app));
         needed.extend(host_line(app));
         needed.extend(once_line(app));
-        needed
-            .extend(relies_on_its_machine(app, &spec.services[name.as_str()]).then(|| PLACE_LINE.to_owned()));
+        if relies_on_its_machine(app, &spec.services[name.as_str()]) {
+            needed.push(PLACE_LINE.to_owned());
+        }
     }
+
     print_differences(&name, &differences);
     needed.insert(0, compose_line(&from_here.to_string_lossy()));
     print_line(&format!("For a home.yaml in the current folder:\napps:\n  {name}:\n{}", indented(&needed)));
+
     packed?;
     if let Some(error) = refusal {
         return Err(error);
@@ -180,7 +188,7 @@ fn differences_of(home: &HomeSpec, name: &str, app: &AppSpec) -> Vec<String> {
     all
 }
 
-/// It is commented out, because only the user knows which of these folders are the app's own data.
+/// Suggests a `host:` line. It is commented out, because only the user knows which folders are the app's own data.
 fn host_line(app: &AppSpec) -> Option<String> {
     let paths = app.contents.values().filter_map(|content| match &content.origin {
         Origin::Path(path)
@@ -195,7 +203,7 @@ fn host_line(app: &AppSpec) -> Option<String> {
         .then(|| format!("# host: [ {list} ]  # only those that other programs use; not replicated"))
 }
 
-/// It is commented out, because a migration has to run again after an update.
+/// Suggests a `once:` line. It is commented out, because a migration has to run again after an update.
 fn once_line(app: &AppSpec) -> Option<String> {
     let jobs: Vec<&str> = app.parts.keys().map(String::as_str).filter(|name| app.is_job(name)).collect();
     (app.once.is_empty() && !jobs.is_empty()).then(|| {
@@ -203,11 +211,15 @@ fn once_line(app: &AppSpec) -> Option<String> {
     })
 }
 
-/// The folder's name, if an app may have it.
+/// Returns the folder's name if an app may have it, and otherwise `app`.
 pub(super) fn app_name(folder: &Path) -> String {
-    let whole = folder.join(".").canonicalize().unwrap_or_default();
-    let name =
-        whole.file_name().unwrap_or_default().to_string_lossy().to_lowercase().replace(['_', '.', ' '], "-");
+    let absolute = folder.join(".").canonicalize().unwrap_or_default();
+    let name = absolute
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase()
+        .replace(['_', '.', ' '], "-");
     let is_free = ServiceName::new(&name).is_ok() && !["web", "home", "null"].contains(&name.as_str());
     if is_free { name } else { "app".to_owned() }
 }
@@ -222,6 +234,7 @@ fn ensure_configs_exist(folder: &Path, app: &AppSpec) -> Result<(), CommandError
             _ => None,
         })
         .collect();
+
     match missing.as_slice() {
         [] => Ok(()),
         [path] => Err(CommandError::new(format!("{path} is missing, and a config or secret needs it"))

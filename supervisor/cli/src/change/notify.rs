@@ -21,13 +21,14 @@ pub fn main(paths: &Paths, NotifyCommand::Test: NotifyCommand) -> Result<(), Com
     let results = client::wait_for(paths, request::NotifyTest)?;
     for ChannelTest { channel, error } in &results {
         match (channel, error) {
-            (_, Some(why)) => print_obstacle(&format!("{channel}: {why}")),
+            (_, Some(reason)) => print_obstacle(&format!("{channel}: {reason}")),
             (Channel::Heartbeat, None) => print_step("heartbeat: the monitor has answered"),
             (_, None) => {
                 print_step(&format!("{channel}: the server has accepted the message; check that it arrives"))
             }
         }
     }
+
     match results.iter().filter(|result| result.error.is_some()).count() {
         0 => Ok(()),
         failed => Err(CommandError::new(format!("{failed} of {} channels failed", results.len()))
@@ -35,13 +36,14 @@ pub fn main(paths: &Paths, NotifyCommand::Test: NotifyCommand) -> Result<(), Com
     }
 }
 
-/// Keeps a topic once it has taken a test message. Nothing that was typed gets into home.yaml.
+/// Stores an ntfy topic once it has accepted a test message. Nothing that was typed gets into home.yaml.
 pub fn set_ntfy(paths: &Paths, url: String, token: Option<String>) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let present = home_yaml::declared(&state)?.spec.notify.as_ref().and_then(|notify| notify.ntfy.as_ref());
     if present.is_some_and(|ntfy| !ntfy.is_from_page()) {
         return Err(elsewhere("home.yaml names a topic of its own, which the page may not replace"));
     }
+
     let url = client::wait_for(paths, request::TryNtfy { url, token })?;
     client::ask(paths, request::SetSecret { name: PAGE_NTFY_SECRET.to_owned(), value: Some(url) })?;
     if present.is_none() {
@@ -49,6 +51,7 @@ pub fn set_ntfy(paths: &Paths, url: String, token: Option<String>) -> Result<(),
             with_ntfy(&declared.text).ok_or_else(|| elsewhere("the page can't add to this form of `notify:`"))
         })?;
     }
+
     print_step("ntfy is set up, and has accepted a test message; check that it arrives");
     Ok(())
 }

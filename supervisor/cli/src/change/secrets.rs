@@ -12,20 +12,22 @@ pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
     if state.mail_services().flat_map(|(_, mail)| mail.accounts.values()).any(|own| own.password.0 == name) {
         ensure_strong_enough(&value)?;
     }
+
     client::ask(paths, request::SetSecret { name: name.clone(), value: Some(value) })?;
     for (service, settings) in state.mail_services() {
         for (account, _) in settings.accounts.iter().filter(|(_, declared)| declared.password.0 == name) {
             print_lost_app_passwords(&state, service, account);
         }
     }
-    // Before the first `apply` nothing can refer to it.
-    if let Some(words) = state.spec().and_then(|spec| spec.unused_secret(&name)) {
-        eprintln!("{name} is set, but {words}");
+
+    // Before the first `apply` nothing can refer to a secret.
+    if let Some(message) = state.spec().and_then(|spec| spec.unused_secret(&name)) {
+        eprintln!("{name} is set, but {message}");
     }
     crate::mail::accounts::await_secret(paths, &state, &name)
 }
 
-/// Names the app passwords that a new password takes with it, by the state before that was set.
+/// Prints the app passwords that a new password deletes. `before` is the state before that password was set.
 pub fn print_lost_app_passwords(before: &State, service: &ServiceName, account: &str) {
     if let Some(own) = before.mail.get(service).and_then(|records| records.people.app_passwords.get(account))
     {
@@ -38,24 +40,27 @@ pub fn print_lost_app_passwords(before: &State, service: &ServiceName, account: 
 
 pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    let asks = !yes && state.secrets.contains_key(&name);
+    let needs_confirmation = !yes && state.secrets.contains_key(&name);
     let users = state.spec().and_then(|spec| spec.secrets().remove(name.as_str()));
-    if asks && let Some(users) = users {
+
+    if needs_confirmation && let Some(users) = users {
         eprintln!("{}", consequences(&state, &name, users));
         let hint = format!(
             "take it out of home.yaml first, or delete it nevertheless: `thermidor secret rm {name} --yes`"
         );
         ensure_confirmed("Delete it?", Some(&hint))?;
     }
-    if asks && state.dkim_secrets().contains(&name) {
+
+    if needs_confirmation && state.dkim_secrets().contains(&name) {
         eprintln!("{name} is a DKIM key. The home will make another, which needs new DNS records.");
         ensure_confirmed("Delete it?", Some(&format!("`thermidor secret rm {name} --yes` deletes it")))?;
     }
+
     client::ask(paths, request::SetSecret { name: name.clone(), value: None })?;
     crate::mail::accounts::await_secret(paths, &state, &name)
 }
 
-/// What happens without a secret. `users` are the keys of home.yaml that refer to it.
+/// Describes what happens without a secret. `users` are the keys of home.yaml that refer to it.
 fn consequences(state: &State, name: &str, mut users: Vec<String>) -> String {
     let mut lines = Vec::new();
     for (service, settings) in state.mail_services() {

@@ -14,16 +14,16 @@ use thermidor_host::paths::Paths;
 use thermidor_model::app_start::PartState;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A result must hold for so long: reports come twice a second, and a program may end just after its start.
-const STEADY: Duration = Duration::from_millis(2500);
+const SUCCESS_SETTLE_TIME: Duration = Duration::from_millis(2500);
 
-/// A failure must last for so long: the home may still move the service, or this radiator has not heard of the change.
-const FAILING: Duration = Duration::from_secs(8);
+/// A failure must last for so long: the home may still move the service, or this radiator may lack the change.
+const FAILURE_SETTLE_TIME: Duration = Duration::from_secs(8);
 
 /// Building an image takes minutes on a small machine.
-const WAIT_MAX: Duration = Duration::from_secs(15 * 60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct Wait {
@@ -40,51 +40,54 @@ pub enum Progress {
 }
 
 impl Wait {
-    /// For a wait that only shows a person how far the home is. Nothing that a script does next can lose data by it.
+    /// Skips the wait unless a person watches. Use it only where nothing that a script does next can lose data by that.
     pub fn only_if_watched(self) -> Self {
         let is_watched = can_ask() && stderr().is_terminal();
         Self { no_wait: self.no_wait || !is_watched }
     }
 
-    /// With `--no-wait` it only prints `unwaited`.
+    /// Polls the home until `progress` has lastingly succeeded or failed. With `--no-wait` it only prints
+    /// `no_wait_message`.
     pub fn until(
         self,
         paths: &Paths,
-        unwaited: &str,
+        no_wait_message: &str,
         progress: impl Fn(&HomeStatus) -> Progress,
     ) -> Result<(), CommandError> {
         if self.no_wait {
-            eprintln!("{unwaited}");
+            eprintln!("{no_wait_message}");
             return Ok(());
         }
+
         let began = Instant::now();
         let mut last = Progress::Waiting(String::new());
         let mut since = began;
         loop {
             let now = progress(&show::home(paths)?);
-            if let Progress::Waiting(words) = &now
+            if let Progress::Waiting(message) = &now
                 && now != last
             {
-                eprintln!("  {words} …");
+                eprintln!("  {message} …");
             }
             if std::mem::discriminant(&now) != std::mem::discriminant(&last) {
                 since = Instant::now();
             }
+
             last = match now {
-                Progress::Done(words) if since.elapsed() >= STEADY => {
-                    print_step(&format!("{words} ({:.0} s)", (since - began).as_secs_f64()));
+                Progress::Done(message) if since.elapsed() >= SUCCESS_SETTLE_TIME => {
+                    print_step(&format!("{message} ({:.0} s)", (since - began).as_secs_f64()));
                     return Ok(());
                 }
-                Progress::Failed(error) if since.elapsed() >= FAILING => return Err(error),
-                Progress::Waiting(words) if began.elapsed() > WAIT_MAX => {
-                    let late = CommandError::new(format!("the change has not finished: {words}"));
+                Progress::Failed(error) if since.elapsed() >= FAILURE_SETTLE_TIME => return Err(error),
+                Progress::Waiting(message) if began.elapsed() > WAIT_TIMEOUT => {
+                    let late = CommandError::new(format!("the change has not finished: {message}"));
                     return Err(
                         late.with_hint("the home keeps trying; `thermidor status` shows how far it is")
                     );
                 }
                 now => now,
             };
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }
@@ -94,32 +97,39 @@ pub fn failed(problem: &Problem) -> Progress {
     Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(text) })
 }
 
+#[deprecated = "line=>service_line"]
 pub fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
     home.services.iter().find(|line| line.name == name)
 }
 
-/// Until a service answers, on the radiator `on` if one is given.
+/// The progress of a wait until a service answers, on the radiator `on` if one is given.
 pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
     let Some(line) = line(home, name) else {
         return Progress::Waiting(format!("{name} is not declared yet"));
     };
+
     let condition = Condition::of(home, line);
     let active = line.active.as_deref();
     let problems = merged_problems(home);
-    let about = |codes: &[ProblemCode]| {
+    let find_problem = |codes: &[ProblemCode]| {
         problems.iter().find(|it| it.service() == Some(name) && codes.contains(&it.code))
     };
     use ProblemCode::*;
-    if let Some(problem) =
-        about(&[ServiceDown, ServiceEnded, ServiceSick, PartUnwell, StepFailed, DataAwaited])
-            .filter(|_| condition != Condition::Running)
-            .or(about(&[SiteFailing]).filter(|_| condition == Condition::Unhealthy))
+    let down = find_problem(&[ServiceDown, ServiceEnded, ServiceSick, PartUnwell, StepFailed, DataAwaited]);
+    if let Some(problem) = down
+        && condition != Condition::Running
     {
         return failed(problem);
     }
+    if let Some(problem) = find_problem(&[SiteFailing])
+        && condition == Condition::Unhealthy
+    {
+        return failed(problem);
+    }
+
     let place = active.map(|radiator| format!(" on {radiator}")).unwrap_or_default();
     match condition {
-        Condition::Running if about(&[ImageAwaited]).is_some() => {
+        Condition::Running if find_problem(&[ImageAwaited]).is_some() => {
             Progress::Waiting(format!("{name} waits for its new image"))
         }
         Condition::Running if on.is_none_or(|on| active == Some(on)) => {
@@ -141,6 +151,7 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
     }
 }
 
+#[deprecated = "is_stopped=>stop_progress"]
 pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
     match line(home, name).and_then(|line| line.active.as_ref()) {
         Some(radiator) => Progress::Waiting(format!("{name} is stopping on {radiator}")),
@@ -148,25 +159,28 @@ pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
     }
 }
 
-/// Until a part is stopped, or else until it runs or has completed.
+/// The progress of a wait until a part is stopped, if `stopped`, or else until it runs or has completed.
+#[deprecated = "part_follows=>part_progress"]
 pub fn part_follows(home: &HomeStatus, app: &str, part: &str, stopped: bool) -> Progress {
     let mut parts = line(home, app).into_iter().flat_map(|line| &line.app).flat_map(|app| &app.parts);
     let Some(report) = parts.find(|it| it.name == part).map(|it| &it.report) else {
         return if stopped { is_stopped(home, app) } else { runs(home, app, None) };
     };
-    let words = format!("{app}/{part} {report}");
+
+    let message = format!("{app}/{part} {report}");
     if report.state.is_well() && (report.state == PartState::Stopped) == stopped {
-        Progress::Done(words)
+        Progress::Done(message)
     } else if report.state.is_trouble() && !stopped {
         Progress::Failed(
-            CommandError::new(words).with_hint(format!("`thermidor logs {app}/{part}` may show why")),
+            CommandError::new(message).with_hint(format!("`thermidor logs {app}/{part}` may show why")),
         )
     } else {
-        Progress::Waiting(words)
+        Progress::Waiting(message)
     }
 }
 
-/// Until a service answers with its present definition. Whether the old containers work says nothing about that.
+/// The progress of a wait until a service answers with its present definition. Whether the old containers work says
+/// nothing about that.
 fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
     let Some(line) = line(home, name).filter(|line| line.outdated) else { return runs(home, name, None) };
     let problems = merged_problems(home);
@@ -176,23 +190,24 @@ fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
     {
         return failed(problem);
     }
+
     let is_stuck = problems.iter().any(|it| it.service() == Some(name) && it.code == ProblemCode::StepFailed);
-    let is_of_old =
+    let is_due_to_old_containers =
         !is_stuck && matches!(Condition::of(home, line), Condition::Crashing | Condition::Unhealthy);
     match runs(home, name, None) {
-        failed @ Progress::Failed(_) if !is_of_old => failed,
+        failed @ Progress::Failed(_) if !is_due_to_old_containers => failed,
         waiting @ Progress::Waiting(_) => waiting,
         _ => Progress::Waiting(format!("{name} still has its old containers")),
     }
 }
 
-/// Until all of these answer that no person has stopped.
+/// The progress of a wait until all these services answer, except those that a person has stopped.
 pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
     let is_wanted = |name: &&String| line(home, name).is_none_or(|line| !line.down_on_purpose);
     let mut done = Vec::new();
     for name in names.iter().filter(is_wanted) {
         match runs_as_declared(home, name) {
-            Progress::Done(words) => done.push(words),
+            Progress::Done(message) => done.push(message),
             other => return other,
         }
     }
@@ -209,14 +224,17 @@ mod tests {
     fn a_service_counts_once_it_answers_where_it_should_and_a_crash_is_an_error() {
         let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
         home.radiators.iter_mut().for_each(|line| line.state = RadiatorState::On);
-        (home.services[0].state, home.services[0].awaits_answer) = (ServiceState::Runs, true);
+        home.services[0].state = ServiceState::Runs;
+        home.services[0].awaits_answer = true;
         assert_eq!(runs(&home, "mail", None), Progress::Waiting("mail is starting on salon".into()));
         home.services[0].awaits_answer = false;
         assert_eq!(all_run(&home, &["mail".into()]), Progress::Done("mail is running on salon".into()));
+
         assert_eq!(
             runs(&home, "mail", Some("cave")),
             Progress::Waiting("mail is still running on salon".into())
         );
+
         home.services[0].state = ServiceState::Starts;
         home.add_problems([Problem::new(ProblemCode::ServiceEnded, "mail has ended")
             .about(&mail())
@@ -231,8 +249,10 @@ mod tests {
     fn old_containers_that_stay_for_lack_of_a_secret_are_no_success() {
         let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(3, 1), None) };
         home.radiators.iter_mut().for_each(|line| line.state = RadiatorState::On);
-        (home.services[0].state, home.services[0].outdated) = (ServiceState::Runs, true);
+        home.services[0].state = ServiceState::Runs;
+        home.services[0].outdated = true;
         assert!(matches!(runs_as_declared(&home, "mail"), Progress::Waiting(_)));
+
         home.add_problems([Problem::new(
             ProblemCode::SecretMissing,
             "`services.mail.environment.KEY`: there is no secret key",

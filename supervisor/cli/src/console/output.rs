@@ -72,19 +72,24 @@ pub fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [
 
 fn table_of(header: Vec<String>, rows: impl Iterator<Item = Vec<String>>) -> String {
     let longest_word = |text: &str| text.split(' ').map(|word| word.chars().count()).max().unwrap_or(0);
-    let mut least = Vec::from_iter(header.iter().map(|title| longest_word(title)));
+    let mut min_widths: Vec<_> = header.iter().map(|title| longest_word(title)).collect();
+
     let mut table = Table::new();
     table
         .load_style(presets::NOTHING)
         .set_content_arrangement(ContentArrangement::Dynamic)
         .set_header(header);
     for row in rows {
-        least.iter_mut().zip(&row).for_each(|(least, cell)| *least = longest_word(cell).max(*least));
+        for (width, cell) in min_widths.iter_mut().zip(&row) {
+            *width = longest_word(cell).max(*width);
+        }
         table.add_row(row);
     }
-    // With the padding. A narrow terminal breaks cells between words only.
-    let least = least.into_iter().map(|letters| Width::Fixed(u16::try_from(letters + 2).unwrap_or(u16::MAX)));
-    table.set_constraints(least.map(ColumnConstraint::LowerBoundary));
+
+    // A narrow terminal breaks cells between words only, so a column holds its longest word and the padding.
+    let min_widths =
+        min_widths.into_iter().map(|letters| Width::Fixed(u16::try_from(letters + 2).unwrap_or(u16::MAX)));
+    table.set_constraints(min_widths.map(ColumnConstraint::LowerBoundary));
     table.lines().map(|l| l.trim_end().to_string()).collect::<Vec<_>>().join("\n")
 }
 
@@ -128,9 +133,10 @@ pub fn time_or_dash(at_ms: Option<u64>) -> String {
 /// A time near `now` as a person would say it: `04:12` today, else with its date.
 pub fn time_of_day(at_ms: u64, now_ms: u64) -> String {
     let zone = if cfg!(test) { jiff::tz::TimeZone::UTC } else { thermidor_host::time_zone::get() };
-    match [at_ms, now_ms].map(|ms| timestamp(ms).map(|at| at.to_zoned_datetime(zone.clone()))) {
-        [Some(at), Some(now)] if at.date() == now.date() => at.strftime("%H:%M").to_string(),
-        [Some(at), _] => at.strftime("%Y-%m-%d %H:%M").to_string(),
+    let zoned = |ms| timestamp(ms).map(|at| at.to_zoned_datetime(zone.clone()));
+    match (zoned(at_ms), zoned(now_ms)) {
+        (Some(at), Some(now)) if at.date() == now.date() => at.strftime("%H:%M").to_string(),
+        (Some(at), _) => at.strftime("%Y-%m-%d %H:%M").to_string(),
         _ => at_ms.to_string(),
     }
 }
@@ -138,14 +144,14 @@ pub fn time_of_day(at_ms: u64, now_ms: u64) -> String {
 /// The result of the last probe, and its age.
 pub fn probe_text(probe: Option<&ProbeReport>) -> String {
     let Some(probe) = probe else { return "-".into() };
-    let said = match (probe.healthy, probe.trouble.as_str()) {
+    let result = match (probe.healthy, probe.trouble.as_str()) {
         (Some(true), "") => "ok".to_string(),
-        (Some(true), trouble) => format!("ok, but the last attempt failed: {trouble}"),
-        (Some(false), trouble) => format!("failed: {trouble}"),
+        (Some(true), error) => format!("ok, but the last attempt failed: {error}"),
+        (Some(false), error) => format!("failed: {error}"),
         (None, "") => "unknown".into(),
-        (None, trouble) => format!("not ok yet: {trouble}"),
+        (None, error) => format!("not ok yet: {error}"),
     };
-    format!("{said}, {} ago", rounded_duration(probe.age_ms))
+    format!("{result}, {} ago", rounded_duration(probe.age_ms))
 }
 
 /// A replica's state as a table shows it. The words in `-o json` stay as they are, because programs compare them.
@@ -202,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_probe_is_shown_with_its_age() {
-        let said = |healthy, trouble: &str| {
+        let text = |healthy, trouble: &str| {
             probe_text(Some(&ProbeReport {
                 healthy,
                 age_ms: 130_000,
@@ -211,9 +217,9 @@ mod tests {
                 is_refusal: false,
             }))
         };
-        assert_eq!(said(Some(true), ""), "ok, 2 min ago");
-        assert_eq!(said(Some(false), "login: no"), "failed: login: no, 2 min ago");
-        assert_eq!(said(None, "no greeting"), "not ok yet: no greeting, 2 min ago");
+        assert_eq!(text(Some(true), ""), "ok, 2 min ago");
+        assert_eq!(text(Some(false), "login: no"), "failed: login: no, 2 min ago");
+        assert_eq!(text(None, "no greeting"), "not ok yet: no greeting, 2 min ago");
         assert_eq!(probe_text(None), "-");
     }
 }

@@ -18,11 +18,13 @@ pub fn confirmed(question: &str) -> Result<bool, CommandError> {
     Ok(matches!(line.trim(), "y" | "Y" | "yes"))
 }
 
-/// Ends a command that has changed nothing yet, unless a person agrees. Without a `hint`, a script is told of `--yes`.
+/// Ends a command that has changed nothing yet, unless a person agrees. Without a `hint`, a script gets one about
+/// `--yes`.
 pub fn ensure_confirmed(question: &str, hint: Option<&str>) -> Result<(), CommandError> {
     if confirmed(question)? {
         return Ok(());
     }
+
     let error = CommandError::new("nothing was changed");
     Err(match hint {
         Some(hint) => error.with_hint(hint),
@@ -31,7 +33,8 @@ pub fn ensure_confirmed(question: &str, hint: Option<&str>) -> Result<(), Comman
     })
 }
 
-/// One line of standard input, with its line end. Only a terminal gets the prompt.
+/// Reads one line of standard input, with its line end. Only a terminal gets the prompt.
+#[deprecated = "typed_line=>read_line"]
 pub fn typed_line(prompt: &str) -> std::io::Result<String> {
     if can_ask() {
         eprint!("{prompt}");
@@ -41,17 +44,18 @@ pub fn typed_line(prompt: &str) -> std::io::Result<String> {
     Ok(line)
 }
 
-/// What a flag says, or else a person on the terminal, who may try again.
+/// Parses the value of a flag, or else asks a person on the terminal, who may try again.
 pub fn answer<T, E: Into<CommandError>>(
     command: &str,
     question: &str,
     flag: &str,
     given: Option<&str>,
-    understood: impl Fn(&str) -> Result<T, E>,
+    parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<T, CommandError> {
     if let Some(given) = given {
-        return understood(given).map_err(|why| why.into().context(flag).nothing_changed());
+        return parse(given).map_err(|error| error.into().context(flag).nothing_changed());
     }
+
     let missing = || {
         usage_error(format!("{flag} is missing; nothing was changed")).with_hint(format!(
             "without a terminal, pass it as a flag: `thermidor {command} --help` lists them"
@@ -60,26 +64,27 @@ pub fn answer<T, E: Into<CommandError>>(
     if !can_ask() {
         return Err(missing());
     }
+
     loop {
         let line = typed_line(&format!("{question}: ")).map_err(refused)?;
         if line.is_empty() {
             return Err(missing());
         }
-        match understood(line.trim()) {
+        match parse(line.trim()) {
             Ok(answer) => return Ok(answer),
-            Err(why) => eprintln!("{}", why.into()),
+            Err(error) => eprintln!("{}", error.into()),
         }
     }
 }
 
-/// The same for a question that has a default: a script without the flag gets what Enter gives.
+/// Like [`answer`], for a question that has a default: a script without the flag gets what Enter gives.
 pub fn answer_or_default<T, E: Into<CommandError>>(
     command: &str,
     question: &str,
     flag: &str,
     given: Option<&str>,
-    understood: impl Fn(&str) -> Result<T, E>,
+    parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<T, CommandError> {
     let given = if can_ask() { given } else { given.or(Some("")) };
-    answer(command, question, flag, given, understood)
+    answer(command, question, flag, given, parse)
 }

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use thermidor_api::CommandError;
 use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, is_guessable};
 
-/// Longest value of a secret, bytes: the largest PEM keys fit.
+/// The longest value of a secret, in bytes. The largest PEM keys fit.
 const SECRET_MAX: u64 = 64 << 10;
 
 /// Reads a secret's value: one line from a terminal, without echo, or all of a pipe (a key has many lines).
@@ -14,9 +14,11 @@ pub fn read_value(prompt: &str) -> Result<String, CommandError> {
     if can_ask() {
         return read_secret(prompt);
     }
+
     let mut text = String::new();
     let read = io::stdin().lock().take(SECRET_MAX + 1).read_to_string(&mut text);
     read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
+
     let value = text.trim_end_matches(['\r', '\n']);
     match value.len() as u64 {
         0 => Err(empty_secret()),
@@ -33,7 +35,7 @@ pub fn read_secret(prompt: &str) -> Result<String, CommandError> {
     if secret.is_empty() { Err(empty_secret()) } else { Ok(secret) }
 }
 
-/// The same for a password that is being chosen: a terminal asks twice.
+/// Reads a password that is being chosen, without showing it. A terminal asks twice.
 pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
     let password = read_secret(prompt)?;
     ensure_strong_enough(&password)?;
@@ -44,14 +46,14 @@ pub fn read_new_password(prompt: &str) -> Result<String, CommandError> {
 }
 
 pub fn ensure_strong_enough(password: &str) -> Result<(), CommandError> {
-    let why = if password.chars().count() < PASSWORD_MIN {
+    let reason = if password.chars().count() < PASSWORD_MIN {
         format!("the password has fewer than {PASSWORD_MIN} characters, so it is easy to guess")
     } else if is_guessable(password) {
         GUESSABLE_PASSWORD.to_owned()
     } else {
         return Ok(());
     };
-    Err(CommandError::new(format!("{why}; nothing was changed"))
+    Err(CommandError::new(format!("{reason}; nothing was changed"))
         .with_hint("run the command again with a better one, such as four unrelated words"))
 }
 
@@ -74,14 +76,14 @@ fn empty_secret() -> CommandError {
 }
 
 fn line_without_echo(prompt: &str) -> io::Result<String> {
-    let usual = tcgetattr(io::stdin())?;
-    let mut hidden = usual.clone();
+    let original = tcgetattr(io::stdin())?;
+    let mut hidden = original.clone();
     hidden.local_modes.remove(LocalModes::ECHO);
 
-    // Before the prompt: a password manager types as soon as it sees one.
+    // Echo is turned off before the prompt, because a password manager types as soon as it sees a prompt.
     tcsetattr(io::stdin(), OptionalActions::Drain, &hidden)?;
     let line = typed_line(prompt);
-    tcsetattr(io::stdin(), OptionalActions::Drain, &usual)?;
+    tcsetattr(io::stdin(), OptionalActions::Drain, &original)?;
     eprintln!();
     line
 }

@@ -5,23 +5,23 @@ use thermidor_api::CommandError;
 use thermidor_model::fingerprint::Fingerprint;
 use thermidor_tls::RefusedCertificate;
 
-/// What a command line has said about servers that nobody vouches for.
+/// The consent that a command line gives to servers that nobody vouches for.
 #[derive(Clone, Copy)]
 pub enum ServerConsent<'a> {
-    /// `--yes`
+    /// `--yes` was given.
     Given,
     /// The command has `--yes`, which was not given.
     NeedsYes,
-    /// The command has `--certificate`, which names these.
+    /// The command has `--certificate`, which names these fingerprints.
     ForCertificates(&'a [Fingerprint]),
-    /// The same with `--yes`, which covers only an SSH server's keys.
+    /// Like `ForCertificates`, and `--yes` was given, which covers only an SSH server's keys.
     ForCertificatesAndHostKeys(&'a [Fingerprint]),
 }
 
 impl ServerConsent<'_> {
-    /// Asks on a terminal. A script has to say so itself, since the server gets a password.
+    /// Fails unless a flag or a person trusts the server. A script needs the flag, since the server gets a password.
     pub fn ensure(self, question: &str, certificate: Option<Fingerprint>) -> Result<(), CommandError> {
-        let step = match (self, certificate) {
+        let remedy = match (self, certificate) {
             (Self::Given, _) | (Self::ForCertificatesAndHostKeys(_), None) => return Ok(()),
             (Self::ForCertificates(named) | Self::ForCertificatesAndHostKeys(named), Some(shown)) => {
                 if named.contains(&shown) {
@@ -31,15 +31,16 @@ impl ServerConsent<'_> {
             }
             (Self::NeedsYes, _) | (Self::ForCertificates(_), None) => "add `--yes`".to_owned(),
         };
+
         if can_ask() {
             return ensure_confirmed(question, None);
         }
         Err(CommandError::new("nothing was changed: the server is not trusted yet")
-            .with_hint(format!("if that fingerprint is the server's, {step}")))
+            .with_hint(format!("if that fingerprint is the server's, {remedy}")))
     }
 }
 
-/// Returns the fingerprint to pin.
+/// Shows the certificate, asks for consent, and returns the fingerprint to pin.
 pub fn ask_to_pin(
     host: &str,
     refused: &RefusedCertificate,

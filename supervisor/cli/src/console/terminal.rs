@@ -12,15 +12,16 @@ pub enum Colour {
     Dim,
 }
 
-/// Standard output.
+/// The width and the colour support of standard output.
 #[derive(Debug, Clone, Copy)]
 pub struct Terminal {
-    /// Unlimited for a program, which wants each sentence on one line.
+    /// The width in columns. It is unlimited for a program, which wants each sentence on one line.
     pub width: usize,
     pub has_colour: bool,
 }
 
-/// A column of a table. Of those with the highest `spare` the last is dropped first; one with 0 never is.
+/// A column of a table. In a narrow terminal, the last column with the highest `spare` is dropped first. A column whose
+/// `spare` is 0 is never dropped.
 pub struct Column {
     pub title: &'static str,
     pub spare: u8,
@@ -33,18 +34,20 @@ fn width_of(text: &str) -> usize {
     text.chars().count()
 }
 
-fn variable(name: &str) -> Option<String> {
+fn non_empty_variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 pub fn has_colour(stream: &impl IsTerminal) -> bool {
-    stream.is_terminal() && variable("NO_COLOR").is_none() && variable("TERM").as_deref() != Some("dumb")
+    stream.is_terminal()
+        && non_empty_variable("NO_COLOR").is_none()
+        && non_empty_variable("TERM").as_deref() != Some("dumb")
 }
 
 impl Terminal {
     pub fn of_output() -> Self {
         let size = rustix::termios::tcgetwinsize(stdout()).ok().map(|size| usize::from(size.ws_col));
-        let width = size.or_else(|| variable("COLUMNS")?.parse().ok()).filter(|width| *width > 0);
+        let width = size.or_else(|| non_empty_variable("COLUMNS")?.parse().ok()).filter(|width| *width > 0);
         Self { width: width.unwrap_or(usize::MAX), has_colour: has_colour(&stdout()) }
     }
 
@@ -61,7 +64,7 @@ impl Terminal {
         format!("\x1b[{code}m{text}\x1b[0m")
     }
 
-    /// Paragraphs after a mark of one character. A command between backticks stays on one line if it fits.
+    /// Wraps paragraphs after a mark of one character. A command between backticks stays on one line if it fits.
     pub fn marked(self, mark: char, colour: Colour, paragraphs: &[String]) -> String {
         let room = self.width.saturating_sub(INDENT.len());
         let lines = paragraphs.iter().flat_map(|text| text.lines()).flat_map(|text| wrapped(text, room));
@@ -69,17 +72,19 @@ impl Terminal {
         format!("{} {}", self.paint(&mark.to_string(), colour), printable(&text))
     }
 
-    /// Columns without any content are left out.
+    /// Lays out a table that fits the width. Columns without any content are left out.
     pub fn table(self, mut columns: Vec<Column>) -> String {
         columns.retain(|column| column.cells.iter().any(|(text, _)| !text.is_empty()));
         let width = |column: &Column| {
             column.cells.iter().map(|(text, _)| width_of(text)).fold(column.title.len(), usize::max)
         };
+
         while columns.iter().map(|column| INDENT.len() + width(column)).sum::<usize>() > self.width {
             let spare = columns.iter().enumerate().filter(|(_, column)| column.spare > 0);
             let Some((at, _)) = spare.max_by_key(|(_, column)| column.spare) else { break };
             columns.remove(at);
         }
+
         let row = |cell: &dyn Fn(&Column) -> (String, Colour)| {
             let cells = columns.iter().map(|column| {
                 let (text, colour) = cell(column);
@@ -91,6 +96,7 @@ impl Terminal {
             });
             cells.collect::<String>().trim_end().to_owned()
         };
+
         let rows = (0..columns.first().map_or(0, |column| column.cells.len()))
             .map(|at| row(&|column| column.cells[at].clone()));
         let head = row(&|column| (column.title.to_owned(), Colour::Dim));
@@ -100,13 +106,14 @@ impl Terminal {
 
 fn wrapped(text: &str, width: usize) -> Vec<String> {
     let mut is_code = false;
-    let pieces = text.split(|letter| {
+    let chunks = text.split(|letter| {
         is_code ^= letter == '`';
         letter == ' ' && !is_code
     });
+
     let mut lines: Vec<String> = Vec::new();
     for word in
-        pieces.flat_map(|piece| piece.splitn(if width_of(piece) > width { usize::MAX } else { 1 }, ' '))
+        chunks.flat_map(|chunk| chunk.splitn(if width_of(chunk) > width { usize::MAX } else { 1 }, ' '))
     {
         match lines.last_mut().filter(|line| width_of(line) + 1 + width_of(word) <= width) {
             Some(line) => line.extend([" ", word]),

@@ -4,7 +4,7 @@ use encoding_rs::{Encoding, UTF_8};
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
-/// The largest text file, MiB.
+/// The size of the largest text file, in MiB.
 const FILE_MAX_MIB: u64 = 4;
 
 /// Reads a text file.
@@ -19,18 +19,20 @@ pub fn read_all(mut from: impl Read) -> io::Result<String> {
     decode(&bytes)
 }
 
-/// The mark stays in the text: the home stores a file as it was applied, and an app may get it as a config.
+/// Decodes a text. Its byte order mark stays: the home stores a file as it was applied, and an app may get it as a
+/// config.
 fn decode(bytes: &[u8]) -> io::Result<String> {
     let encoding = Encoding::for_bom(bytes).map_or(UTF_8, |(encoding, _)| encoding);
     let (text, is_malformed) = encoding.decode_without_bom_handling(bytes);
 
     // No text has a zero byte, although UTF-8 allows it.
-    let is_wrong = |sign| sign == '\0' || (is_malformed && sign == char::REPLACEMENT_CHARACTER);
+    let is_wrong =
+        |character| character == '\0' || (is_malformed && character == char::REPLACEMENT_CHARACTER);
     let Some(index) = text.split('\n').position(|line| line.contains(is_wrong)) else {
         return Ok(text.into_owned());
     };
-    let why = format!("line {} is not {} text: save the file as UTF-8", index + 1, encoding.name());
-    Err(io::Error::new(ErrorKind::InvalidData, why))
+    let message = format!("line {} is not {} text: save the file as UTF-8", index + 1, encoding.name());
+    Err(io::Error::new(ErrorKind::InvalidData, message))
 }
 
 #[cfg(test)]

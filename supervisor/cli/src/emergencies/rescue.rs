@@ -18,7 +18,7 @@ use thermidor_volume::image::position::read_position;
 /// Claims an armed tie-breaker with the daemon's code.
 pub type ClaimTieBreaker = fn(&Paths) -> Result<TieOutcome, CommandError>;
 
-/// What that claim means for a rescue.
+/// What the claim of the tie-breaker means for a rescue.
 pub enum TieOutcome {
     Won,
     /// No round is armed, or this radiator can't win it.
@@ -39,6 +39,7 @@ pub fn rescue(
         eprintln!("Next: start it with `systemctl start thermidor`, then see `thermidor status`.");
         return Ok(());
     }
+
     if let TieOutcome::Unanswered(place) = &tie {
         eprintln!(
             "If {place} is off or cut off, bring it back and run this again: the home may then need no rescue. After a \
@@ -74,8 +75,16 @@ pub fn rescue(
         }
         report => report?,
     };
-    runtime.block_on(end_volumes(paths));
+
+    runtime.block_on(stop_volumes(paths));
     refusal::forget(paths);
+
+    print_report(&report);
+    Ok(())
+}
+
+/// Prints what the rescue has kept and lost, and what to do next.
+fn print_report(report: &thermidor_raft::RescueReport) {
     eprintln!("Rescued the home: this is now its only member.");
     for kept in &report.kept {
         eprintln!(
@@ -114,7 +123,6 @@ pub fn rescue(
         );
     }
     eprintln!("Next: start it with `systemctl start thermidor`, then see `thermidor status`.");
-    Ok(())
 }
 
 /// Nobody is asked about a rescue that will be refused for lack of `--others-are-unplugged`.
@@ -123,7 +131,7 @@ fn tie_question(tie: &TieOutcome, others_are_unplugged: bool, yes: bool) -> Opti
     (others_are_unplugged && !yes).then(|| format!("Rescue the home without {place}?"))
 }
 
-/// What happens next to services that go on from a replica which may be old.
+/// Describes what happens next to services that go on from a replica which may be old.
 pub(crate) fn held_text(services: &str) -> String {
     format!(
         "Before it starts {services}, the home asks its places and friends, so connect your backup disks. A newer \
@@ -137,12 +145,14 @@ fn volumes(paths: &Paths) -> impl Iterator<Item = VolumeName> {
     folders.filter_map(|folder| VolumeName::new(folder.file_name().to_str()?).ok())
 }
 
-/// A replica that is left out counts as empty, so that any backup is newer.
+/// Reads the position of each replica here. A replica that is left out counts as empty, so that any backup is newer.
 fn replica_positions(paths: &Paths) -> BTreeMap<VolumeName, Position> {
     let mut positions = BTreeMap::new();
     for volume in volumes(paths) {
         match read_position(&paths.volume(volume.as_str())) {
-            Ok(position) => positions.extend([(volume, position)]),
+            Ok(position) => {
+                positions.insert(volume, position);
+            }
             // A plain folder has no image.
             Err(e) if e.kind() == ErrorKind::NotFound => {}
             Err(e) => eprintln!("warning: can't read the image of volume {volume}: {e}"),
@@ -152,7 +162,7 @@ fn replica_positions(paths: &Paths) -> BTreeMap<VolumeName, Position> {
 }
 
 /// Stops the volume processes, which know only the old generation: the daemon starts them again.
-async fn end_volumes(paths: &Paths) {
+async fn stop_volumes(paths: &Paths) {
     for volume in volumes(paths) {
         match VolumeControl::new(&paths.run, volume.clone()).quit().await {
             Ok(()) | Err(ControlError::Absent { .. }) => {}
@@ -172,6 +182,7 @@ pub fn resume(paths: &Paths, kit_was_stolen: bool) -> Result<(), CommandError> {
              `thermidor resume --kit-was-stolen`",
         ));
     }
+
     client::ask(paths, request::Resume)?;
     eprintln!("This home's services are starting again.");
     eprintln!(

@@ -9,7 +9,7 @@ use thermidor_api::verdict::Condition;
 use thermidor_model::replica::ResyncMode;
 use thermidor_model::telemetry::ResyncProgress;
 
-/// One line for each name and value, aligned.
+/// Formats one line for each name and value, aligned.
 fn sheet(lines: &[(&str, String)]) -> String {
     let width = lines.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let line = |(name, value): &(&str, String)| {
@@ -24,55 +24,59 @@ fn or_dash(text: Option<&str>) -> String {
 }
 
 /// Whether a radiator is on, and until when it is off.
-pub fn radiator_state(r: &RadiatorLine) -> String {
-    match r.off_until_ms {
-        Some(until_ms) => format!("{} until {}", r.state.word(), local_time(until_ms)),
-        None => r.state.word(),
+pub fn radiator_state(line: &RadiatorLine) -> String {
+    match line.off_until_ms {
+        Some(until_ms) => format!("{} until {}", line.state.word(), local_time(until_ms)),
+        None => line.state.word(),
     }
 }
 
-pub fn radiator(r: &RadiatorLine, hosts: &[String]) -> String {
-    let heard = match r.silent_ms {
+pub fn radiator(line: &RadiatorLine, hosts: &[String]) -> String {
+    let last_report = match line.silent_ms {
         Some(ms) => format!("{:.1} s ago", ms as f64 / 1000.0),
         None => "none since the current leader was elected".into(),
     };
     let mut lines = vec![
-        ("radiator", r.name.clone()),
-        ("address", or_dash(r.address.as_deref())),
-        ("heats", r.heats.to_string()),
-        ("state", radiator_state(r)),
-        ("votes", if r.votes { "yes" } else { "no" }.into()),
-        ("last report", heard),
-        ("temperature", celsius(r.temperature_c)),
-        ("target", celsius(r.target_c)),
-        ("demand", watts(r.demand_w)),
-        ("power", watts(r.power_w)),
+        ("radiator", line.name.clone()),
+        ("address", or_dash(line.address.as_deref())),
+        ("heats", line.heats.to_string()),
+        ("state", radiator_state(line)),
+        ("votes", if line.votes { "yes" } else { "no" }.into()),
+        ("last report", last_report),
+        ("temperature", celsius(line.temperature_c)),
+        ("target", celsius(line.target_c)),
+        ("demand", watts(line.demand_w)),
+        ("power", watts(line.power_w)),
     ];
-    lines.extend(heat_text::facts(r));
+
+    lines.extend(heat_text::facts(line));
     lines.push(("services", or_dash(Some(&hosts.join(" ")))));
-    lines.push(("problems", or_dash(Some(&r.troubles.join("\n")))));
+    lines.push(("problems", or_dash(Some(&line.troubles.join("\n")))));
     sheet(&lines)
 }
 
-pub fn service(home: &HomeStatus, s: &ServiceLine, ports: &[String]) -> String {
-    let legs = s.probe.iter().flat_map(|p| &p.legs);
+pub fn service(home: &HomeStatus, line: &ServiceLine, ports: &[String]) -> String {
+    let legs = line.probe.iter().flat_map(|p| &p.legs);
     let legs: Vec<String> = legs.map(|l| format!("{} {} ms", l.name, l.took_ms)).collect();
     let mut lines = vec![
-        ("service", s.name.clone()),
-        ("active", or_dash(s.active.as_deref())),
-        ("state", Condition::of(home, s).word().to_owned()),
-        ("epoch", s.epoch.to_string()),
-        ("since", local_time(s.since_ms)),
-        ("power", watts(s.power_w)),
-        ("ready on", or_dash(Some(&s.ready.join(" ")))),
-        ("probe", probe_text(s.probe.as_ref())),
+        ("service", line.name.clone()),
+        ("active", or_dash(line.active.as_deref())),
+        ("state", Condition::of(home, line).word().to_owned()),
+        ("epoch", line.epoch.to_string()),
+        ("since", local_time(line.since_ms)),
+        ("power", watts(line.power_w)),
+        ("ready on", or_dash(Some(&line.ready.join(" ")))),
+        ("probe", probe_text(line.probe.as_ref())),
         ("probe steps", or_dash(Some(&legs.join(", ")))),
-        ("last message", or_dash(Some(&s.detail))),
-        ("why here", or_dash(Some(&s.reason))),
+        ("last message", or_dash(Some(&line.detail))),
+        ("why here", or_dash(Some(&line.reason))),
     ];
+
     lines.retain(|(name, _)| home.heats || *name != "power");
-    lines.extend((!ports.is_empty()).then(|| ("ports", ports.join(" "))));
-    if let Some(app) = &s.app {
+    if !ports.is_empty() {
+        lines.push(("ports", ports.join(" ")));
+    }
+    if let Some(app) = &line.app {
         let parts: Vec<String> =
             app.parts.iter().map(|part| format!("{} {}", part.name, part.report.with_ends())).collect();
         lines.push(("parts", or_dash(Some(&parts.join("\n")))));
@@ -82,25 +86,25 @@ pub fn service(home: &HomeStatus, s: &ServiceLine, ports: &[String]) -> String {
 }
 
 /// The progress of a resync, and how long it still takes.
-fn resync_text(c: &ResyncProgress) -> String {
-    let by = match c.grade {
+fn resync_text(progress: &ResyncProgress) -> String {
+    let method = match progress.grade {
         ResyncMode::Ring => "resync of the missed writes",
         ResyncMode::Map => "resync of the changed extents",
         ResyncMode::Compare => "resync by comparing all extents",
     };
-    let left = match c.seconds_left {
+    let time_left = match progress.seconds_left {
         Some(seconds) => format!("{seconds} s left"),
         None => "time left unknown".into(),
     };
-    let speed = bytes(c.bytes_per_s);
+    let speed = bytes(progress.bytes_per_s);
     format!(
-        "{by}: {} of {} done, {} copied, {speed}/s, {left}",
-        c.extents_done, c.extents_total, c.extents_copied
+        "{method}: {} of {} done, {} copied, {speed}/s, {time_left}",
+        progress.extents_done, progress.extents_total, progress.extents_copied
     )
 }
 
 /// When a volume's replicas were last compared, and the progress of a comparison that runs.
-fn compared(check: Option<&ScrubStatus>) -> String {
+fn scrub_text(check: Option<&ScrubStatus>) -> String {
     let Some(check) = check.filter(|c| c.pass > 0) else { return "not yet".into() };
     let last = match check.ended_ms {
         0 => "not completely yet".into(),
@@ -115,7 +119,7 @@ fn compared(check: Option<&ScrubStatus>) -> String {
     format!("{last}{now}{without}")
 }
 
-pub fn volume(v: &VolumeLine, used_bytes: Option<u64>) -> String {
+pub fn volume(line: &VolumeLine, used_bytes: Option<u64>) -> String {
     let replica = |r: &thermidor_api::status::ReplicaLine| {
         let sync = if r.in_sync { "in sync" } else { "NOT in sync" };
         let behind =
@@ -124,24 +128,25 @@ pub fn volume(v: &VolumeLine, used_bytes: Option<u64>) -> String {
         let state = replica_state(&r.state);
         format!("{}: {sync}, {state}{behind}{resync}, {} on disk", r.radiator, bytes(r.used_bytes))
     };
-    let replicas: Vec<String> = v.replicas.iter().map(replica).collect();
-    let size = match v.not_grown_bytes {
-        Some(has) if has > 0 => format!("{}, can't grow beyond {} yet", bytes(v.size_bytes), bytes(has)),
-        _ => bytes(v.size_bytes),
+    let replicas: Vec<String> = line.replicas.iter().map(replica).collect();
+
+    let size = match line.not_grown_bytes {
+        Some(has) if has > 0 => format!("{}, can't grow beyond {} yet", bytes(line.size_bytes), bytes(has)),
+        _ => bytes(line.size_bytes),
     };
     sheet(&[
-        ("volume", v.name.clone()),
-        ("service", v.service.clone()),
-        ("state", v.state.word()),
+        ("volume", line.name.clone()),
+        ("service", line.service.clone()),
+        ("state", line.state.word()),
         ("size", size),
         ("used", or_dash(used_bytes.map(bytes).as_deref())),
-        ("durability", v.durability.to_string()),
-        ("epoch", v.epoch.to_string()),
-        ("active", or_dash(v.active.as_deref())),
+        ("durability", line.durability.to_string()),
+        ("epoch", line.epoch.to_string()),
+        ("active", or_dash(line.active.as_deref())),
         ("replicas", or_dash(Some(&replicas.join("\n")))),
-        ("compared", compared(v.check.as_ref())),
-        ("repaired", or_dash(v.check.as_ref().map(|c| c.repairs.join("\n")).as_deref())),
-        ("differs", or_dash(v.check.as_ref().map(|c| c.differences.join("\n")).as_deref())),
+        ("compared", scrub_text(line.check.as_ref())),
+        ("repaired", or_dash(line.check.as_ref().map(|c| c.repairs.join("\n")).as_deref())),
+        ("differs", or_dash(line.check.as_ref().map(|c| c.differences.join("\n")).as_deref())),
     ])
 }
 
@@ -160,9 +165,9 @@ mod tests {
             bytes_per_s: 4 << 20,
             seconds_left: Some(7),
         };
-        let words = resync_text(&c);
-        assert!(words.starts_with("resync of the changed extents: 12 of 40 done, 11 copied, "), "{words}");
-        assert!(words.ends_with("/s, 7 s left"), "{words}");
+        let text = resync_text(&c);
+        assert!(text.starts_with("resync of the changed extents: 12 of 40 done, 11 copied, "), "{text}");
+        assert!(text.ends_with("/s, 7 s left"), "{text}");
     }
 
     #[test]
@@ -173,6 +178,7 @@ mod tests {
         assert!(text.contains("volume      box"), "{text}");
         assert!(text.contains("replicas    salon: in sync, no answer"), "{text}");
         assert!(text.contains("\n            bureau: in sync"), "one line each: {text}");
+
         let text = service(&home, &home.services[0], &["8081".into(), "53/udp".into()]);
         assert!(text.contains("active        salon") && text.contains("ports         8081 53/udp"), "{text}");
         assert!(radiator(&home.radiators[0], &["mail".into()]).contains("services     mail"));

@@ -21,16 +21,20 @@ pub fn main(paths: &Paths, args: DiskArgs) -> Result<(), CommandError> {
     if std::io::stderr().is_terminal() {
         eprintln!("Counting files, which may take a few minutes.");
     }
+
     let survey = client::wait_for(paths, request::Disks { radiator: args.name })?;
     match args.output.format {
-        Format::Table => print_line(&Vec::from_iter(survey.disks.iter().map(text)).join("\n\n")),
+        Format::Table => {
+            let disks: Vec<_> = survey.disks.iter().map(disk_text).collect();
+            print_line(&disks.join("\n\n"));
+        }
         format => print_list(survey.disks, format)?,
     }
     survey.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     Ok(())
 }
 
-fn text(disk: &SurveyedDisk) -> String {
+fn disk_text(disk: &SurveyedDisk) -> String {
     let row = |mark: &str, content: &DiskContent| {
         let path = content.path.as_ref().map(|path| path.display().to_string());
         [format!("{mark}{}", content.label()), bytes(content.bytes), path.unwrap_or_default()]

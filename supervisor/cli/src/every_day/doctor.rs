@@ -22,7 +22,7 @@ use thermidor_worker::WorkerStatus;
 struct Findings {
     version: u32,
     findings: Vec<Finding>,
-    /// Of the whole home, as in `status`. It does not count for the exit code.
+    /// The verdict on the whole home, as in `status`. It does not count for the exit code.
     #[serde(skip_serializing_if = "Option::is_none")]
     verdict: Option<Verdict>,
 }
@@ -66,45 +66,51 @@ fn worker_row(worker: WorkerStatus, now_ms: u64) -> [String; 5] {
 fn check(paths: &Paths, format: Format) -> Result<(), CommandError> {
     let is_witness = checks::is_witness(paths);
     let mut findings = checks::machine(paths, (!is_witness).then(checks::own_engine).as_deref());
-    findings.extend(member(paths, is_witness));
-    // Why it can't be had is among the findings.
+    findings.extend(check_member(paths, is_witness));
+
+    // If the status can't be fetched, the findings already give the reason.
     let home = client::ask(paths, request::Status).ok();
     findings.extend(home.as_ref().and_then(|home| firewall::closed_way_out(paths, home)));
     let verdict = home.as_ref().map(|home| Verdict::in_status(home, unix_ms()));
+
     let all = Findings { version: status::VERSION, findings, verdict };
-    let bad = all.findings.iter().filter(|f| f.wrong.is_some()).count();
+    let failed_count = all.findings.iter().filter(|f| f.wrong.is_some()).count();
     match format {
         Format::Table => all.findings.iter().for_each(|finding| match &finding.wrong {
             None => println!("ok  {}", finding.what),
-            Some(words) => println!("!!  {}: {words}", finding.what),
+            Some(message) => println!("!!  {}: {message}", finding.what),
         }),
         format => crate::console::output::print(&all, format)?,
     }
-    if let Some((home, verdict)) = home.as_ref().zip(all.verdict.as_ref()).filter(|_| format == Format::Table)
+
+    if let Some(home) = &home
+        && let Some(verdict) = &all.verdict
+        && format == Format::Table
     {
         let terminal = Terminal::of_output();
         let problems = status_screen::problems(verdict, terminal, unix_ms());
         let head = status_screen::headline(home, verdict, terminal);
-        [head]
-            .into_iter()
-            .chain(problems)
-            .chain(status_screen::to_do(verdict, terminal))
-            .for_each(|part| print_styled(&format!("\n{part}")));
+        let parts = [head].into_iter().chain(problems).chain(status_screen::to_do(verdict, terminal));
+        for part in parts {
+            print_styled(&format!("\n{part}"));
+        }
     }
-    match bad {
+
+    match failed_count {
         0 => Ok(()),
         n => Err(CommandError::new(format!("{n} of {} checks failed", all.findings.len()))),
     }
 }
 
 /// The checks of this machine as a member.
-fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
+fn check_member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     let port = saved_address(paths).map_or(HOME_PORT, |address| address.port());
-    // Why the state can't be had is among the findings.
+    // If the state can't be fetched, the findings give the reason.
     let needed =
         client::ask(paths, request::State).ok().map(|state| NeededPorts::of_member(&state, port, is_witness));
     let peers =
         needed.as_ref().and_then(|it| checks::ask_peers(paths, &it.to_try())).unwrap_or_default().peers;
+
     let mut findings = vec![
         Finding::new("this radiator", home(paths)),
         Finding::new("run folder", run_folder(paths)),
@@ -114,15 +120,16 @@ fn member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     if let Some((needed, own)) = needed.zip(firewall::own_address(paths)) {
         findings.extend(firewall::check(&needed, own, &peers));
     }
-    match Routes::read(&paths.run).filter(|_| !is_witness) {
+
+    match Routes::read(&paths.run) {
+        _ if is_witness => {}
         Some(Ok(table)) if table.has_ports() => {
             let ingress = running_process(paths, "ingress");
-            let beat = ingress.and_then(|pid| LastBeat::of(&paths.run, pid.as_raw_nonzero().get()));
-            let silent = beat.is_some_and(LastBeat::is_overdue).then_some(SILENT_INGRESS);
-            findings.push(Finding::new(
-                "ingress",
-                ingress.is_none().then_some(NO_INGRESS).or(silent).map(str::to_owned),
-            ));
+            let heartbeat = ingress.and_then(|pid| LastBeat::of(&paths.run, pid.as_raw_nonzero().get()));
+            let is_silent = heartbeat.is_some_and(LastBeat::is_overdue);
+            let problem =
+                if ingress.is_none() { Some(NO_INGRESS) } else { is_silent.then_some(SILENT_INGRESS) };
+            findings.push(Finding::new("ingress", problem.map(str::to_owned)));
         }
         Some(Err(e)) => {
             findings.push(Finding::new("ingress", Some(format!("{e}; run `systemctl restart thermidor`"))))
@@ -150,17 +157,20 @@ fn home(paths: &Paths) -> Option<String> {
     }
 }
 
-/// The home's port if another program has it, and those that the ingress can't open. It writes them down within a second.
+/// Reports the home's port if another program holds it, and the ports that the ingress can't open. The ingress records
+/// those within a second.
 fn ports(paths: &Paths, home_port: u16) -> Option<String> {
     let status = IngressStatus::read(&paths.run).unwrap_or_default();
     let udp: BTreeMap<u16, String> =
-        status.failed_udp.iter().map(|(at, why)| (at.port(), why.clone())).collect();
+        status.failed_udp.iter().map(|(at, reason)| (at.port(), reason.clone())).collect();
     let mut failed = status.failed_ports();
     failed.extend(checks::other_holder(home_port).map(|holder| (home_port, holder.to_string())));
-    let tcp = failed.iter().map(|(port, why)| format!("port {port} is not open: {why}"));
-    let words: Vec<String> =
-        tcp.chain(udp.iter().map(|(port, why)| format!("port {port}/udp is not open: {why}"))).collect();
-    (!words.is_empty()).then(|| words.join("; "))
+
+    let tcp = failed.iter().map(|(port, reason)| format!("port {port} is not open: {reason}"));
+    let messages: Vec<String> = tcp
+        .chain(udp.iter().map(|(port, reason)| format!("port {port}/udp is not open: {reason}")))
+        .collect();
+    (!messages.is_empty()).then(|| messages.join("; "))
 }
 
 /// The lease file must never wait for a disk, so it needs a file system in memory.
@@ -198,22 +208,24 @@ mod tests {
     fn a_missing_ingress_is_reported_once_a_port_is_published() {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
-        let said = || member(&paths, false).into_iter().find(|f| f.what == "ingress").and_then(|f| f.wrong);
-        assert_eq!(said(), None);
+        let ingress_problem =
+            || check_member(&paths, false).into_iter().find(|f| f.what == "ingress").and_then(|f| f.wrong);
+        assert_eq!(ingress_problem(), None);
+
         let route = serde_json::json!({
             "name": "mail", "epoch": 1, "ports": [{ "published": 25, "target": 25, "proxy_protocol": false }],
         });
         let services = vec![serde_json::from_value(route).unwrap()];
         Routes { services, ..Routes::default() }.save(&paths.run).unwrap();
-        assert_eq!(said().as_deref(), Some(NO_INGRESS));
+        assert_eq!(ingress_problem().as_deref(), Some(NO_INGRESS));
     }
 
     #[test]
     fn a_machine_without_a_home_is_reported_with_the_commands_that_give_it_one() {
         let dir = tempfile::tempdir().unwrap();
-        let findings = member(&Paths::of(dir.path()), false);
+        let findings = check_member(&Paths::of(dir.path()), false);
         let home = findings.iter().find(|f| f.what == "this radiator").unwrap();
-        let words = home.wrong.as_ref().unwrap();
-        assert!(words.contains("thermidor init") && words.contains("thermidor join"), "{words}");
+        let message = home.wrong.as_ref().unwrap();
+        assert!(message.contains("thermidor init") && message.contains("thermidor join"), "{message}");
     }
 }

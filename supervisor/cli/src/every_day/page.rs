@@ -15,7 +15,7 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::page::PageRole;
 
 /// How long the radiators may take to open the port.
-const OPENS_MAX: Duration = Duration::from_secs(3);
+const PORT_OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -73,7 +73,7 @@ struct LinkReport {
     expires_ms: Option<UnixMs>,
     https: Option<String>,
     http: Option<String>,
-    /// The home's root certificate, PEM.
+    /// The home's root certificate, as PEM.
     root: Option<String>,
 }
 
@@ -114,49 +114,68 @@ pub fn main(paths: &Paths, args: PageArgs) -> Result<(), CommandError> {
 }
 
 fn invite(paths: &Paths, person: String, is_admin: bool, format: Format) -> Result<(), CommandError> {
-    let ask = |role, ttl_s| client::ask(paths, request::PageInvite { person: person.clone(), role, ttl_s });
-    let made =
-        if is_admin { ask(PageRole::Admin, ADMIN_LINK_S) } else { ask(PageRole::Family, INVITATION_S) }?;
+    let create =
+        |role, ttl_s| client::ask(paths, request::PageInvite { person: person.clone(), role, ttl_s });
+    let invitation = if is_admin {
+        create(PageRole::Admin, ADMIN_LINK_S)?
+    } else {
+        create(PageRole::Family, INVITATION_S)?
+    };
     // Whoever listens in the LAN must not see an admin's link, so plain HTTP gets another one.
-    let plain =
-        if made.role == PageRole::Admin { ask(PageRole::Family, ADMIN_LINK_S)? } else { made.clone() };
-    warn_unless_it_answers(&made);
+    let plain = if invitation.role == PageRole::Admin {
+        create(PageRole::Family, ADMIN_LINK_S)?
+    } else {
+        invitation.clone()
+    };
+    warn_unless_it_answers(&invitation);
+
     let report = LinkReport {
         version: VERSION,
-        role: made.role,
-        expires_ms: made.expires_ms,
-        https: made.secure_link(),
+        role: invitation.role,
+        expires_ms: invitation.expires_ms,
+        https: invitation.secure_link(),
         http: plain.plain_link(),
-        root: made.site.tls.as_ref().map(|tls| tls.root_pem.clone()),
+        root: invitation.site.tls.as_ref().map(|tls| tls.root_pem.clone()),
     };
     if format != Format::Table {
         return print(&report, format);
     }
-    let (first, second) = if made.role == PageRole::Admin {
+
+    print_links(&person, &invitation, &report)
+}
+
+/// Prints the link that suits the role first, and then the other one.
+fn print_links(person: &str, invitation: &PageInvitation, report: &LinkReport) -> Result<(), CommandError> {
+    let (first, second) = if invitation.role == PageRole::Admin {
         (&report.https, &report.http)
     } else {
         (&report.http, &report.https)
     };
     let first = first.as_ref().ok_or_else(|| CommandError::new("the page has no address yet"))?;
-    if made.is_local {
+    if invitation.is_local {
         eprintln!(
             "warning: the home has no majority, so this link can change nothing, and works only at this radiator, until it restarts"
         );
     }
-    let until = made.expires_ms.map(local_time).unwrap_or_default();
+
+    let until = invitation.expires_ms.map(local_time).unwrap_or_default();
     eprintln!(
         "This link logs one device in as {person}, with the role {}. It works once, until {until}.\n",
-        made.role
+        invitation.role
     );
     println!("{first}");
     if std::io::stdout().is_terminal() {
         println!("\n{}", qr_code(first)?);
     }
-    let (Some(second), Some(tls), Some(ip)) = (second, &made.site.tls, made.site.addresses.first()) else {
+
+    // Explain the root certificate, and offer the other link.
+    let (Some(second), Some(tls), Some(ip)) =
+        (second, &invitation.site.tls, invitation.site.addresses.first())
+    else {
         return Ok(());
     };
-    let trust = format!("{}/trust", made.site.plain_url(*ip));
-    if made.role == PageRole::Admin {
+    let trust = format!("{}/trust", invitation.site.plain_url(*ip));
+    if invitation.role == PageRole::Admin {
         eprintln!(
             "\nThe browser warns until the device trusts the home's root certificate, which is at {trust}"
         );
@@ -172,15 +191,18 @@ fn invite(paths: &Paths, person: String, is_admin: bool, format: Format) -> Resu
 }
 
 /// Tries the port as a device would.
-fn warn_unless_it_answers(made: &PageInvitation) {
-    let Some(address) = made.site.addresses.first().map(|ip| SocketAddr::new(*ip, made.site.port)) else {
+fn warn_unless_it_answers(invitation: &PageInvitation) {
+    let Some(address) =
+        invitation.site.addresses.first().map(|ip| SocketAddr::new(*ip, invitation.site.port))
+    else {
         return;
     };
+
     let began = Instant::now();
-    while let Err(why) = TcpStream::connect_timeout(&address, OPENS_MAX) {
-        if began.elapsed() >= OPENS_MAX {
+    while let Err(error) = TcpStream::connect_timeout(&address, PORT_OPEN_TIMEOUT) {
+        if began.elapsed() >= PORT_OPEN_TIMEOUT {
             return eprintln!(
-                "warning: nothing answers at {address}: {why}. A firewall must allow that port; `thermidor status` shows other causes"
+                "warning: nothing answers at {address}: {error}. A firewall must allow that port; `thermidor status` shows other causes"
             );
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -193,18 +215,20 @@ fn token(paths: &Paths, name: String, role: TokenRole, format: Format) -> Result
         TokenRole::Family => PageRole::Family,
         TokenRole::Admin => PageRole::Admin,
     };
-    let made = client::ask(paths, request::PageToken { name, role })?;
-    warn_unless_it_answers(&made);
-    let plain = made.site.addresses.first().map(|ip| made.site.plain_url(*ip));
-    let url = if role == PageRole::Admin { made.site.secure_url() } else { plain }.unwrap_or_default();
+    let invitation = client::ask(paths, request::PageToken { name, role })?;
+    warn_unless_it_answers(&invitation);
+
+    let plain = invitation.site.addresses.first().map(|ip| invitation.site.plain_url(*ip));
+    let url = if role == PageRole::Admin { invitation.site.secure_url() } else { plain }.unwrap_or_default();
     if format != Format::Table {
-        let root = made.site.tls.map(|tls| tls.root_pem);
+        let root = invitation.site.tls.map(|tls| tls.root_pem);
         return print(
-            &serde_json::json!({ "version": VERSION, "role": role, "token": made.secret, "url": url, "root": root }),
+            &serde_json::json!({ "version": VERSION, "role": role, "token": invitation.secret, "url": url, "root": root }),
             format,
         );
     }
-    println!("{}", made.secret);
+
+    println!("{}", invitation.secret);
     eprintln!(
         "\nIt is shown only now. Send it as `Authorization: Bearer TOKEN` to {url}/api/v1/status or /metrics."
     );
@@ -227,6 +251,7 @@ fn list_text(list: &LoginList) -> String {
             seen.unwrap_or_else(|| "never".into()),
         ]
     });
+
     let links = list.links.iter().map(|link| {
         let device = format!("link, until {}", local_time(link.expires_ms));
         [link.id(), link.person.clone(), link.role.to_string(), device, "never".to_owned()]

@@ -12,15 +12,16 @@ use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_host::paths::Paths;
 use thermidor_model::restore::RestoreOptions;
 
-/// Standard input is a socket, which brings the deed and takes the result. `run` runs a command line.
+/// Standard input is a socket, which brings the action and takes the result. `run` runs a command line.
 pub fn main(
     paths: &Paths,
     run: impl FnOnce(Vec<String>) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
     let channel = UnixStream::from(std::io::stdin().as_fd().try_clone_to_owned().map_err(refused)?);
-    // The daemon's priority is not for this.
+    // The command must not inherit the daemon's priority.
     rustix::process::setpriority_process(None, 0).map_err(refused)?;
-    let done = match serde_json::from_reader(std::io::BufReader::new(&channel)).map_err(refused)? {
+
+    let result = match serde_json::from_reader(std::io::BufReader::new(&channel)).map_err(refused)? {
         Deed::Edit { revision, text, apply } => edit::from_page(paths, revision, &text, apply),
         Deed::SetSchedule { radiator, comfort, revision } => {
             edit::set_schedule(paths, &radiator, &comfort, &revision)
@@ -46,7 +47,8 @@ pub fn main(
         Deed::CancelRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Cancel),
         deed => run(["thermidor".to_owned()].into_iter().chain(deed.arguments()).collect()),
     };
-    serde_json::to_writer(&channel, &done).map_err(refused)
+
+    serde_json::to_writer(&channel, &result).map_err(refused)
 }
 
 pub fn wrong_usage(error: clap::Error) -> CommandError {

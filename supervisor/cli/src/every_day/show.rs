@@ -21,12 +21,12 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::unknown_name_hint;
 use thermidor_model::state::EVENTS_MAX;
 
-const USUAL_LOG_LINES: u32 = 100;
+const DEFAULT_LOG_LINES: u32 = 100;
 
 /// Fails with exit code 3 if the home has no majority: what was printed may be out of date.
 pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
-    if let Some(why) = &home.refused {
-        return Err(CommandError { exit: 3, ..refusal::error(why) });
+    if let Some(error) = &home.refused {
+        return Err(CommandError { exit: 3, ..refusal::error(error) });
     }
     if home.quorum {
         Ok(())
@@ -40,13 +40,14 @@ pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
     client::ask(paths, request::Status)
 }
 
-/// Without a majority nobody knows where the services run. The other columns are worth showing in any case.
+/// Returns what the services use, or nothing without a majority, because nobody then knows where they run. An error
+/// is only a warning, because the other columns are worth showing in any case.
 pub fn usage(paths: &Paths, home: &HomeStatus) -> HomeUsage {
     if !home.quorum {
         return HomeUsage::default();
     }
-    client::ask(paths, request::Usage).unwrap_or_else(|why| {
-        eprintln!("warning: what the services use is not known: {}", why.text);
+    client::ask(paths, request::Usage).unwrap_or_else(|error| {
+        eprintln!("warning: what the services use is not known: {}", error.text);
         HomeUsage::default()
     })
 }
@@ -56,8 +57,40 @@ pub fn services_on(home: &HomeStatus, radiator: &str) -> Vec<String> {
     here.map(|line| line.name.clone()).collect()
 }
 
-/// `thermidor status --wide`
+/// Returns the text of `thermidor status --wide`.
 pub fn status_text(home: &HomeStatus) -> String {
+    let problems: Vec<_> =
+        merged_problems(home).iter().map(|it| format!("{it}{}", it.output_suffix())).collect();
+    let mut parts = vec![status_heading(home), radiator_table(home.heats, &home.radiators)];
+    if !home.services.is_empty() {
+        parts.push(service_table(home, &without_repeated_reasons(&home.services, &problems)));
+    }
+    parts.extend(part_table(&home.services));
+    if !home.volumes.is_empty() {
+        parts.push(volume_table(&home.volumes));
+    }
+
+    let backups = home.backups.iter().filter(|b| !b.is_warning()).map(|b| format!("backup: {}", b.text));
+    let restores = home.restores.iter().map(recovery::restore_text);
+    let updates = home.updates.iter().map(|update| format!("update: {}", update.text));
+    let kept: Vec<String> = backups
+        .chain(restores)
+        .chain(updates)
+        .chain(home.kit.as_ref().map(crate::backups::kit::status_text))
+        .collect();
+    if !kept.is_empty() {
+        parts.push(kept.join("\n"));
+    }
+
+    let problem_lines: Vec<String> = problems.iter().map(|problem| format!("! {problem}")).collect();
+    if !problem_lines.is_empty() {
+        parts.push(problem_lines.join("\n"));
+    }
+    parts.join("\n\n")
+}
+
+/// Returns the first line of the status: the home's name, leader, address and mode.
+fn status_heading(home: &HomeStatus) -> String {
     let mut head = format!("{} (generation {})", home.home, home.generation);
     if let Some(leader) = &home.leader {
         head.push_str(&format!(", led by {leader}"));
@@ -72,32 +105,7 @@ pub fn status_text(home: &HomeStatus) -> String {
         head.push_str(&format!(", {} {place}", address.address));
     }
     head.push_str(&heat_text::mode(home));
-    let problems =
-        Vec::from_iter(merged_problems(home).iter().map(|it| format!("{it}{}", it.output_suffix())));
-    let mut parts = vec![head, radiator_table(home.heats, &home.radiators)];
-    if !home.services.is_empty() {
-        parts.push(service_table(home, &without_repeated_reasons(&home.services, &problems)));
-    }
-    parts.extend(part_table(&home.services));
-    if !home.volumes.is_empty() {
-        parts.push(volume_table(&home.volumes));
-    }
-    let backups = home.backups.iter().filter(|b| !b.is_warning()).map(|b| format!("backup: {}", b.text));
-    let restores = home.restores.iter().map(recovery::restore_text);
-    let updates = home.updates.iter().map(|update| format!("update: {}", update.text));
-    let kept: Vec<String> = backups
-        .chain(restores)
-        .chain(updates)
-        .chain(home.kit.as_ref().map(crate::backups::kit::status_text))
-        .collect();
-    if !kept.is_empty() {
-        parts.push(kept.join("\n"));
-    }
-    let words: Vec<String> = problems.iter().map(|problem| format!("! {problem}")).collect();
-    if !words.is_empty() {
-        parts.push(words.join("\n"));
-    }
-    parts.join("\n\n")
+    head
 }
 
 /// The services, each with a pointer in place of a reason that one of the problems gives in full.
@@ -141,7 +149,7 @@ fn service_table(home: &HomeStatus, lines: &[ServiceLine]) -> String {
     table(["SERVICE", "ACTIVE", "STATE", "READY ON", "PROBE", "WHY"], lines.iter().map(row))
 }
 
-/// `None` if no app is active.
+/// Returns the table of the apps' parts, or `None` if no app is active.
 fn part_table(lines: &[ServiceLine]) -> Option<String> {
     let mut rows = Vec::new();
     for service in lines {
@@ -183,22 +191,26 @@ fn measured_volume_table(volumes: &[MeasuredVolume]) -> String {
 fn pick<T>(
     lines: Vec<T>,
     name: Option<&str>,
-    of: impl Fn(&T) -> &str,
+    name_of: impl Fn(&T) -> &str,
     kind: &str,
 ) -> Result<Vec<T>, CommandError> {
     let Some(name) = name else { return Ok(lines) };
-    if !lines.iter().any(|line| of(line) == name) {
-        let hint = unknown_name_hint(kind, name, lines.iter().map(&of));
+    if !lines.iter().any(|line| name_of(line) == name) {
+        let hint = unknown_name_hint(kind, name, lines.iter().map(&name_of));
         return Err(CommandError::new(format!("there is no {kind} {name}")).with_hint(hint));
     }
-    Ok(lines.into_iter().filter(|line| of(line) == name).collect())
+    Ok(lines.into_iter().filter(|line| name_of(line) == name).collect())
 }
 
 pub fn radiators(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), CommandError> {
     let home = home(paths)?;
     let lines = pick(home.radiators.clone(), name, |r| &r.name, "radiator")?;
-    let hint =
-        lines.first().filter(|_| name.is_some() && format == Format::Table).and_then(heat_text::cold_hint);
+    let hint = if name.is_some() && format == Format::Table {
+        lines.first().and_then(heat_text::cold_hint)
+    } else {
+        None
+    };
+
     show(
         lines,
         name,
@@ -238,6 +250,7 @@ pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(),
         _ => None,
     };
     let ports = declared.map(|it| it.ports).unwrap_or_default();
+
     show(lines, name, format, |s| details::service(&home, s, &ports), |all| service_table(&home, all))?;
     require_quorum(&home)
 }
@@ -272,15 +285,18 @@ pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<()
     if format != Format::Table {
         return print(&explained, format);
     }
+
     print_line(&explained.reason.sentence);
     for sentence in &explained.obstacles {
         print_line(sentence);
     }
+
     let rows = explained.reason.ranks.iter().enumerate().map(|(i, r)| {
         let place = if r.rank.is_some() { (i + 1).to_string() } else { "-".into() };
         [place, r.name.to_string(), r.words.clone()]
     });
     print_line(&table(["RANK", "RADIATOR", "BECAUSE"], rows));
+
     if !explained.containers.is_empty() {
         let rows = explained.containers.into_iter().map(|(part, container)| [part, container]);
         print_line(&format!("\n{}", table(["PART", "CONTAINER (for `docker exec` on that radiator)"], rows)));
@@ -313,7 +329,8 @@ pub fn logs(paths: &Paths, args: LogsArgs) -> Result<(), CommandError> {
     let LogsArgs { service: ServiceOrPart { service, part }, follow, tail, timestamps, since, until } = args;
     let since_ms = since.as_deref().map(crate::arguments::past_moment_ms).transpose()?;
     let until_ms = until.as_deref().map(crate::arguments::past_moment_ms).transpose()?;
-    let tail = tail.unwrap_or(if since.is_some() { u32::MAX } else { USUAL_LOG_LINES });
+    let tail = tail.unwrap_or(if since.is_some() { u32::MAX } else { DEFAULT_LOG_LINES });
+
     client::follow(
         paths,
         request::Logs { service, part, follow, tail, since_ms, until_ms, timestamps },
@@ -328,7 +345,7 @@ pub fn logs(paths: &Paths, args: LogsArgs) -> Result<(), CommandError> {
 }
 
 /// Whether a sentence has this name as a word: `mail`, but not `mail-old`.
-fn names(text: &str, name: &str) -> bool {
+fn mentions(text: &str, name: &str) -> bool {
     text.split(|letter: char| !letter.is_alphanumeric() && !"-_".contains(letter)).any(|word| word == name)
 }
 
@@ -371,11 +388,14 @@ pub fn events(paths: &Paths, args: EventsArgs) -> Result<(), CommandError> {
     let mut last_gap = None;
     client::follow(paths, request::Events { follow }, None, |line| {
         if let Ok(event) = serde_json::from_str::<EventLine>(&line) {
-            if event.number > next_number && last_gap.replace(all.len()).is_none() && tail.is_none() {
-                note_cut_events();
+            if event.number > next_number {
+                let is_first_gap = last_gap.replace(all.len()).is_none();
+                if is_first_gap && tail.is_none() {
+                    warn_of_cut_events();
+                }
             }
             next_number = event.number + 1;
-            if name.is_some_and(|name| !names(&event.text, name)) {
+            if name.is_some_and(|name| !mentions(&event.text, name)) {
                 return true;
             }
         }
@@ -388,14 +408,14 @@ pub fn events(paths: &Paths, args: EventsArgs) -> Result<(), CommandError> {
 
     if let Some(count) = tail {
         if last_gap.is_some_and(|before| all.len() - before < count) {
-            note_cut_events();
+            warn_of_cut_events();
         }
         all.split_off(all.len().saturating_sub(count)).into_iter().all(show);
     }
     printed
 }
 
-fn note_cut_events() {
+fn warn_of_cut_events() {
     eprintln!("note: this list is cut: the home keeps {EVENTS_MAX} routine events, and {EVENTS_MAX} others");
 }
 
@@ -420,9 +440,11 @@ mod tests {
             let failure = thermidor_model::failure::Failure { output, .."the build returned code 7".into() };
             radiator.problems = vec![failure.problem(&thermidor_model::testing::mail())];
         }
+
         let text = status_text(&home);
         assert_eq!(text.matches("code 7").count(), 1, "an earlier image still runs: {text}");
         assert!(text.contains("last output: Running in 0"), "{text}");
+
         home.services[0].reason = "mail is down: bureau, cave, salon: the build returned code 7".into();
         let down = thermidor_model::Problem::new(
             thermidor_model::ProblemCode::ServiceDown,
@@ -442,7 +464,7 @@ mod tests {
     #[test]
     fn an_event_is_about_a_name_only_as_a_whole_word() {
         let about = ["mail's copy is old", "wiki/mail keeps crashing", "mail-old starts", "it was mailed"];
-        assert_eq!(about.map(|text| names(text, "mail")), [true, true, false, false]);
+        assert_eq!(about.map(|text| mentions(text, "mail")), [true, true, false, false]);
     }
 
     #[test]

@@ -26,7 +26,7 @@ const HOW_TO_GET_ONE: &str = "run `thermidor add backup` for a friend, a rest-se
 struct Offer {
     name: HomeName,
     place: TiePlace,
-    /// What it is, or why it can't serve.
+    /// What kind of place this is, or why it can't serve.
     remark: String,
     may_serve: bool,
 }
@@ -39,7 +39,7 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let offers = offers(&old, &state);
     let declared = old.tie_breaker.as_ref();
     let Offer { name, place, .. } =
-        chosen(&offers, args.place.as_deref().or(declared.map(HomeName::as_str)))?;
+        choose_offer(&offers, args.place.as_deref().or(declared.map(HomeName::as_str)))?;
 
     let is_new = declared != Some(name);
     // Quotes keep a name such as `2024` a text.
@@ -52,6 +52,7 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         Some(_) => with_tie_breaker(&home_file.text, &value)
             .ok_or_else(|| unsafe_form(file, "change `tie_breaker:` with `thermidor edit`".into()))?,
     };
+
     let proposal = home_file.proposal(paths, &text, consent)?;
     proposal.show(&[]);
     if let Some(warning) = address_warning(&old) {
@@ -69,12 +70,13 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         }
         proposal.confirm(consent)?;
     }
+
     client::wait_for(paths, request::TestTieBreaker { place: place.clone(), password: None })?;
     print_step(&format!("{name} can break a tie"));
     if has_changes {
         home_file.declare(paths, proposal, &[])?;
     }
-    Wait { no_wait: args.no_wait }.until(paths, "`thermidor status` shows when it is armed.", arming)
+    Wait { no_wait: args.no_wait }.until(paths, "`thermidor status` shows when it is armed.", arming_progress)
 }
 
 fn address_warning(spec: &HomeSpec) -> Option<&'static str> {
@@ -101,18 +103,20 @@ fn offers(spec: &HomeSpec, state: &State) -> Vec<Offer> {
         let place = TiePlace::Own { name: name.clone(), spec: place.clone().into() };
         Offer { name: name.clone(), place, remark: remark.to_owned(), may_serve }
     });
+
     let friends = state.friends.keys().map(|name| {
         let (remark, may_serve) = match state.why_no_backups(name) {
-            Some((why, _)) => (format!("can't serve: {why}"), false),
+            Some((reason, _)) => (format!("can't serve: {reason}"), false),
             None => ("a friend".to_owned(), true),
         };
         Offer { name: name.clone(), place: TiePlace::Friend(name.clone()), remark, may_serve }
     });
+
     places.chain(friends).collect()
 }
 
 /// The offer with the name that is given, or else the one that a person chooses.
-fn chosen<'a>(offers: &'a [Offer], given: Option<&str>) -> Result<&'a Offer, CommandError> {
+fn choose_offer<'a>(offers: &'a [Offer], given: Option<&str>) -> Result<&'a Offer, CommandError> {
     if let Some(given) = given {
         let Some(offer) = offers.iter().find(|it| it.name.as_str() == given) else {
             let text = format!("this home has no backup place or friend `{given}`; nothing was changed");
@@ -129,21 +133,23 @@ fn chosen<'a>(offers: &'a [Offer], given: Option<&str>) -> Result<&'a Offer, Com
     for offer in offers {
         eprintln!("  {:width$}  {}", offer.name.as_str(), offer.remark);
     }
-    let usable = Vec::from_iter(offers.iter().filter(|it| it.may_serve));
-    let named = |typed: &str| {
+
+    let usable: Vec<_> = offers.iter().filter(|offer| offer.may_serve).collect();
+    let find_usable = |typed: &str| {
         let found = usable.iter().copied().find(|it| it.name.as_str() == typed);
         found.ok_or_else(|| format!("`{typed}` is none of those that can serve"))
     };
+
     match usable[..] {
         [] => Err(CommandError::new("this home has no place that can break a tie; nothing was changed")
             .with_hint(HOW_TO_GET_ONE)),
         [only] => {
             let question = format!("Which one breaks a tie (Enter for {})", only.name);
             answer_or_default("add", &question, "NAME", None, |typed| {
-                if typed.is_empty() { Ok(only) } else { named(typed) }
+                if typed.is_empty() { Ok(only) } else { find_usable(typed) }
             })
         }
-        _ => answer("add", "Which one breaks a tie", "NAME", None, named)
+        _ => answer("add", "Which one breaks a tie", "NAME", None, find_usable)
             .map_err(|error| error.with_hint("name one of them: `thermidor add tie-breaker NAME`")),
     }
 }
@@ -153,17 +159,17 @@ fn other_choices(offers: &[Offer]) -> String {
     if usable.is_empty() { HOW_TO_GET_ONE.to_owned() } else { format!("choose {}", usable.join(" or ")) }
 }
 
-/// No test can find this out.
+/// Asks whether the place fails independently of the radiators, because no test can find that out.
 fn ensure_independent(name: &HomeName) -> Result<(), CommandError> {
     eprintln!("If {name} fails together with a radiator, the home pauses until one of them is back.");
     ensure_confirmed(&format!("Is {name} on another plug and another host than each radiator?"), None)
 }
 
-fn arming(home: &HomeStatus) -> Progress {
+fn arming_progress(home: &HomeStatus) -> Progress {
     let Some(tie) = &home.tie_breaker else {
         return Progress::Waiting("the tie-breaker is not declared yet".into());
     };
-    let Some(why) = &tie.why else { return once_armed(home, &tie.place) };
+    let Some(why) = &tie.why else { return armed_progress(home, &tie.place) };
     match home.problems.iter().find(|it| it.code == ProblemCode::TieBreakerUnarmed) {
         _ if tie.arming || !home.quorum => Progress::Waiting(why.clone()),
         Some(problem) => failed(problem),
@@ -172,17 +178,18 @@ fn arming(home: &HomeStatus) -> Progress {
 }
 
 /// The vote alone takes no service over, so this waits for images that a standby is still fetching or building.
-fn once_armed(home: &HomeStatus, place: &str) -> Progress {
+fn armed_progress(home: &HomeStatus, place: &str) -> Progress {
     let is_preparing = |it: &&Problem| it.code == ProblemCode::NoStandby && it.severity == Severity::Notice;
     if let Some(problem) = home.problems.iter().find(is_preparing) {
         return Progress::Waiting(problem.text.clone());
     }
 
-    let bound = home.services.iter().filter(|line| line.state == ServiceState::Runs && !line.can_fail_over);
-    let bound = Vec::from_iter(bound.map(|line| line.name.as_str()));
+    let without_failover =
+        home.services.iter().filter(|line| line.state == ServiceState::Runs && !line.can_fail_over);
+    let without_failover = Vec::from_iter(without_failover.map(|line| line.name.as_str()));
     let mut text = format!("{place} is armed: if either radiator fails, the other takes over");
-    if !bound.is_empty() {
-        text += &format!(", except for {}. `thermidor explain` says why", listed(&bound));
+    if !without_failover.is_empty() {
+        text += &format!(", except for {}. `thermidor explain` says why", listed(&without_failover));
     }
     Progress::Done(text)
 }
@@ -210,18 +217,22 @@ mod tests {
             ("rest", "rest:https://nas.example/a"),
             ("usb", "/mnt/usb"),
         ]);
-        let refusal = |name| chosen(&offers, Some(name)).err().map(|error| error.to_string());
+        let refusal = |name| choose_offer(&offers, Some(name)).err().map(|error| error.to_string());
+
         assert_eq!(refusal("rest"), None);
         assert!(refusal("nas").unwrap().contains("an SFTP server may have forgotten"));
         assert!(refusal("far").unwrap().contains("no backup place or friend `far`"));
-        assert_eq!(chosen(&offers, Some("far")).err().unwrap().hint.as_deref(), Some("choose rest or usb"));
+        assert_eq!(
+            choose_offer(&offers, Some("far")).err().unwrap().hint.as_deref(),
+            Some("choose rest or usb")
+        );
         assert!(offers[2].remark.contains("a USB disk fails with its radiator"));
     }
 
     #[test]
     fn a_home_without_a_place_for_a_tie_is_told_how_to_get_one() {
         for offers in [offers_of(&[]), offers_of(&[("nas", "sftp:me@nas.example:/a")])] {
-            let hint = chosen(&offers, None).err().and_then(|error| error.hint);
+            let hint = choose_offer(&offers, None).err().and_then(|error| error.hint);
             assert_eq!(hint.as_deref(), Some(HOW_TO_GET_ONE));
         }
     }
@@ -242,8 +253,9 @@ mod tests {
             home.tie_breaker =
                 Some(TieBreakerStatus { place: "nas".into(), armed: why.is_none(), why, arming: is_arming });
             home.add_problems(is_problem.then(|| Problem::new(ProblemCode::TieBreakerUnarmed, "it is so")));
-            arming(&home)
+            arming_progress(&home)
         };
+
         assert!(
             matches!(progress(None, false, false), Progress::Done(text) if text.starts_with("nas is armed"))
         );
@@ -260,7 +272,7 @@ mod tests {
         home.services[0].state = ServiceState::Runs;
         let with_problem = |severity| {
             let problem = Problem { severity, ..Problem::new(ProblemCode::NoStandby, "bureau: building") };
-            once_armed(&HomeStatus { problems: vec![problem], ..home.clone() }, "nas")
+            armed_progress(&HomeStatus { problems: vec![problem], ..home.clone() }, "nas")
         };
         assert_eq!(with_problem(Severity::Notice), Progress::Waiting("bureau: building".into()));
         assert!(
@@ -268,6 +280,6 @@ mod tests {
         );
 
         home.services[0].can_fail_over = true;
-        assert!(matches!(once_armed(&home, "nas"), Progress::Done(text) if text.ends_with("takes over")));
+        assert!(matches!(armed_progress(&home, "nas"), Progress::Done(text) if text.ends_with("takes over")));
     }
 }

@@ -20,7 +20,7 @@ pub fn has_vault(state: &State) -> bool {
     state.spec().and_then(vault_in).is_some()
 }
 
-/// A person is asked for what the flags `--public` and `--lend` don't say.
+/// Adds the vault to home.yaml, and applies it. A person is asked for what `--public` and `--lend` don't give.
 pub fn add(
     paths: &Paths,
     file: &Path,
@@ -30,6 +30,7 @@ pub fn add(
     let state: State = client::ask(paths, request::State)?;
     let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
+
     eprintln!("Friends connect to this home's vault, on port 7746, and keep their backups in it.");
     let mut settings = Vec::new();
     if old.gateway.is_none() || public.is_some() {
@@ -48,24 +49,28 @@ pub fn add(
             .ok_or(format!("`{given}` is not a size such as 50g"))
     })?;
     settings.push(remarked(&format!("    lend: {}", exact_size_text(lent)), "to each friend"));
+
     let head = vec![format!("{NAME}:"), "  recipe: vault".into(), "  settings:".into()];
     let lines = [head, settings, vec![format!("  volumes: [ \"{NAME}:{}\" ]", recipe::vault::DATA)]].concat();
     let mut entries = vec![Entry { section: "services", lines }];
     if !old.volumes.contains_key(NAME) {
-        // The file system needs some of it.
+        // The file system needs some of the volume's space.
         let size = (lent / 5 * 12 * state.friends.len().max(1) as u64).div_ceil(1 << 30);
         let line = remarked(&format!("{NAME}: {{ size: {size}g }}"), "deleted backups stay for two weeks");
         entries.push(Entry { section: "volumes", lines: vec![line] });
     }
+
     let service = ServiceName::new(NAME)?;
     let vault = NewService { service, entries, login: None, endpoint: Endpoint::AfterPairing(String::new()) };
     let (text, _) = extended(file, &home_file.text, &old, &vault)?;
+
     let proposal = home_file.proposal(paths, &text, consent)?;
     proposal.show(&[]);
     proposal.warn_of_firewall(paths);
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
+
     proposal.confirm(consent)?;
     home_file.declare(paths, proposal, &[])?;
     Wait::default().only_if_watched().until(paths, "`thermidor status` shows when the vault runs.", |home| {

@@ -1,4 +1,4 @@
-//! What `apply` does with the folders of apps: looks at them, shows what travels and what is copied, and copies it.
+//! What `apply` does with the folders of apps: inspects them, shows what travels and what is copied, and copies it.
 
 use super::edited_folders::FollowedApp;
 use super::side_by_side;
@@ -30,7 +30,7 @@ use thermidor_yaml::{Change, Difference, Kind};
 /// What the apps of a home.yaml need beyond their declaration.
 #[derive(Default)]
 pub struct AppFolders {
-    /// By hash.
+    /// The packed files that the apps mount, by hash.
     pub archives: BTreeMap<String, SharedBytes>,
     pub copies: PendingCopies,
     pub followed: Vec<FollowedApp>,
@@ -48,7 +48,7 @@ pub struct PendingCopies {
     copies: Vec<PendingCopy>,
     /// The apps that wait for `thermidor import`.
     pub imports: Vec<ServiceName>,
-    /// One of the folders would be better left where it is.
+    /// Whether one of the folders holds media that would be better left where it is.
     pub has_media: bool,
 }
 
@@ -98,6 +98,8 @@ impl AppFolders {
             "{} is a file: share the folder that has it",
             app.folder
         );
+
+        // Compare the app with its Compose project in Docker.
         let is_new_volume = |at: &String, origin: &Origin| {
             matches!(origin, Origin::DockerVolume(_)) && !settled.contains_key(at)
         };
@@ -113,7 +115,7 @@ impl AppFolders {
         }
         app.started_as = project.started_as(app, former);
         for volume in app.adopt_nas_volumes(&project.shares, former, settled) {
-            self.show(
+            self.add_change(
                 name,
                 format!("the volume {volume}"),
                 "mounted from its server; not replicated or backed up",
@@ -128,17 +130,16 @@ impl AppFolders {
                 ));
             }
         }
+
+        // Decide how each mounted file and folder arrives.
         let former_archive =
             match former.and_then(|former| ContextFiles::of(paths).read(former.files_hash.as_ref()?)) {
                 Some(packed) => FileArchive::unpack(&packed)?,
                 None => FileArchive::default(),
             };
         let origins = AppOrigins { settled, project: &project, base };
-        let fstab = match std::fs::read("/etc/fstab") {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => String::new(),
-            read => String::from_utf8_lossy(&read.context("can't read /etc/fstab")?).into_owned(),
-        };
-        let around = AppSurroundings {
+        let fstab = read_fstab()?;
+        let surroundings = AppSurroundings {
             origins,
             home_file: &home_file,
             data: &paths.data,
@@ -148,54 +149,62 @@ impl AppFolders {
             mount_folders: &mount_folders(&fstab),
         };
         let Arrangement { archive, changed, missing, empty, followed, mut warnings, refusals } =
-            arrange(app, &around)?;
+            arrange(app, &surroundings)?;
+
         // Without a home, nothing tells whether a mount is new.
         if is_live {
-            self.refusals.extend(refusals.iter().map(|words| format!("{name}: {words}")));
+            self.refusals.extend(refusals.iter().map(|message| format!("{name}: {message}")));
         } else {
             warnings.extend(refusals);
         }
-        warnings.iter().for_each(|words| eprintln!("warning: {name}: {words}"));
+        warnings.iter().for_each(|message| eprintln!("warning: {name}: {message}"));
         self.archives.extend(app.files_hash.clone().zip(archive.map(SharedBytes::from)));
         self.changed.insert(name.clone(), changed);
+
         for source in missing {
-            self.show(name, format!("{source}, an empty folder"), "it does not exist here");
+            self.add_change(name, format!("{source}, an empty folder"), "it does not exist here");
         }
         for source in empty {
-            self.show(name, format!("{source}, an empty folder"), "it has no files here");
+            self.add_change(name, format!("{source}, an empty folder"), "it has no files here");
         }
         self.followed.push(FollowedApp {
             name: name.clone(),
             project: resolve(base, &app.folder),
             folders: followed,
         });
+
+        // Plan the copy of the data that the app still waits for.
         let awaited = app.awaited(settled);
         let is_import = needs_import(&awaited);
         let is_known =
             awaited == state.awaited_contents(name) && former.is_some_and(|it| it.folder == app.folder);
-        let copy = match is_import {
-            true => (!is_known).then(|| around.origins.for_import(app)).transpose()?,
-            // The restore brings them, or has to be given up first.
-            false if state.is_restoring(name) => None,
-            false => around.origins.for_apply(app)?,
+        let copy = if is_import {
+            if is_known { None } else { Some(surroundings.origins.for_import(app)?) }
+        } else if state.is_restoring(name) {
+            // The restore brings the contents, or has to be given up first.
+            None
+        } else {
+            surroundings.origins.for_apply(app)?
         };
+
         if let Some(copy) = &copy {
             self.arriving_bytes.insert(name.clone(), copy.bytes());
             let advice = media_advice(app, base, copy, size_bytes)?;
             self.copies.has_media |= !advice.is_empty();
             match size_bytes.and_then(|size| copy.size_refusal(name, size, &advice)) {
                 Some(refusal) => self.refusals.push(refusal),
-                None => advice.iter().for_each(|words| {
-                    eprintln!("warning: {name}: {words}. Otherwise it is copied to each replica, and new files do not appear by themselves");
+                None => advice.iter().for_each(|message| {
+                    eprintln!("warning: {name}: {message}. Otherwise it is copied to each replica, and new files do not appear by themselves");
                 }),
             }
         }
+
         let waits = if settled.contains_key(UNNAMED) { "stops" } else { "waits" };
         match copy {
             Some(copy) if is_import => {
                 let from =
                     format!("from the Compose project {} in Docker, {}", app.project, bytes(copy.bytes()));
-                self.show(
+                self.add_change(
                     name,
                     from,
                     &format!("the app {waits} until `thermidor import {name}` has copied that"),
@@ -209,14 +218,16 @@ impl AppFolders {
                         .get(&source.at)
                         .map_or_else(|| source.at.clone(), |it| it.source_text(&source.at));
                     let once = format!("copied while the app {waits}; later edits arrive with `apply`");
-                    self.show(name, format!("from {from}, {}", bytes(survey.bytes)), &once);
+                    self.add_change(name, format!("from {from}, {}", bytes(survey.bytes)), &once);
                 }
                 warn_of_skipped(name, &copy);
                 self.copies.copies.push(PendingCopy { name: name.clone(), copy, app: app.clone() });
             }
             None => {
-                if let Some(words) = state.awaited_data_text(name).filter(|_| !awaited.is_empty()) {
-                    eprintln!("warning: {name} {words}");
+                if let Some(message) = state.awaited_data_text(name)
+                    && !awaited.is_empty()
+                {
+                    eprintln!("warning: {name} {message}");
                 }
             }
         }
@@ -240,7 +251,7 @@ impl AppFolders {
         }
     }
 
-    fn show(&mut self, name: &ServiceName, to: String, consequence: &str) {
+    fn add_change(&mut self, name: &ServiceName, to: String, consequence: &str) {
         self.changes.push(data_change(Kind::Added, name, to, consequence));
     }
 
@@ -252,12 +263,21 @@ impl AppFolders {
                 change.to = changed.join(", ");
             }
         }
+
         for change in self.changes.drain(..) {
             let app = change.what.trim_end_matches("data");
             let last = difference.changes.iter().rposition(|other| other.what.starts_with(app));
             difference.changes.insert(last.map_or(difference.changes.len(), |at| at + 1), change);
         }
         difference.refusals.append(&mut self.refusals);
+    }
+}
+
+/// Returns the text of `/etc/fstab`, which is empty if the machine has no such file.
+fn read_fstab() -> anyhow::Result<String> {
+    match std::fs::read("/etc/fstab") {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
+        read => Ok(String::from_utf8_lossy(&read.context("can't read /etc/fstab")?).into_owned()),
     }
 }
 
@@ -274,18 +294,18 @@ fn project_of(paths: &Paths, app: &AppSpec, base: &Path) -> anyhow::Result<Compo
     if !has_engine(&socket) {
         return Ok(ComposeProject::default());
     }
-    let is_down = || {
+    let down_message = || {
         format!(
             "Docker may have data of it, but does not answer at {}: start Docker, or run this on a radiator where it runs",
             socket.display()
         )
     };
-    anyhow::ensure!(socket.exists(), is_down());
+    anyhow::ensure!(socket.exists(), down_message());
 
     let folder = resolve(base, &app.folder).canonicalize().ok();
     match ProjectEngine::new(paths)?.project(app, folder.as_deref()) {
         Err(e) if matches!(e.downcast_ref::<EngineError>(), Some(EngineError::Gone { .. })) => {
-            anyhow::bail!(is_down())
+            anyhow::bail!(down_message())
         }
         project => project,
     }
@@ -298,12 +318,14 @@ impl PendingCopy {
             "Copying the data of {name}, {}. After an interruption `thermidor apply` goes on.\n",
             bytes(copy.bytes())
         ));
-        let mut to = CopyConnection::waiting(paths, &name, shown_bytes, COPY_PATIENCE);
-        to.require_room_for(&copy);
-        let copied = copy.at_rest(&mut to);
-        to.end_stage();
+
+        let mut connection = CopyConnection::waiting(paths, &name, shown_bytes, COPY_PATIENCE);
+        connection.require_room_for(&copy);
+        let copied = copy.at_rest(&mut connection);
+        connection.end_stage();
         warn_of_kept(&name, &copy);
         copied.with_context(|| format!("{name} still waits for its data"))?;
+
         record_copied(paths, &name, &app, &copy);
         say(&format!("{name} has its data.\n"));
         Ok(())
@@ -318,10 +340,11 @@ impl PendingCopies {
                 "{name} waits for its data: run `thermidor import {name}`, or add `--start-empty` to start it without that data.\n"
             ));
         }
-        let ends =
+
+        let results =
             side_by_side::transfer(self.copies, |it| it.copy.bytes(), |it, shown| it.run(paths, shown));
         let failures: Vec<String> =
-            ends.into_iter().filter_map(Result::err).map(|e| format!("{e:#}")).collect();
+            results.into_iter().filter_map(Result::err).map(|e| format!("{e:#}")).collect();
         if failures.is_empty() {
             Ok(())
         } else {

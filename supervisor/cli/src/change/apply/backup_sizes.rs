@@ -30,7 +30,8 @@ enum SourceSize {
     Unknown,
 }
 
-/// `arriving` has the bytes that are about to be copied into the volumes of apps.
+/// Returns a line of the plan for each new source. `arriving` has the bytes that are about to be copied into the
+/// volumes of apps.
 pub(super) fn changes(
     spec: &HomeSpec,
     state: &State,
@@ -49,8 +50,11 @@ pub(super) fn changes(
                 (path, size)
             }
         };
-        let places = Vec::from_iter(spec.services[service].backup.iter().flat_map(|backup| backup.places()));
-        let places = listed(&Vec::from_iter(places.iter().map(|place| place.as_str())));
+
+        let places: Vec<_> =
+            spec.services[service].backup.iter().flat_map(|backup| backup.places()).collect();
+        let place_names: Vec<_> = places.iter().map(|place| place.as_str()).collect();
+        let places = listed(&place_names);
         changes.push(change(service, &name, size, &places));
     }
     changes
@@ -72,6 +76,7 @@ fn change(service: &ServiceName, source: &str, size: SourceSize, places: &str) -
     } else {
         format!("to {places}")
     };
+
     Change {
         kind: Kind::Added,
         what: format!("{LINE_PREFIX}{service}"),
@@ -86,6 +91,7 @@ fn volume_size(name: &VolumeName, coming_bytes: u64, state: &State, home: &HomeS
     if state.volumes.get(name).is_none_or(|volume| volume.epoch == 0) {
         return SourceSize::Known(coming_bytes);
     }
+
     let replicas =
         home.volumes.iter().filter(|line| line.name == name.as_str()).flat_map(|line| &line.replicas);
     match replicas.map(|replica| replica.used_bytes).max() {
@@ -94,16 +100,16 @@ fn volume_size(name: &VolumeName, coming_bytes: u64, state: &State, home: &HomeS
     }
 }
 
-/// In a home with several radiators, an empty folder may be the mount point of a disk that another one has.
+/// In a home with several radiators, an empty folder may be the mount point of a disk that another radiator has.
 fn folder_size(path: &Path, has_other_radiators: bool) -> SourceSize {
     let counted = Arc::new(AtomicU64::new(0));
     let (sender, receiver) = mpsc::channel();
     let root = path.to_owned();
     let total = counted.clone();
-    std::thread::spawn(move || sender.send(count(root, &total)).is_ok());
+    std::thread::spawn(move || sender.send(add_up_file_sizes(root, &total)).is_ok());
 
-    let ended = receiver.recv_timeout(COUNTING_TIMEOUT);
-    match (ended, counted.load(Ordering::Relaxed)) {
+    let result = receiver.recv_timeout(COUNTING_TIMEOUT);
+    match (result, counted.load(Ordering::Relaxed)) {
         (Ok(Ok(())), 0) if has_other_radiators => SourceSize::Unknown,
         (Ok(Ok(())), size) => SourceSize::Known(size),
         (_, 0) => SourceSize::Unknown,
@@ -111,15 +117,15 @@ fn folder_size(path: &Path, has_other_radiators: bool) -> SourceSize {
     }
 }
 
-fn count(root: PathBuf, total: &AtomicU64) -> io::Result<()> {
-    let mut open = vec![(root.metadata()?, root)];
-    while let Some((about, path)) = open.pop() {
-        if about.is_file() {
-            total.fetch_add(about.len(), Ordering::Relaxed);
-        } else if about.is_dir() {
+fn add_up_file_sizes(root: PathBuf, total: &AtomicU64) -> io::Result<()> {
+    let mut pending = vec![(root.metadata()?, root)];
+    while let Some((metadata, path)) = pending.pop() {
+        if metadata.is_file() {
+            total.fetch_add(metadata.len(), Ordering::Relaxed);
+        } else if metadata.is_dir() {
             for entry in path.read_dir()? {
                 let entry = entry?;
-                open.push((entry.metadata()?, entry.path()));
+                pending.push((entry.metadata()?, entry.path()));
             }
         }
     }

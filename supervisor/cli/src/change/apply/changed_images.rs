@@ -1,5 +1,5 @@
-//! What `apply` does about a changed image. The home begins an update by itself; this says so beforehand, sets
-//! its limits, and follows it.
+//! What `apply` does about a changed image. The home begins an update by itself; this module announces the update,
+//! sets its limits, and follows it.
 
 use crate::apps::update::{UpdateLimits, follow_order, send_order};
 use crate::console::outcome::Wait;
@@ -27,14 +27,14 @@ pub struct ChangedImageArgs {
 /// The updates that a declaration begins.
 #[derive(Debug, Default)]
 pub struct ChangedImages {
-    /// What each of them is told once it has begun.
+    /// The order that each update gets once it has begun.
     orders: Vec<(ServiceName, UpdateOrder)>,
     notes: Vec<String>,
 }
 
 impl ChangedImages {
-    /// Says what will happen.
-    pub fn shown(state: &State, spec: &HomeSpec, args: &ChangedImageArgs) -> Result<Self, CommandError> {
+    /// Plans the updates, and prints what will happen.
+    pub fn announce(state: &State, spec: &HomeSpec, args: &ChangedImageArgs) -> Result<Self, CommandError> {
         let changed = Self::of(state, spec, args)?;
         changed.notes.iter().for_each(|note| eprintln!("{note}"));
         Ok(changed)
@@ -42,19 +42,23 @@ impl ChangedImages {
 
     fn of(state: &State, spec: &HomeSpec, args: &ChangedImageArgs) -> Result<Self, CommandError> {
         let (wait_s, timeout_s) = args.limits.seconds()?;
-        let mut all = Self::default();
+        let mut changed = Self::default();
+
         let renamed = state.renamed_with_other_images(spec);
-        if let Some(name) = renamed.first().filter(|_| !args.no_snapshot) {
-            return Err(to_apply_separately(name, "it is renamed too"));
+        if let Some(name) = renamed.first()
+            && !args.no_snapshot
+        {
+            return Err(apply_separately_error(name, "it is renamed too"));
         }
-        all.notes.extend(renamed.iter().map(|name| without_snapshot(name, "it is renamed too")));
+        changed.notes.extend(renamed.iter().map(|name| no_snapshot_warning(name, "it is renamed too")));
+
         for name in state.changed_images(spec).into_keys() {
             let is_unproven = |last: &Update| {
                 !matches!(last.stage.end(), Some(UpdateEnd::Good | UpdateEnd::Unchanged))
                     && last.way_back(unix_ms()).is_some()
             };
             if state.updates.get(&name).is_some_and(is_unproven) {
-                all.notes.push(format!(
+                changed.notes.push(format!(
                     "warning: the last new version of {name} has not proved healthy, and may have changed the data. \
                      `thermidor update {name} --undo` goes back to the version and the data from before, but only \
                      until this is applied"
@@ -64,20 +68,21 @@ impl ChangedImages {
             let is_restored =
                 state.restores.get(&name).is_some_and(|it| it.stage != RestoreStage::Filling { held: true });
             if is_restored && !args.no_snapshot {
-                return Err(while_restored(&name));
+                return Err(restore_conflict_error(&name));
             }
 
-            let hindrance = state.why_no_update(&name, &spec.services[&name]);
-            // Otherwise it has no snapshots even if nothing else changes.
-            let could_have_one =
+            let obstacle = state.why_no_update(&name, &spec.services[&name]);
+            // A service that could have no snapshot even without this declaration gains nothing from a separate
+            // `apply`.
+            let could_have_snapshot =
                 state.declared_service(&name).is_some_and(|was| state.why_no_update(&name, was).is_none());
-            let (note, order) = match &hindrance {
-                Some(why) if could_have_one && !args.no_snapshot => {
-                    return Err(to_apply_separately(&name, why));
+            let (note, order) = match &obstacle {
+                Some(reason) if could_have_snapshot && !args.no_snapshot => {
+                    return Err(apply_separately_error(&name, reason));
                 }
-                Some(why) => (without_snapshot(&name, why), None),
+                Some(reason) => (no_snapshot_warning(&name, reason), None),
                 None if args.no_snapshot => {
-                    (without_snapshot(&name, "you have asked for none"), Some(UpdateOrder::Waive))
+                    (no_snapshot_warning(&name, "you have asked for none"), Some(UpdateOrder::Waive))
                 }
                 None if !state.overrides.stopped.contains(&name) => (
                     format!("{name} stops for a snapshot. {}", args.limits.promise()),
@@ -91,20 +96,26 @@ impl ChangedImages {
                     None,
                 ),
             };
-            all.notes.push(note);
-            if hindrance.is_none() && !args.no_snapshot {
-                all.notes.push(format!("{name}: {}", state.undo_promise(&name, true, args.limits.no_backup)));
-                all.orders.extend(args.limits.no_backup.then(|| (name.clone(), UpdateOrder::SkipBackup)));
-                all.notes.extend(
+
+            changed.notes.push(note);
+            if obstacle.is_none() && !args.no_snapshot {
+                changed
+                    .notes
+                    .push(format!("{name}: {}", state.undo_promise(&name, true, args.limits.no_backup)));
+                if args.limits.no_backup {
+                    changed.orders.push((name.clone(), UpdateOrder::SkipBackup));
+                }
+                changed.notes.extend(
                     state.outside_of_snapshots(&name).iter().map(|it| format!("warning: {name}: {it}")),
                 );
             }
-            all.orders.extend(order.map(|order| (name, order)));
+            changed.orders.extend(order.map(|order| (name, order)));
         }
-        Ok(all)
+        Ok(changed)
     }
 
-    /// To be run once the declaration is applied. `copies` brings the data for which an update may wait.
+    /// Sends the orders and waits for the updates, once the declaration is applied. `copies` brings the data for which
+    /// an update may wait.
     pub fn follow(
         self,
         paths: &Paths,
@@ -116,14 +127,19 @@ impl ChangedImages {
             // The home goes back by itself, also if nobody waits.
             let waits = matches!(order, UpdateOrder::Watch { .. }) && !wait.no_wait;
             let line = send_order(paths, &name, order)?;
-            watched.extend(waits.then_some((name, line)));
+            if waits {
+                watched.push((name, line));
+            }
         }
+
         copies()?;
         let mut failed = Vec::new();
         for (name, line) in watched {
-            failed.extend(
-                follow_order(paths, &name, line)?.filter(|end| !end.is_good()).map(|end| end.service),
-            );
+            if let Some(end) = follow_order(paths, &name, line)?
+                && !end.is_good()
+            {
+                failed.push(end.service);
+            }
         }
         if failed.is_empty() {
             Ok(())
@@ -140,6 +156,7 @@ pub fn renew_images(paths: &Paths) -> Result<(), CommandError> {
         eprintln!("{text}");
         true
     })?;
+
     if done.is_none() {
         return Err(CommandError::new("the daemon closed the connection before the images were here")
             .with_hint("run `thermidor apply --pull` again"));
@@ -148,7 +165,7 @@ pub fn renew_images(paths: &Paths) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn while_restored(name: &ServiceName) -> CommandError {
+fn restore_conflict_error(name: &ServiceName) -> CommandError {
     CommandError::new(format!(
         "{name} would get other images with no way back, because a restore of it is under way or undecided; nothing was changed"
     ))
@@ -158,16 +175,16 @@ fn while_restored(name: &ServiceName) -> CommandError {
     ))
 }
 
-fn to_apply_separately(name: &ServiceName, why: impl std::fmt::Display) -> CommandError {
+fn apply_separately_error(name: &ServiceName, reason: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!(
-        "{name} would get another image without a snapshot, because {why}; nothing was changed"
+        "{name} would get another image without a snapshot, because {reason}; nothing was changed"
     ))
     .with_hint("apply these changes separately, or use `thermidor apply --no-snapshot`")
 }
 
-fn without_snapshot(name: &ServiceName, why: impl std::fmt::Display) -> String {
+fn no_snapshot_warning(name: &ServiceName, reason: impl std::fmt::Display) -> String {
     format!(
-        "warning: {name} gets another image without a snapshot, because {why}: only a backup undoes what that does to \
+        "warning: {name} gets another image without a snapshot, because {reason}: only a backup undoes what that does to \
          the data"
     )
 }
@@ -185,7 +202,7 @@ mod tests {
     }
 
     /// The order and the notes after a new tag.
-    fn told(state: &State, flags: &[&str]) -> (Option<UpdateOrder>, String) {
+    fn order_and_notes(state: &State, flags: &[&str]) -> (Option<UpdateOrder>, String) {
         let mut spec = state.spec().unwrap().clone();
         spec.services.get_mut(&mail()).unwrap().image = Some("example/plain:2".into());
         let line = ApplyLine::parse_from([&["apply"], flags].concat());
@@ -196,13 +213,13 @@ mod tests {
     #[test]
     fn a_changed_tag_goes_back_unless_it_has_no_snapshot_or_its_service_is_stopped() {
         let mut state = serving_home(3, 1);
-        assert_eq!(told(&state, &[]).0, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 600 }));
-        let asked = told(&state, &["--rollback", "--timeout", "1h"]).0;
+        assert_eq!(order_and_notes(&state, &[]).0, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 600 }));
+        let asked = order_and_notes(&state, &["--rollback", "--timeout", "1h"]).0;
         assert_eq!(asked, Some(UpdateOrder::Watch { wait_s: 60, timeout_s: 3600 }));
-        assert_eq!(told(&state, &["--no-snapshot"]).0, Some(UpdateOrder::Waive));
+        assert_eq!(order_and_notes(&state, &["--no-snapshot"]).0, Some(UpdateOrder::Waive));
 
         state.overrides.stopped.insert(mail());
-        let (order, notes) = told(&state, &[]);
+        let (order, notes) = order_and_notes(&state, &[]);
         assert!(order.is_none() && notes.contains("`thermidor update mail --undo`"), "{notes}");
     }
 
@@ -214,15 +231,16 @@ mod tests {
         let mut renamed = tagged.clone();
         let mut unmounted = tagged;
         let service = renamed.services.remove(&mail()).unwrap();
+
         renamed.services.insert("post".parse().unwrap(), service);
         unmounted.services.get_mut(&mail()).unwrap().volumes.clear();
 
-        for (spec, why) in [(renamed, "it is renamed too"), (unmounted, "its volumes change too")] {
+        for (spec, reason) in [(renamed, "it is renamed too"), (unmounted, "its volumes change too")] {
             let of = |line: &[&str]| ChangedImages::of(&state, &spec, &ApplyLine::parse_from(line).args);
             let refusal = of(&["apply"]).unwrap_err();
-            assert!(refusal.to_string().contains(why), "{refusal:?}");
+            assert!(refusal.to_string().contains(reason), "{refusal:?}");
             let notes = of(&["apply", "--no-snapshot"]).unwrap().notes.concat();
-            assert!(notes.contains(&format!("without a snapshot, because {why}")), "{notes}");
+            assert!(notes.contains(&format!("without a snapshot, because {reason}")), "{notes}");
         }
     }
 }

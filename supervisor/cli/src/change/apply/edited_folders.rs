@@ -19,13 +19,13 @@ use thermidor_model::spec::HomeSpec;
 use thermidor_model::{ServiceName, State};
 use thermidor_yaml::{Change, Kind};
 
-/// How long to wait for an app's volume. `apply` may be what mends an app that has none.
-const LOOK_PATIENCE: Duration = Duration::from_secs(30);
-const SEND_PATIENCE: Duration = Duration::from_secs(120);
+/// How long to wait for an app's volume when looking for edits. `apply` may be what mends an app that has no volume.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
+const SEND_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct FollowedApp {
     pub name: ServiceName,
-    /// The folder of its Compose file.
+    /// The folder of the app's Compose file.
     pub project: PathBuf,
     pub folders: Vec<FollowedFolder>,
 }
@@ -49,30 +49,54 @@ fn leaves_edits(summary: &EditSummary, overwrites: bool) -> bool {
     has_conflicts || !summary.busy.is_empty() || !summary.databases.is_empty()
 }
 
+/// Warns of the edits that no consent can send: deletions, files that are being written, and databases.
+fn warn_of_unsendable(app: &ServiceName, summary: &EditSummary) {
+    if !summary.deleted.is_empty() {
+        eprintln!(
+            "warning: {app} keeps what was deleted here: {}. To delete it there too, run `rm` with `thermidor exec`",
+            summary.deleted
+        );
+    }
+    if !summary.busy.is_empty() {
+        eprintln!("warning: {app}: not sent, because a program here is still writing: {}", summary.busy);
+    }
+    if !summary.databases.is_empty() {
+        eprintln!(
+            "warning: {app}: not sent, because a database is only replaced as a whole: {}. To use yours, run \
+             `thermidor stop {app}`, copy it with `thermidor cp`, and run `thermidor start {app}`. Then, \
+             or to keep the app's, move yours out of its folder",
+            summary.databases
+        );
+    }
+}
+
 impl EditedFolders {
-    /// An app that can't be reached only gets a warning: it may have no edits, and its radiator may be off for months.
+    /// Finds the edits in the apps' folders. An app that can't be reached only gets a warning: it may have no edits,
+    /// and its radiator may be off for months.
     pub fn find(paths: &Paths, state: &State, apps: &[FollowedApp], overwritten: &[ServiceName]) -> Self {
         let written = WrittenFiles::default();
         let has_given_up = AtomicBool::new(false);
         let apps: Vec<&FollowedApp> = apps.iter().filter(|app| !app.folders.is_empty()).collect();
-        let found = side_by_side::map(apps, |app| {
+
+        let results = side_by_side::map(apps, |app| {
             // Without a majority every app would take as long.
-            let patience =
-                if has_given_up.load(Ordering::Relaxed) { LOOK_PATIENCE / 6 } else { LOOK_PATIENCE };
-            let mut line = CopyConnection::waiting(paths, &app.name, 0, patience);
+            let timeout =
+                if has_given_up.load(Ordering::Relaxed) { INSPECT_TIMEOUT / 6 } else { INSPECT_TIMEOUT };
+            let mut connection = CopyConnection::waiting(paths, &app.name, 0, timeout);
             let edits: Vec<_> = app
                 .folders
                 .iter()
-                .map(|folder| app.edits(paths, state, folder, &mut line, &written))
+                .map(|folder| app.edits(paths, state, folder, &mut connection, &written))
                 .collect();
-            has_given_up.fetch_or(line.has_given_up(), Ordering::Relaxed);
-            (app, edits, line.has_given_up())
+            has_given_up.fetch_or(connection.has_given_up(), Ordering::Relaxed);
+            (app, edits, connection.has_given_up())
         });
+
         let mut folders = Vec::new();
         let mut unsent = Vec::new();
-        for (app, of_folders, is_unreachable) in found {
+        for (app, folder_edits, is_unreachable) in results {
             let overwrites = overwritten.contains(&app.name);
-            for (folder, edits) in app.folders.iter().zip(of_folders) {
+            for (folder, edits) in app.folders.iter().zip(folder_edits) {
                 match edits {
                     Ok(edits) => folders.push(EditedFolder { app: app.name.clone(), edits, overwrites }),
                     Err(e) if folder.beginning == FolderBeginning::Delivered => {
@@ -83,10 +107,9 @@ impl EditedFolders {
                     }
                     Err(e) => {
                         eprintln!("warning: {}: edits in {} are not sent: {e:#}", app.name, folder.name);
-                        unsent.extend(
-                            (!is_unreachable)
-                                .then(|| format!("{} may lack edits in {}", app.name, folder.name)),
-                        );
+                        if !is_unreachable {
+                            unsent.push(format!("{} may lack edits in {}", app.name, folder.name));
+                        }
                     }
                 }
             }
@@ -94,66 +117,47 @@ impl EditedFolders {
         Self { folders, unsent }
     }
 
-    /// The edits that the changed apps must find when they restart, and those that can wait for the declaration.
+    /// Splits the edits into those that the changed apps must find when they restart, and those that can wait for the
+    /// declaration.
     pub fn split(self, spec: &HomeSpec, changed: &[String]) -> (Self, Self) {
         let apps = changed.iter().filter_map(|name| spec.services.get(name.as_str())?.app.as_deref());
         let shared: Vec<&ServiceName> = apps.flat_map(|app| app.shared_folders()).collect();
-        let is_needed =
-            |it: &EditedFolder| changed.contains(&it.app.to_string()) || shared.contains(&&it.app);
+        let is_needed = |edited: &EditedFolder| {
+            changed.contains(&edited.app.to_string()) || shared.contains(&&edited.app)
+        };
         let (early, late) = self.folders.into_iter().partition(is_needed);
         (Self { folders: early, unsent: Vec::new() }, Self { folders: late, unsent: self.unsent })
     }
 
     pub fn sends_files(&self) -> bool {
-        self.folders.iter().any(|it| it.edits.sends_files(it.overwrites))
+        self.folders.iter().any(|edited| edited.edits.sends_files(edited.overwrites))
     }
 
     pub fn changes(&self) -> Vec<Change> {
-        let mut all = Vec::new();
-        for it in self.folders.iter().filter(|it| it.edits.sends_files(it.overwrites)) {
-            let summary = &it.edits.summary;
-            let replaced = it.overwrites.then_some((
-                Kind::Changed,
-                &summary.conflicts,
-                "replaces the app's own version",
+        let mut changes = Vec::new();
+        for edited in self.folders.iter().filter(|edited| edited.edits.sends_files(edited.overwrites)) {
+            let summary = &edited.edits.summary;
+            let mut rows = vec![(Kind::Added, &summary.added, ""), (Kind::Changed, &summary.changed, "")];
+            if edited.overwrites {
+                rows.push((Kind::Changed, &summary.conflicts, "replaces the app's own version"));
+            }
+            let rows = rows.into_iter();
+            changes.extend(rows.filter(|(_, files, _)| !files.is_empty()).map(
+                |(kind, files, consequence)| data_change(kind, &edited.app, files.to_string(), consequence),
             ));
-            let rows = [(Kind::Added, &summary.added, ""), (Kind::Changed, &summary.changed, "")]
-                .into_iter()
-                .chain(replaced);
-            all.extend(rows.filter(|(_, files, _)| !files.is_empty()).map(|(kind, files, consequence)| {
-                data_change(kind, &it.app, files.to_string(), consequence)
-            }));
         }
-        all
+        changes
     }
 
     /// Warns of what is not sent. With `may_ask`, a person on a terminal decides about conflicts.
     pub fn settle(&mut self, may_ask: bool) -> Result<(), CommandError> {
         for EditedFolder { app, edits, overwrites } in &mut self.folders {
             let summary = &edits.summary;
-            if !summary.deleted.is_empty() {
-                eprintln!(
-                    "warning: {app} keeps what was deleted here: {}. To delete it there too, run `rm` with `thermidor exec`",
-                    summary.deleted
-                );
-            }
-            if !summary.busy.is_empty() {
-                eprintln!(
-                    "warning: {app}: not sent, because a program here is still writing: {}",
-                    summary.busy
-                );
-            }
-            if !summary.databases.is_empty() {
-                eprintln!(
-                    "warning: {app}: not sent, because a database is only replaced as a whole: {}. To use yours, run \
-                     `thermidor stop {app}`, copy it with `thermidor cp`, and run `thermidor start {app}`. Then, \
-                     or to keep the app's, move yours out of its folder",
-                    summary.databases
-                );
-            }
+            warn_of_unsendable(app, summary);
             if summary.conflicts.is_empty() || *overwrites {
                 continue;
             }
+
             eprintln!(
                 "warning: {app} keeps its own version of {}, which has changed both there and here. `thermidor cp \
                  {app}:PATH .` fetches the app's; `thermidor apply --overwrite {app}` replaces it with yours",
@@ -172,16 +176,17 @@ impl EditedFolders {
 
     /// Fails if any edit stays behind. One folder's failure does not hold up the others.
     pub fn send(self, paths: &Paths) -> Result<(), CommandError> {
-        let send = |it: EditedFolder, shown_bytes: u64| {
-            let mut line = CopyConnection::waiting(paths, &it.app, shown_bytes, SEND_PATIENCE);
-            let sent = it.edits.send(&mut line, it.overwrites);
-            line.end_stage();
-            drop(line);
-            (it, sent)
+        let send = |edited: EditedFolder, shown_bytes: u64| {
+            let mut connection = CopyConnection::waiting(paths, &edited.app, shown_bytes, SEND_TIMEOUT);
+            let sent = edited.edits.send(&mut connection, edited.overwrites);
+            connection.end_stage();
+            drop(connection);
+            (edited, sent)
         };
-        let ends = side_by_side::transfer(self.folders, |it| it.edits.summary.bytes, send);
+        let results = side_by_side::transfer(self.folders, |edited| edited.edits.summary.bytes, send);
+
         let mut failures = self.unsent;
-        for (EditedFolder { app, edits, overwrites }, sent) in ends {
+        for (EditedFolder { app, edits, overwrites }, sent) in results {
             let folder = &edits.folder.name;
             if leaves_edits(&edits.summary, overwrites) {
                 failures.push(format!("{app} lacks some edits in {folder}"));
@@ -198,6 +203,7 @@ impl EditedFolders {
                 (Err(e), true) => failures.push(format!("{app} lacks edits in {folder}: {e:#}")),
             }
         }
+
         if failures.is_empty() {
             Ok(())
         } else {
@@ -213,7 +219,7 @@ impl FollowedApp {
         paths: &Paths,
         state: &State,
         folder: &FollowedFolder,
-        line: &mut CopyConnection<'_>,
+        connection: &mut CopyConnection<'_>,
         written: &WrittenFiles,
     ) -> anyhow::Result<FolderEdits> {
         let name = &self.name;
@@ -222,21 +228,27 @@ impl FollowedApp {
             !state.is_restoring(name) && !state.is_between_versions(name) && !state.awaits_data(name),
             "a restore, an update or a copy is under way: run `thermidor apply` again after it"
         );
-        let edits = FolderEdits::find(line, folder.clone(), &paths.data, written)?;
-        let more = edits.summary.growth_bytes;
-        let free = edits.summary.free_bytes;
+
+        let edits = FolderEdits::find(connection, folder.clone(), &paths.data, written)?;
+        let growth_bytes = edits.summary.growth_bytes;
+        let free_bytes = edits.summary.free_bytes;
         let content = state.declared_app(name).and_then(|app| app.contents.get(&folder.source.at));
-        if more >= LARGE_BYTES
-            && let Some(media) =
-                MediaFolder::recognise(origin, &self.project, more, content.is_some_and(|it| it.read_only))?
+        if growth_bytes >= LARGE_BYTES
+            && let Some(media) = MediaFolder::recognise(
+                origin,
+                &self.project,
+                growth_bytes,
+                content.is_some_and(|it| it.read_only),
+            )?
         {
             anyhow::bail!("{}. To copy the new files all the same, use `thermidor cp`", media.advice());
         }
+
         anyhow::ensure!(
-            more <= free,
+            growth_bytes <= free_bytes,
             "they need {}, and the volume has {} free. {}. Or raise the app's `size:`, and apply again once it has grown",
-            bytes(more),
-            bytes(free),
+            bytes(growth_bytes),
+            bytes(free_bytes),
             host_advice(origin)
         );
         Ok(edits)

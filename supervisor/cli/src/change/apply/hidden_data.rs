@@ -1,5 +1,5 @@
-//! The data that an app would no longer see after a change of its mounts. The comparison of two declarations names the
-//! mounts that end. This adds those that are covered by new ones, and the volumes that only the images declare.
+//! The data that an app would no longer see after a change of its mounts. The comparison of two declarations names
+//! the mounts that end. This module adds those that new mounts cover, and the volumes that only the images declare.
 
 use super::apps::data_change;
 use crate::apps::container_path::image_volumes;
@@ -11,7 +11,7 @@ use thermidor_model::spec::{AppSpec, HomeSpec, MountSource, PartSpec};
 use thermidor_model::{ServiceName, State};
 use thermidor_yaml::{Change, Kind};
 
-/// The lines for the plan. A radiator is asked about the images only of apps that have run, and whose mounts change.
+/// Returns the lines for the plan. Images are queried only for apps that have run, and whose mounts change.
 pub fn changes(paths: &Paths, state: &State, new: &HomeSpec) -> Vec<Change> {
     let mut changes = Vec::new();
     for (name, service) in &new.services {
@@ -22,10 +22,11 @@ pub fn changes(paths: &Paths, state: &State, new: &HomeSpec) -> Vec<Change> {
             .parts
             .iter()
             .any(|(part, spec)| now.parts.get(part).is_none_or(|it| it.mounts != spec.mounts));
+
         if has_run && changes_mounts {
-            let images = image_volumes(paths, name).unwrap_or_else(|why| {
+            let images = image_volumes(paths, name).unwrap_or_else(|error| {
                 let consequence = format!(
-                    "they may hide data in a volume that an image declares, which is not known: {why:#}"
+                    "they may hide data in a volume that an image declares, which is not known: {error:#}"
                 );
                 changes.push(Change {
                     loses: true,
@@ -33,7 +34,7 @@ pub fn changes(paths: &Paths, state: &State, new: &HomeSpec) -> Vec<Change> {
                 });
                 ImageVolumes::new()
             });
-            changes.extend(hidden(was, now, &images).iter().map(|it| it.change(name)));
+            changes.extend(find_hidden(was, now, &images).iter().map(|it| it.change(name)));
         }
     }
     changes
@@ -42,9 +43,9 @@ pub fn changes(paths: &Paths, state: &State, new: &HomeSpec) -> Vec<Change> {
 #[derive(Debug, PartialEq, Eq)]
 struct HiddenData {
     part: String,
-    /// Where the part sees it now.
+    /// Where the part sees the data now.
     path: String,
-    /// Where it stays in the app's volume.
+    /// Where the data stays in the app's volume.
     at: String,
 }
 
@@ -57,27 +58,26 @@ impl HiddenData {
     }
 }
 
-fn hidden(was: &AppSpec, now: &AppSpec, images: &ImageVolumes) -> Vec<HiddenData> {
+fn find_hidden(was: &AppSpec, now: &AppSpec, images: &ImageVolumes) -> Vec<HiddenData> {
     let mut all = Vec::new();
     for (part, before) in &was.parts {
-        let of_image = images.get(part).cloned().unwrap_or_default();
+        let volumes_of_image = images.get(part).cloned().unwrap_or_default();
         let mut hide =
             |path: &str, at: String| all.push(HiddenData { part: part.clone(), path: path.into(), at });
 
         // An image's volumes go by the name of their part, so a renamed part gets new ones.
         let Some(after) = now.parts.get(part) else {
-            of_image.into_iter().for_each(|(path, at)| hide(&path, at));
+            volumes_of_image.into_iter().for_each(|(path, at)| hide(&path, at));
             continue;
         };
 
         let is_new = |path: &str| before.mounts.iter().all(|old| old.path != path);
         for mount in after.mounts.iter().filter(|mount| is_new(&mount.path)) {
             // A read-only mount inside a folder of data is usually a file of settings.
-            let covered = place_of(&mount.path, before, &of_image)
-                .filter(|_| !mount.read_only || of_image.contains_key(&mount.path));
-            let is_same =
-                |at: &String| matches!(&mount.source, MountSource::Volume { at: new, .. } if new == at);
-            if let Some(at) = covered.filter(|at| !is_same(at)) {
+            let Some(at) = path_in_volume(&mount.path, before, &volumes_of_image) else { continue };
+            let may_hide_data = !mount.read_only || volumes_of_image.contains_key(&mount.path);
+            let is_same = matches!(&mount.source, MountSource::Volume { at: new, .. } if *new == at);
+            if may_hide_data && !is_same {
                 hide(&mount.path, at);
             }
         }
@@ -86,15 +86,20 @@ fn hidden(was: &AppSpec, now: &AppSpec, images: &ImageVolumes) -> Vec<HiddenData
 }
 
 /// Where in the app's volume a part's writes to this path go, if they go there.
-fn place_of(path: &str, part: &PartSpec, of_image: &BTreeMap<String, String>) -> Option<String> {
+fn path_in_volume(
+    path: &str,
+    part: &PartSpec,
+    volumes_of_image: &BTreeMap<String, String>,
+) -> Option<String> {
     let declared = part.mounts.iter().map(|mount| match &mount.source {
         MountSource::Volume { at, .. } if !mount.read_only => (&mount.path, Some(at)),
         _ => (&mount.path, None),
     });
-    let around = declared
-        .chain(of_image.iter().map(|(folder, at)| (folder, Some(at))))
+    let enclosing = declared
+        .chain(volumes_of_image.iter().map(|(folder, at)| (folder, Some(at))))
         .filter_map(|(folder, at)| Some((Path::new(path).strip_prefix(folder).ok()?, at)));
-    let (below, at) = around.min_by_key(|(below, _)| below.components().count())?;
+
+    let (below, at) = enclosing.min_by_key(|(below, _)| below.components().count())?;
     Some(Path::new(at?).join(below).display().to_string().trim_end_matches('/').to_owned())
 }
 
@@ -128,7 +133,7 @@ mod tests {
             ("db", "'pg:/pg/data', 'new:/pgbackup'", vec![]),
             ("db", "'pg:/pg/data', '/pg'", vec![]),
         ] {
-            let found = hidden(&was, &app(part, mounts), &images);
+            let found = find_hidden(&was, &app(part, mounts), &images);
             assert_eq!(
                 Vec::from_iter(found.iter().map(|it| format!("{} at {}", it.path, it.at))),
                 expected,

@@ -47,6 +47,7 @@ use thermidor_network::PortHolder;
 use thermidor_services::recipe;
 use thermidor_yaml::{Difference, FormerDeclaration, Kind, Notice};
 
+#[deprecated = "STALE=>STALE_MESSAGE"]
 pub const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
 
 #[derive(Debug, Args)]
@@ -83,13 +84,15 @@ pub struct Consent {
 
 impl Consent {
     /// Whether a person is asked for the values that no flag gives. Otherwise they have their defaults.
+    #[deprecated = "is_asked=>is_interactive"]
     pub fn is_asked(&self) -> bool {
         can_ask() && !self.yes && !self.dry_run
     }
 }
 
 pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
-    if let Some(file) = args.file.as_deref().or((!args.pull).then_some(Path::new("home.yaml"))) {
+    let default_file = if args.pull { None } else { Some(Path::new("home.yaml")) };
+    if let Some(file) = args.file.as_deref().or(default_file) {
         let text = read(file).map_err(|e| {
             if e.hint.is_none() && !file.exists() {
                 e.with_hint("`thermidor edit` changes the home's own home.yaml, on any radiator")
@@ -97,14 +100,18 @@ pub fn main(paths: &Paths, args: &ApplyArgs) -> Result<(), CommandError> {
                 e
             }
         })?;
+
         let (text, doubt) = old_copy::offer_update(paths, file, text, &args.consent)?;
         let mut proposal = Proposal::of(paths, file, text, args.consent.keep_overrides)?;
-        if let Some(words) = doubt.filter(|_| !proposal.difference.is_empty()) {
-            eprintln!("warning: {words}");
+        if let Some(message) = doubt
+            && !proposal.difference.is_empty()
+        {
+            eprintln!("warning: {message}");
         }
         proposal.find_edits(paths, args)?;
         carry_out(paths, proposal, &args.consent, &args.images, args.wait, || Ok(()), || Ok(()))?;
     }
+
     if args.pull { renew_images(paths) } else { Ok(()) }
 }
 
@@ -123,6 +130,7 @@ pub fn carry_out(
     proposal.show(&[]);
     proposal.warn_of_firewall(paths);
     let updates = proposal.changed_images(images)?;
+
     if consent.dry_run {
         return proposal.ensure_not_refused();
     }
@@ -130,6 +138,8 @@ pub fn carry_out(
         return Err(CommandError::new("a witness can't apply this; nothing was changed")
             .with_hint("run this on a radiator"));
     }
+
+    // An unchanged declaration may still come with edits in folders, or with other source files.
     let edits = std::mem::take(&mut proposal.edits);
     if proposal.difference.is_empty() && proposal.contexts.is_empty() {
         if edits.sends_files() {
@@ -141,19 +151,17 @@ pub fn carry_out(
         }
         return sent;
     }
+
     if proposal.difference.is_empty() {
         eprintln!("This machine lacks a build context, which applying the file brings back.");
     }
     proposal.confirm(consent)?;
     confirmed()?;
+
     let copies = std::mem::take(&mut proposal.copies);
-    let before = proposal.state.spec();
-    let changed = proposal
-        .spec
-        .services
-        .iter()
-        .filter(|(name, new)| before.and_then(|old| old.services.get(*name)) != Some(new));
-    let mut changed: Vec<String> = changed.map(|(name, _)| name.to_string()).collect();
+    let mut changed = proposal.changed_services();
+
+    // The apps that restart must find their edits, so those are sent before the declaration.
     let (early, late) = edits.split(&proposal.spec, &changed);
     let sends_early = early.sends_files();
     if sends_early {
@@ -163,6 +171,7 @@ pub fn carry_out(
             proposal.revision(),
         )?;
     }
+
     let sent_early = early.send(paths);
     let mut sent_late = Ok(());
     let state_before = proposal.state.clone();
@@ -173,13 +182,16 @@ pub fn carry_out(
     executed?;
     applied()?;
     eprintln!("Applied.");
-    // These start only after the person's next command.
+
+    // Apps that wait for an import start only after the person's next command.
     changed.retain(|name| copies.imports.iter().all(|app| app.as_str() != name.as_str()));
     updates.follow(paths, wait, || {
         sent_late = late.send(paths);
         copies.run(paths)
     })?;
-    sent_early.and(sent_late)?;
+    sent_early?;
+    sent_late?;
+
     crate::mail::accounts::await_declared_changes(paths, &state_before)?;
     if changed.is_empty() {
         Ok(())
@@ -212,12 +224,13 @@ fn borrow_projects(
     if missing.is_empty() || reader.check_briefly(text).is_ok() {
         return Ok(BorrowedFiles::default());
     }
+
     missing.retain(|folder| reader.has_looked_in(folder));
     let copy = HomeCopy::of(paths, state)?;
     LocalFiles::of(&copy, file)?.borrow(|path| missing.iter().any(|folder| path.starts_with(folder)))
 }
 
-/// The text of a home.yaml that was checked, and what it would change.
+/// The checked text of a home.yaml, and what it would change.
 pub struct Proposal {
     file: PathBuf,
     pub text: String,
@@ -228,11 +241,11 @@ pub struct Proposal {
     sources: SourceFiles,
     kept_sources: Option<SourceFiles>,
     state: State,
-    /// This is a witness, which can't compare the values that are sealed.
+    /// Whether this machine is a witness, which can't compare the values that are sealed.
     hides_values: bool,
     keep_overrides: bool,
     pub difference: Difference,
-    /// To be run after [`Self::execute`].
+    /// The copies to run after [`Self::execute`].
     pub copies: PendingCopies,
     arriving_bytes: BTreeMap<ServiceName, u64>,
     followed: Vec<FollowedApp>,
@@ -246,18 +259,21 @@ impl Proposal {
     /// people have set stay, except in a room whose `comfort:` the text changes.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
         let state: Result<State, CommandError> = client::ask(paths, request::State);
-        let borrowed = state
-            .as_ref()
-            .map_or(Ok(BorrowedFiles::default()), |it| borrow_projects(paths, it, file, &text))?;
+        let borrowed = match &state {
+            Ok(state) => borrow_projects(paths, state, file, &text)?,
+            Err(_) => BorrowedFiles::default(),
+        };
         let reader = HomeReader::new(file)?.for_home(state.as_ref().ok());
         let parsed = reader.parse(&text).map_err(|e| with_hint_of_sources(paths, &reader, e))?;
         let mut sources = reader.sources(&text, &parsed);
         let ParsedHome { mut spec, notices, variables } = parsed;
         notices.iter().for_each(|notice| eprintln!("warning: {}:{notice}", notice.file));
+
+        // Pack the build contexts and the apps' files, and keep those that this machine lacks.
         let mut contexts = pack_contexts(file, &mut spec)?;
         let mut folders = AppFolders::of(paths, file, &mut spec, state.as_ref().ok())?;
         let mut state =
-            state.inspect_err(|_| folders.refusals.iter().for_each(|words| eprintln!("! {words}")))?;
+            state.inspect_err(|_| folders.refusals.iter().for_each(|message| eprintln!("! {message}")))?;
         contexts.append(&mut folders.archives);
         let is_here = |hash: &str| {
             if state.is_context_file(hash) {
@@ -267,37 +283,44 @@ impl Proposal {
             }
         };
         contexts.retain(|hash, _| !is_here(hash.as_str()));
+
         let keys = certificates::read_keys(file, &text, &spec)?;
         let kept_sources = if is_witness(paths) { None } else { client::ask(paths, request::Sources)? };
         if let Some((kept, declared)) = kept_sources.as_ref().zip(state.declared.as_ref()) {
             note_replaced(&mut sources, &text, kept, &declared.text);
         }
+
         let hides_values =
             state.declared.as_mut().is_some_and(|declared| declared.spec.assume_values_of(&spec));
         if hides_values {
             eprintln!("warning: a witness can't see whether a variable, a command or a URL has changed");
         }
         if state.members.values().any(|member| member.role == Role::Witness) {
-            spec.unsealed_passwords(&variables).iter().for_each(|words| eprintln!("warning: {words}"));
+            spec.unsealed_passwords(&variables).iter().for_each(|message| eprintln!("warning: {message}"));
         }
+
+        // Carry over what the new declaration inherits from the old one.
         let old = state.declared.as_ref().map(|d| &d.spec);
         spec.keep_inner_ports(old);
         spec.back_up_new_services(old);
         spec.keep_folders_unprotected(old);
+
+        // Compare the declaration with the home.
         let home: HomeStatus = client::ask(paths, request::Status)?;
         let ended_targets = if keep_overrides { Vec::new() } else { state.targets_ended_by(&spec) };
-        let mut difference = compared(old, &spec, &state, &home, &ended_targets);
+        let mut difference = compare(old, &spec, &state, &home, &ended_targets);
         folders.changes.extend(hidden_data::changes(paths, &state, &spec));
         folders.add_to(&mut difference);
         difference.changes.extend(backup_sizes::changes(&spec, &state, &home, &folders.arriving_bytes));
         let kept_variables = kept_sources.as_ref().map(|it| &it.variables);
         let former = old.map(|spec| FormerDeclaration { spec, variables: kept_variables });
         let warnings = thermidor_yaml::guard_variables(former.as_ref(), &spec, &variables, &mut difference);
-        warnings.iter().for_each(|words| eprintln!("warning: {words}"));
+        warnings.iter().for_each(|message| eprintln!("warning: {message}"));
         thermidor_yaml::separate_networks(&mut spec, &state, &mut difference);
         // This comes after the networks, because another store is no reason to restart a service.
         let old_text = state.declared.as_ref().map_or("", |it| &it.text);
         thermidor_yaml::compare_stores(old_text, &text, &mut difference);
+
         let copies = folders.copies;
         let mut proposal = Self {
             from_home: Vec::new(),
@@ -321,12 +344,23 @@ impl Proposal {
         Ok(proposal)
     }
 
+    /// Returns the names of the services that are new or changed.
+    fn changed_services(&self) -> Vec<String> {
+        let before = self.state.spec();
+        let changed = self
+            .spec
+            .services
+            .iter()
+            .filter(|(name, new)| before.and_then(|old| old.services.get(*name)) != Some(new));
+        changed.map(|(name, _)| name.to_string()).collect()
+    }
+
     /// How much is to be copied into an app's volume.
     pub fn arriving_bytes(&self, app: &ServiceName) -> u64 {
         self.arriving_bytes.get(app).copied().unwrap_or(0)
     }
 
-    /// Leaves an app's import to the caller, so that nobody is told to run it. Returns whether it needs one.
+    /// Leaves an app's import to the caller, so that nobody is told to run it. Returns whether the app needs an import.
     pub fn take_import(&mut self, app: &ServiceName) -> bool {
         let Some(at) = self.copies.imports.iter().position(|it| it == app) else { return false };
         self.copies.imports.remove(at);
@@ -337,6 +371,7 @@ impl Proposal {
         true
     }
 
+    #[deprecated = "note_borrowed=>record_borrowed"]
     pub fn note_borrowed(&mut self, borrowed: &BorrowedFiles) {
         let is_borrowed = |path: &Path| whole(path).is_ok_and(|it| borrowed.paths().contains(&it));
         for app in self.followed.iter_mut().filter(|app| is_borrowed(&app.project)) {
@@ -348,11 +383,11 @@ impl Proposal {
         }
     }
 
-    /// `text` is that to which a command has added.
+    /// Warns if the files may be older than the home's. `text` is the home.yaml before a command has added to it.
     pub fn warn_if_old(&self, paths: &Paths, text: &str) -> Result<(), CommandError> {
         old_copy::of_all(paths, &self.state, &self.file, text)?
             .iter()
-            .for_each(|warning| eprintln!("warning: {}", warning.words));
+            .for_each(|warning| eprintln!("warning: {}", warning.message));
         Ok(())
     }
 
@@ -365,59 +400,72 @@ impl Proposal {
                 "--overwrite: home.yaml has no app {name}; nothing was changed"
             )));
         }
+
         if self.difference.refusals.is_empty() && !is_witness(paths) {
             self.edits = EditedFolders::find(paths, &self.state, &self.followed, &args.overwrite);
         }
         self.edits.settle(args.consent.is_asked())
     }
 
-    /// Prints the changes, and to stderr what is missing and why the home refuses them. `to_come` are secrets that will
-    /// be set before.
-    pub fn show(&self, to_come: &[&str]) {
+    /// Prints the changes, and to stderr what is missing and why the home refuses them. `pending_secrets` names the
+    /// secrets that will be set before the declaration is applied.
+    pub fn show(&self, pending_secrets: &[&str]) {
         for app in &self.from_home {
             eprintln!("The project of {app} is not on this machine, so it comes from the home's copy.");
         }
+
         let mut shown = self.difference.clone();
         shown.changes.extend(self.edits.changes());
         if shown.is_empty() || !shown.changes.is_empty() {
             println!("{shown}");
         }
+
         let known = self
             .state
             .secrets
             .keys()
             .chain(self.keys.keys())
             .map(String::as_str)
-            .chain(to_come.iter().copied());
-        self.spec.missing_secrets(&known.collect()).iter().for_each(|words| eprintln!("warning: {words}"));
-        let of_backups =
+            .chain(pending_secrets.iter().copied());
+        self.spec
+            .missing_secrets(&known.collect())
+            .iter()
+            .for_each(|message| eprintln!("warning: {message}"));
+
+        let backup_warnings =
             self.spec.backup_warnings().into_iter().chain(self.spec.lending_warnings(&self.state));
         let mut unusable = crate::backups::backup::unusable_names(&self.spec, &self.state);
         if !self.spec.unknown_place_refusals(&self.state).is_empty() {
             unusable.clear();
         }
-        of_backups
+        backup_warnings
             .chain(unusable.into_iter().map(|it| it.warning))
-            .for_each(|words| eprintln!("warning: {words}"));
-        self.spec.exposure_warnings(self.state.spec()).iter().for_each(|words| eprintln!("warning: {words}"));
-        self.spec.own_channel_warnings(&self.state).iter().for_each(|words| eprintln!("warning: {words}"));
-        self.blocked_ports().iter().for_each(|words| eprintln!("warning: {words}"));
-        self.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
+            .for_each(|message| eprintln!("warning: {message}"));
+        self.spec
+            .exposure_warnings(self.state.spec())
+            .iter()
+            .for_each(|message| eprintln!("warning: {message}"));
+        self.spec
+            .own_channel_warnings(&self.state)
+            .iter()
+            .for_each(|message| eprintln!("warning: {message}"));
+        self.blocked_ports().iter().for_each(|message| eprintln!("warning: {message}"));
+        self.difference.refusals.iter().for_each(|message| eprintln!("! {message}"));
     }
 
-    /// `status` shows the closed ports of all radiators later.
+    /// Warns of ports that this machine's firewall closes. `status` shows the closed ports of all radiators later.
     pub fn warn_of_firewall(&self, paths: &Paths) {
         if !is_witness(paths) {
             firewall::warn_of_closed(paths, &NeededPorts::of_services(self.spec.services.values()));
         }
     }
 
-    /// Says what happens to the services whose images it changes.
+    /// Prints what happens to the services whose images this proposal changes.
     pub fn changed_images(&self, args: &ChangedImageArgs) -> Result<ChangedImages, CommandError> {
-        ChangedImages::shown(&self.state, &self.spec, args)
+        ChangedImages::announce(&self.state, &self.spec, args)
     }
 
-    /// New ports that another program has on this machine. `status` shows those of all radiators later.
+    /// Describes the new ports that another program holds on this machine. `status` covers all radiators later.
     fn blocked_ports(&self) -> Vec<String> {
         let ports = |spec: &HomeSpec| {
             let each = spec.services.iter().flat_map(|(name, service)| {
@@ -430,7 +478,8 @@ impl Proposal {
             each.collect::<BTreeMap<u16, String>>()
         };
         let known = self.state.spec().map(ports).unwrap_or_default();
-        // `import` stops the project that has their ports.
+
+        // An app that waits for `import` is left out, because the import stops the project that holds its ports.
         let mut starting = self.spec.clone();
         starting.services.retain(|name, service| {
             !service
@@ -438,15 +487,16 @@ impl Proposal {
                 .as_ref()
                 .is_some_and(|app| needs_import(&app.awaited(self.state.settled_contents(name))))
         });
+
         let new = ports(&starting).into_iter().filter(|(port, _)| !known.contains_key(port));
-        let words = |(port, service): (u16, String)| {
+        let describe = |(port, service): (u16, String)| {
             PortHolder::find(port)
                 .map(|holder| format!("port {port} of {service} can't be opened here: {holder}"))
         };
-        new.filter_map(words).collect()
+        new.filter_map(describe).collect()
     }
 
-    /// That of the declaration with which it was compared.
+    /// Returns the revision of the declaration with which this proposal was compared.
     pub fn revision(&self) -> u64 {
         self.state.declared.as_ref().map_or(0, |declared| declared.revision)
     }
@@ -468,18 +518,19 @@ impl Proposal {
         }
     }
 
-    /// Fails if it can't be applied, or if nobody agrees.
+    /// Fails if the proposal can't be applied, or if nobody agrees.
     pub fn confirm(&self, consent: &Consent) -> Result<(), CommandError> {
         self.ensure_not_refused()?;
         if consent.yes {
             return Ok(());
         }
+
         let question =
             if self.copies.has_media { "Apply, and copy those folders all the same?" } else { "Apply?" };
-        let mut grave = self.difference.changes.iter().filter(|it| it.loses || it.kind == Kind::Removed);
+        let mut losses = self.difference.changes.iter().filter(|it| it.loses || it.kind == Kind::Removed);
         let loss = if !self.difference.removes_or_loses() {
             ""
-        } else if grave.all(backup_sizes::is_new_source) {
+        } else if losses.all(backup_sizes::is_new_source) {
             "This may begin a large upload. "
         } else {
             "This removes or loses something. "
@@ -487,7 +538,7 @@ impl Proposal {
         ensure_confirmed(&format!("{loss}{question}"), None)
     }
 
-    /// For files that were written out from the home: their place is still where they were first applied from.
+    /// Keeps the folder from which the files were first applied, for files that were written out from the home.
     pub fn keep_folder(&mut self) {
         if let Some(kept) = &self.kept_sources {
             self.sources.folder.clone_from(&kept.folder);
@@ -496,6 +547,7 @@ impl Proposal {
 
     pub fn execute(self, paths: &Paths) -> Result<(), CommandError> {
         certificates::seal(paths, &self.keys)?;
+
         let revision_was = self.revision();
         let apply = request::Apply {
             revision_was,
@@ -507,18 +559,23 @@ impl Proposal {
         };
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for(paths, apply)?;
+
         note_revision(paths, &self.file, &self.text, revision_was + 1);
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
 
-    /// Where nothing changes, the files may still be new to the home: a comment differs, or an earlier version has applied
-    /// them. The declaration is sent again as it is, so nothing restarts. A failure is only a warning, because an `apply`
-    /// that changes nothing succeeds without a majority too. Returns whether the home has the files.
+    /// Where nothing changes, the files may still be new to the home: a comment differs, or an earlier version has
+    /// applied them. The declaration is sent again as it is, so nothing restarts. A failure is only a warning, because
+    /// an `apply` that changes nothing succeeds without a majority too. Returns whether the home has the files.
     fn keep_sources(mut self, paths: &Paths) -> bool {
         // The paths in the declaration are of that folder.
         self.keep_folder();
         let Self { file, text, spec, sources, kept_sources, state, .. } = self;
-        let Some(mut declared) = state.declared.filter(|_| !is_witness(paths)) else { return false };
+        let Some(mut declared) = state.declared else { return false };
+        if is_witness(paths) {
+            return false;
+        }
+
         let stored = declared.spec.clone();
         declared.spec.take_written_from(&spec);
         let mut revision = declared.revision;
@@ -538,6 +595,7 @@ impl Proposal {
             revision += 1;
             eprintln!("The home keeps a sealed copy of these files now.");
         }
+
         note_revision(paths, &file, &text, revision);
         true
     }
@@ -553,12 +611,13 @@ pub fn read(file: &Path) -> Result<String, CommandError> {
     text_file::read(file).map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))
 }
 
-/// Checks the text of a file, with the variables and the files beside it; prints every error at once, each with its line.
+/// Checks the text of a file, with the variables and the files beside it. Prints all errors, each with its line.
 pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), CommandError> {
     HomeReader::new(file)?.parse(text).map(|parsed| (parsed.spec, parsed.notices))
 }
 
 /// Fails with the errors of a text, without the lines around them, which may have passwords.
+#[deprecated = "without_excerpts=>validate_briefly"]
 pub fn without_excerpts(file: &Path, text: &str) -> Result<(), CommandError> {
     HomeReader::new(file)?.check_briefly(text)
 }
@@ -578,6 +637,7 @@ pub fn pack_contexts(
             .map(|part| &mut part.build);
         of_parts.chain([&mut service.build]).flatten().map(move |build| (name, build))
     });
+
     for (name, build) in builds {
         let context = folder.join(&build.context);
         let refused = |e: std::io::Error| {
@@ -589,6 +649,7 @@ pub fn pack_contexts(
                 _ => refused,
             }
         };
+
         let bytes = thermidor_services::docker::pack_context(&context).map_err(refused)?;
         let hash = blake3::hash(&bytes).to_hex().to_string();
         build.hash = Some(hash.clone());
@@ -597,8 +658,8 @@ pub fn pack_contexts(
     Ok(packed)
 }
 
-/// The changes that the new declaration makes. Overrides that are kept are none of them.
-fn compared(
+/// Returns the changes that the new declaration makes. Overrides that are kept do not count as changes.
+fn compare(
     old: Option<&HomeSpec>,
     new: &HomeSpec,
     state: &State,
@@ -615,6 +676,7 @@ fn compared(
             volume.size_bytes = has_bytes;
         }
     }
+
     let mut difference = thermidor_yaml::difference(old, new, &now);
     difference.refusals.extend(crate::heat::time_zone::refusal(old, new));
     difference.refusals.extend(oversized_volumes(new, state, home));
@@ -623,7 +685,7 @@ fn compared(
     difference
 }
 
-/// Refuses new addresses of folders that do not exist. `add backup` creates its folder, and so does not ask here.
+/// Refuses new addresses of folders that do not exist. `add backup` creates its folder, and so skips this check.
 fn missing_places(old: Option<&HomeSpec>, new: &HomeSpec) -> Vec<String> {
     let missing = new.backup_places.iter().filter(|(name, place)| {
         let known = old.and_then(|old| old.backup_places.get(*name));
@@ -640,25 +702,26 @@ fn missing_places(old: Option<&HomeSpec>, new: &HomeSpec) -> Vec<String> {
     refusals.collect()
 }
 
-/// Volumes that are new or to grow, and would be larger than the disk of every radiator.
+/// Refuses volumes that are new or to grow, and would be larger than the disk of every radiator.
 fn oversized_volumes(new: &HomeSpec, state: &State, home: &HomeStatus) -> Vec<String> {
     let disk = |radiator: &RadiatorLine| Some((radiator.disk_size_bytes?, radiator.name.clone()));
     let radiators = home.radiators.iter().filter(|r| r.address.is_some() && r.heats != RadiatorUse::Witness);
-    // A radiator that is silent may have a larger disk.
+    // An unreachable radiator may have a larger disk.
     let disks: Option<Vec<(u64, String)>> = radiators.map(disk).collect();
     let Some((most_bytes, largest)) = disks.and_then(|disks| disks.into_iter().max()) else { return vec![] };
+
     let grows = |name: &VolumeName, wanted_bytes| {
         state.volumes.get(name).is_none_or(|volume| wanted_bytes > volume.size_bytes)
     };
     let refused = new.volumes.iter().filter(|(name, volume)| {
         !volume.driver.is_folder() && volume.size_bytes > most_bytes && grows(name, volume.size_bytes)
     });
-    let words = |(name, volume): (&VolumeName, &VolumeSpec)| {
+    let describe = |(name, volume): (&VolumeName, &VolumeSpec)| {
         format!(
             "volume {name} can't have {}: the largest disk, that of {largest}, has {} in all; give it a smaller `size:`",
             bytes(volume.size_bytes),
             bytes(most_bytes)
         )
     };
-    refused.map(words).collect()
+    refused.map(describe).collect()
 }

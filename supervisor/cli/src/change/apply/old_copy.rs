@@ -12,12 +12,13 @@ use thermidor_model::update::UpdateEnd;
 
 #[derive(Debug, PartialEq)]
 pub struct Warning {
-    pub words: String,
-    /// Otherwise the difference may be the very edit that the person wants to apply.
+    pub message: String,
+    /// Whether the files are known to be outdated. Otherwise the difference may be the very edit that is to be applied.
     is_certain: bool,
 }
 
-/// The warning, if home.yaml or a file of its projects is older than the home's, or may be.
+/// Returns a warning if home.yaml or a file of its projects is older than the home's, or may be.
+#[deprecated = "of_all=>outdated_warning"]
 pub fn of_all(
     paths: &Paths,
     state: &State,
@@ -29,8 +30,9 @@ pub fn of_all(
     if is_sealed || is_last_applied(state, known_revision(paths, state, file)) {
         return Ok(None);
     }
+
     let copy = HomeCopy::of(paths, state)?;
-    Ok(of_files(&LocalFiles::of(&copy, file)?, state, file, text))
+    Ok(files_warning(&LocalFiles::of(&copy, file)?, state, file, text))
 }
 
 /// Whether nobody has applied anything since that revision. A failed update makes a revision too, by going back; the
@@ -46,23 +48,24 @@ fn is_last_applied(state: &State, revision: Option<u64>) -> bool {
     revision.is_some_and(|revision| (last_applied..=declared.revision).contains(&revision))
 }
 
-fn of_files(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<Warning> {
+fn files_warning(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<Warning> {
     let name = file.display();
-    let what = of_text(files, state, file, text)
+    let what = describe_outdated_text(files, state, file, text)
         .or_else(|| Some(format!("the home has a newer version of {}", files.outdated().first()?.display())));
     let remedy = format!("`thermidor home-yaml --update {name}` brings your files up to date");
     if let Some(what) = what {
         return Some(Warning {
-            words: format!("{what}, so this may undo a change. {remedy}"),
+            message: format!("{what}, so this may undo a change. {remedy}"),
             is_certain: true,
         });
     }
-    let doubtful = Vec::from_iter(files.doubtful(text).iter().map(|path| path.display().to_string()));
-    let words = format!(
+
+    let doubtful: Vec<_> = files.doubtful(text).iter().map(|path| path.display().to_string()).collect();
+    let message = format!(
         "the home can't tell whether {} began as its latest version. If the plan shows only your own changes, all is well. Otherwise {remedy}",
         doubtful.join(" or ")
     );
-    (!doubtful.is_empty()).then_some(Warning { words, is_certain: false })
+    (!doubtful.is_empty()).then_some(Warning { message, is_certain: false })
 }
 
 /// Returns the text to apply, and a warning that is of use only beside a plan. Files that are known to be outdated are
@@ -76,9 +79,10 @@ pub fn offer_update(
     // Errors in the file are reported without a daemon too, and the missing daemon after them.
     let Ok(state) = client::ask(paths, request::State) else { return Ok((text, None)) };
     match of_all(paths, &state, file, &text)? {
-        Some(Warning { words, is_certain: true }) => eprintln!("warning: {words}"),
-        doubt => return Ok((text, doubt.map(|it| it.words))),
+        Some(Warning { message, is_certain: true }) => eprintln!("warning: {message}"),
+        doubt => return Ok((text, doubt.map(|it| it.message))),
     }
+
     if consent.dry_run {
         return Ok((text, None));
     }
@@ -89,6 +93,7 @@ pub fn offer_update(
         );
         return Err(CommandError::new("these files are outdated; nothing was changed").with_hint(hint));
     }
+
     ensure_no_witness(paths)?;
     let copy = HomeCopy::of(paths, &state)?;
     if LocalFiles::of(&copy, file)?.update(true)? {
@@ -101,8 +106,9 @@ pub fn offer_update(
     }
 }
 
-/// Says so if home.yaml lacks a change of the home. A file that was never seen before is judged by its content and date.
-fn of_text(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<String> {
+/// Describes how home.yaml lacks a change of the home, if it does. A file that was never seen before is judged by its
+/// content and date.
+fn describe_outdated_text(files: &LocalFiles<'_>, state: &State, file: &Path, text: &str) -> Option<String> {
     let lacking = lacking_lines(text, &state.declared.as_ref()?.text);
     let is_older = if files.is_tracked() {
         files.clashes_with(text) || files.merged(text)? != text
@@ -130,6 +136,7 @@ mod tests {
             done(state, command);
             state.declared.as_ref().map(|declared| declared.revision)
         };
+
         let ours = apply(&mut state, "example/plain:2");
         assert!(is_last_applied(&state, ours) && !is_last_applied(&state, None));
 
@@ -152,18 +159,21 @@ mod tests {
         state.declared.as_mut().unwrap().text = "a: 1\n".into();
         let warning = |state: &State, text: &str| {
             let copy = HomeCopy::without_files(&paths, state);
-            of_files(&LocalFiles::of(&copy, &file).unwrap(), state, &file, text)
+            files_warning(&LocalFiles::of(&copy, &file).unwrap(), state, &file, text)
         };
+
         assert!(
             !warning(&state, "a: 2\n").unwrap().is_certain,
             "it is an edit, or a new clone of an old file"
         );
         assert_eq!(warning(&state, "a: 1\nb: 1\n"), None, "it only adds to the home's");
+
         LocalFiles::of(&HomeCopy::without_files(&paths, &state), &file).unwrap().note("a: 1\n").unwrap();
         state.declared.as_mut().unwrap().revision += 1;
         assert_eq!(warning(&state, "a: 2\n"), None, "it is an edit of the present text");
+
         state.declared.as_mut().unwrap().text = "a: 1\nb: 1\n".into();
-        assert!(warning(&state, "a: 1\nc: 1\n").unwrap().words.contains("lacks 1 of its lines"));
+        assert!(warning(&state, "a: 1\nc: 1\n").unwrap().message.contains("lacks 1 of its lines"));
         assert_eq!(warning(&state, "c: 1\na: 1\nb: 1\n"), None, "it has caught up");
     }
 }

@@ -2,13 +2,13 @@
 
 use parking_lot::Mutex;
 
-/// Each has a connection to the daemon, and a batch of files in memory.
+/// The most threads at a time. Each has a connection to the daemon, and a batch of files in memory.
 const THREADS_MAX: usize = 8;
 
 /// From this size on a transfer has the network and the progress bar to itself.
-const ALONE_BYTES: u64 = 4 << 20;
+const LARGE_TRANSFER_BYTES: u64 = 4 << 20;
 
-/// The results are in the order of the items.
+/// Runs `work` on several items at a time. The results are in the order of the items.
 pub fn map<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let count = items.len();
     let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
@@ -25,10 +25,12 @@ pub fn map<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec
             }
         });
     }
+
     results.into_iter().flatten().collect()
 }
 
-/// Sends the small items together, then the large ones in turn. `send` also gets the total of its progress bar, or 0 for none.
+/// Sends the small items together, then the large ones in turn. `send` also gets the total of its progress bar, or 0
+/// for no bar.
 pub fn transfer<T: Send, R: Send>(
     items: Vec<T>,
     bytes: impl Fn(&T) -> u64,
@@ -36,7 +38,8 @@ pub fn transfer<T: Send, R: Send>(
 ) -> Vec<R> {
     let are_several = items.len() > 1;
     let (small, large): (Vec<T>, Vec<T>) =
-        items.into_iter().partition(|item| are_several && bytes(item) < ALONE_BYTES);
+        items.into_iter().partition(|item| are_several && bytes(item) < LARGE_TRANSFER_BYTES);
+
     let mut results = map(small, |item| send(item, 0));
     for item in large {
         let total = bytes(&item);
@@ -63,7 +66,7 @@ mod tests {
 
     #[test]
     fn large_transfers_come_last_and_only_they_show_progress() {
-        let sent = transfer(vec![ALONE_BYTES, 1, 2], |bytes| *bytes, |bytes, shown| (bytes, shown));
-        assert_eq!(sent, [(1, 0), (2, 0), (ALONE_BYTES, ALONE_BYTES)]);
+        let sent = transfer(vec![LARGE_TRANSFER_BYTES, 1, 2], |bytes| *bytes, |bytes, shown| (bytes, shown));
+        assert_eq!(sent, [(1, 0), (2, 0), (LARGE_TRANSFER_BYTES, LARGE_TRANSFER_BYTES)]);
     }
 }

@@ -22,6 +22,7 @@ fn applied(file: &Path, shell: &[(&str, &str)]) -> AppliedHome {
     let reader = HomeReader::in_shell(file, shell).unwrap();
     let parsed = reader.parse(&text).unwrap();
     let sources = reader.sources(&text, &parsed);
+
     let mut spec = parsed.spec;
     let mut packed = pack_contexts(file, &mut spec).unwrap();
     let nowhere = Paths { data: "/nowhere/data".into(), run: "/nowhere/run".into() };
@@ -35,7 +36,7 @@ impl AppliedHome {
         SourceTree::of(&self.declared, &self.sources, &packed)?.write(folder)
     }
 
-    /// Writes it out, and reads it in a shell that has nothing but another `HOME`.
+    /// Writes the home's files out, and reads them in a shell that has nothing but another `HOME`.
     fn assert_comes_back(&self, folder: &Path) -> PathBuf {
         let file = self.write(folder).unwrap();
         let again = applied(&file, &[("HOME", "/home/other")]);
@@ -85,10 +86,12 @@ fn every_kind_of_file_comes_back_and_only_the_variables_of_the_shell_that_matter
         ("wiki/.env", "DB_PASSWORD=hunter2\n"),
         ("wiki/conf/a.conf", "listen 80;\n"),
     ];
+
     write_all(old.path(), &files);
     set_mode(&old.path().join("home/site/run"), 0o755);
     set_mode(&old.path().join("wiki/conf/a.conf"), 0o640);
     symlink("a.conf", old.path().join("wiki/conf/b.conf")).unwrap();
+
     let odd = "a \"b\" 'c' $HOME ${d} \\n \\\n # e\r";
     let shell = [("ODD", odd), ("PATH", "/usr/bin"), ("HOME", "/home/marie"), ("OTHER_TOKEN", "private")];
     let before = applied(&old.path().join("home/maison.yaml"), &shell);
@@ -100,6 +103,7 @@ fn every_kind_of_file_comes_back_and_only_the_variables_of_the_shell_that_matter
         let expected = (path != "home/unread.txt").then_some(text);
         assert_eq!(fs::read_to_string(new.path().join(path)).ok().as_deref(), expected, "{path}");
     }
+
     let mode = |path: &str| new.path().join(path).metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!(["wiki/.env", "home/tls/key.pem", "wiki/conf/a.conf"].map(mode), [0o600, 0o600, 0o640]);
 }
@@ -117,6 +121,7 @@ fn a_project_that_is_built_from_the_folder_of_home_yaml_keeps_its_name_and_its_c
         "\u{feff}services: { a: { build: ., command: $PW, volumes: [ \"db:/db\" ] } }\nvolumes: { db: }";
     fs::write(folder.join("compose.yaml"), Vec::from_iter(compose.encode_utf16().flat_map(u16::to_le_bytes)))
         .unwrap();
+
     let before = applied(&folder.join("home.yaml"), &[]);
     assert_eq!(before.declared.spec.services["wiki"].app.as_ref().unwrap().project, "blog");
     assert!(before.assert_comes_back(&new.path().join("copy")).with_file_name(SHELL_FILE).is_file());
@@ -126,17 +131,20 @@ fn a_project_that_is_built_from_the_folder_of_home_yaml_keeps_its_name_and_its_c
 fn a_file_with_an_absolute_path_goes_back_there_and_none_is_replaced() {
     let old = tempfile::tempdir().unwrap();
     let new = tempfile::tempdir().unwrap();
-    let (marie, env) = (old.path().join("marie"), old.path().join("marie/wiki/.env"));
+    let marie = old.path().join("marie");
+    let env = old.path().join("marie/wiki/.env");
     let home = format!("{HEAD}apps: {{ wiki: ~/wiki }}\n");
     let compose = "services: { a: { image: x, command: $PW } }\n";
     write_all(old.path(), &[("home/home.yaml", &home), ("marie/wiki/compose.yaml", compose)]);
     fs::write(&env, "PW=hunter2\n").unwrap();
+
     let before = applied(&old.path().join("home/home.yaml"), &[("HOME", marie.to_str().unwrap())]);
     fs::remove_dir_all(&marie).unwrap();
     before.assert_comes_back(&new.path().join("first"));
 
     let refused = before.write(&new.path().join("first")).unwrap_err();
     assert!(refused.to_string().contains("is not empty"), "{refused}");
+
     fs::write(&env, "PW=edited\n").unwrap();
     before.write(&new.path().join("second")).unwrap();
     assert_eq!(fs::read_to_string(&env).unwrap(), "PW=edited\n");
@@ -153,6 +161,7 @@ fn files_that_do_not_fit_into_the_state_are_left_out_and_the_others_are_kept() {
     let files = [("a", long(800_000)), ("b", long(900_000)), ("c", long(700_000)), ("small", "A=1\n".into())];
     files.iter().for_each(|(path, text)| write_all(dir.path(), &[(path, text)]));
     write_all(dir.path(), &[("home.yaml", &home)]);
+
     let kept = applied(&dir.path().join("home.yaml"), &[]).sources;
     assert_eq!(Vec::from_iter(kept.files.keys()), ["a", "c", "small"]);
 }

@@ -21,6 +21,7 @@ fn a_compose_file_may_be_in_utf16() {
     std::fs::write(dir.path().join("compose.yaml"), saved).unwrap();
     let text =
         "home: maison\nradiators: { salon: { heats: room, power: 250 } }\napps: { wiki: ./compose.yaml }\n";
+
     let (spec, _) = validate(&dir.path().join("home.yaml"), text).unwrap();
     let app = spec.services.values().next().unwrap().app.as_ref().unwrap();
     assert_eq!(app.parts["web"].image.as_deref(), Some("example/wiki:1"));
@@ -48,21 +49,22 @@ fn only_a_target_that_ends_is_in_the_plan() {
     let overrides = Overrides { targets_c: [(salon.clone(), 25.5)].into(), ..Overrides::default() };
     let state = State { overrides, ..State::default() };
     let status = HomeStatus::of(&state, None);
-    assert!(compared(Some(&spec), &spec, &state, &status, &[]).is_empty());
-    assert!(compared(Some(&spec), &spec, &state, &status, &[salon]).to_string().contains("25.5"));
+    assert!(compare(Some(&spec), &spec, &state, &status, &[]).is_empty());
+    assert!(compare(Some(&spec), &spec, &state, &status, &[salon]).to_string().contains("25.5"));
 }
 
-/// A home of three that serves, and the refusals to give its volume another size. Every disk has 4 GiB; the active
-/// replica has `has_bytes`.
+/// Returns the refusals to give the home's volume another size. Every disk has 4 GiB, and the active replica has
+/// `has_bytes`.
 fn refusals(state: &State, has_bytes: u64, wanted_bytes: u64) -> Vec<String> {
     let mut home = HomeStatus::of(state, None);
     home.radiators.iter_mut().for_each(|r| r.disk_size_bytes = Some(4 << 30));
     home.volumes[0].not_grown_bytes =
         (has_bytes < state.volumes[&box_volume()].size_bytes).then_some(has_bytes);
+
     let old = state.spec().unwrap();
     let mut new = old.clone();
     new.volumes.get_mut(&box_volume()).unwrap().size_bytes = wanted_bytes;
-    compared(Some(old), &new, state, &home, &[]).refusals
+    compare(Some(old), &new, state, &home, &[]).refusals
 }
 
 #[test]
@@ -71,9 +73,9 @@ fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_tak
     let mut state = serving_home(3, 1);
     let has = state.volumes[&box_volume()].size_bytes;
     let refused = refusals(&state, has, 90 * GIB);
-    let words = "volume box can't have 90.0 GiB: the largest disk, that of salon, has 4.0 GiB in all; give it a \
+    let message = "volume box can't have 90.0 GiB: the largest disk, that of salon, has 4.0 GiB in all; give it a \
                      smaller `size:`";
-    assert_eq!(refused, [words]);
+    assert_eq!(refused, [message]);
     assert_eq!(refusals(&state, has, 3 * GIB), Vec::<String>::new());
 
     // It was accepted before the disks were known.
@@ -89,12 +91,14 @@ fn a_size_that_no_disk_can_hold_is_refused_and_one_that_was_never_reached_is_tak
 
 #[test]
 fn only_the_target_of_an_edited_room_ends() {
-    let [bureau, salon] = ["bureau", "salon"].map(|name| name.parse::<RadiatorName>().unwrap());
+    let bureau: RadiatorName = "bureau".parse().unwrap();
+    let salon: RadiatorName = "salon".parse().unwrap();
     let mut state = serving_home(3, 1);
     let mut old = home("");
     old.radiators.insert(bureau.clone(), old.radiators[&salon].clone());
     let mut new = old.clone();
     new.radiators.get_mut(&salon).unwrap().comfort.as_mut().unwrap().target_c = 19.0;
+
     state.declared.as_mut().unwrap().spec = old;
     state.overrides.targets_c = [(bureau, 23.0), (salon.clone(), 25.5)].into();
     assert_eq!(state.targets_ended_by(&new), [salon]);
@@ -119,6 +123,7 @@ fn a_place_that_does_not_exist_is_refused_unless_its_address_is_unchanged() {
         );
         super::validate(&dir.path().join("home.yaml"), &text).unwrap().0
     };
+
     let there = with_place("");
     let gone = with_place("/nope");
     let refusals = [(None, &there), (None, &gone), (Some(&there), &gone), (Some(&gone), &gone)]

@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::Once;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// All that this process has borrowed.
+/// All paths that this process has borrowed.
 static BORROWED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Absolute paths of files and folders, which are removed when this is dropped or a signal ends the command.
@@ -25,8 +25,9 @@ impl BorrowedFiles {
     pub(super) fn create(&mut self, path: &Path, entry: &TreeEntry) -> io::Result<()> {
         static LISTEN: Once = Once::new();
         let mut listening = Ok(());
-        LISTEN.call_once(|| listening = remove_at_signals());
+        LISTEN.call_once(|| listening = remove_on_signals());
         listening?;
+
         let mut all = BORROWED.lock();
         for new in path.ancestors().take_while(|it| is_missing(it)) {
             self.0.insert(new.to_owned());
@@ -35,7 +36,7 @@ impl BorrowedFiles {
         entry.create(path)
     }
 
-    /// Leaves them on this machine for good.
+    /// Leaves the files on this machine for good, and returns their paths.
     pub(super) fn keep(&mut self) -> BTreeSet<PathBuf> {
         BORROWED.lock().retain(|path| !self.0.contains(path));
         std::mem::take(&mut self.0)
@@ -62,7 +63,7 @@ fn remove(paths: &BTreeSet<PathBuf>) {
     }
 }
 
-fn remove_at_signals() -> io::Result<()> {
+fn remove_on_signals() -> io::Result<()> {
     // A command under `nohup` has no terminal, and must go on after a hangup.
     let hangup = io::stdin().is_terminal().then(SignalKind::hangup);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
@@ -70,16 +71,17 @@ fn remove_at_signals() -> io::Result<()> {
         let mut signals = runtime.block_on(async { signal(kind) })?;
         runtime.spawn(async move {
             signals.recv().await;
-            remove_and_end(kind.as_raw_value());
+            remove_and_exit(kind.as_raw_value());
         });
     }
+
     std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
     Ok(())
 }
 
-/// A shell stops its script and restores the terminal only if the signal itself ends the process. `exec` brings back the
-/// signal's default action.
-fn remove_and_end(signal_number: i32) {
+/// A shell stops its script and restores the terminal only if the signal itself ends the process. `exec` brings back
+/// the signal's default action.
+fn remove_and_exit(signal_number: i32) {
     let all = BORROWED.lock();
     remove(&all);
     let _no_shell = Command::new("sh").args(["-c", &format!("kill -{signal_number} $$")]).exec();

@@ -8,19 +8,19 @@ use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
 
-/// In the data folder.
-const RECORD: &str = "common-versions.json";
+/// The name of the record's file in the data folder.
+const RECORD_FILE: &str = "common-versions.json";
 
-/// By absolute paths.
+/// The hashes of the versions that this machine and the home last had in common, by absolute path.
 #[derive(Default, Serialize, Deserialize)]
 pub struct CommonVersions {
-    /// Another home, or one that was recovered, does not descend from these versions.
+    /// Identifies the home. Another home, or one that was recovered, does not descend from these versions.
     home: String,
     pub files: BTreeMap<PathBuf, String>,
-    /// Of each home.yaml, as [`line_hashes`] gives it.
+    /// The text of each home.yaml, as [`line_hashes`] gives it.
     pub texts: BTreeMap<PathBuf, String>,
-    /// What `files` or `texts` had before. The home goes back to that when an update fails, and this machine then has the
-    /// only copy of the edits.
+    /// What `files` or `texts` had before. The home goes back to that when an update fails, and this machine then has
+    /// the only copy of the edits.
     pub former: BTreeMap<PathBuf, String>,
     /// The revision at which no file around each home.yaml was out of date.
     pub revisions: BTreeMap<PathBuf, u64>,
@@ -38,7 +38,8 @@ fn read<T: serde::de::DeserializeOwned>(paths: &Paths, name: &str) -> Option<T> 
     serde_json::from_slice(&std::fs::read(paths.data.join(name)).ok()?).ok()
 }
 
-/// Earlier versions kept one hash of each text. If the home's has changed since, no line is known to be common.
+/// Converts the record of earlier versions, which kept one hash of each text. If the home's text has changed since, no
+/// line is known to be common.
 fn migrated_texts(paths: &Paths, state: &State) -> BTreeMap<PathBuf, String> {
     let present = state.declared.as_ref().map_or("", |it| &it.text);
     let mut texts: BTreeMap<PathBuf, String> = read(paths, "applied-files.json").unwrap_or_default();
@@ -52,7 +53,7 @@ impl CommonVersions {
     /// Without a usable record every file that differs counts as a clash, which loses nothing.
     pub fn load(paths: &Paths, state: &State) -> Self {
         let home = hash(format!("{}{}", state.generation, state.authority_pem));
-        match read::<Self>(paths, RECORD) {
+        match read::<Self>(paths, RECORD_FILE) {
             Some(kept) if kept.home == home => kept,
             Some(_) => Self { home, ..Self::default() },
             None => Self { home, texts: migrated_texts(paths, state), ..Self::default() },
@@ -60,32 +61,35 @@ impl CommonVersions {
     }
 
     pub fn save(&mut self, paths: &Paths) -> std::io::Result<()> {
-        let lasts = |path: &PathBuf| path.to_str().is_some() && path.parent().is_some_and(Path::exists);
-        self.files.retain(|path, _| lasts(path));
-        self.texts.retain(|path, _| lasts(path));
-        self.former.retain(|path, _| lasts(path));
-        self.revisions.retain(|path, _| lasts(path));
-        durable_file::write_atomic(&paths.data.join(RECORD), &serde_json::to_vec(self)?)
+        let is_worth_keeping =
+            |path: &PathBuf| path.to_str().is_some() && path.parent().is_some_and(Path::exists);
+        self.files.retain(|path, _| is_worth_keeping(path));
+        self.texts.retain(|path, _| is_worth_keeping(path));
+        self.former.retain(|path, _| is_worth_keeping(path));
+        self.revisions.retain(|path, _| is_worth_keeping(path));
+        durable_file::write_atomic(&paths.data.join(RECORD_FILE), &serde_json::to_vec(self)?)
     }
 
-    /// The text of a home.yaml with the home's changes. `None`: both have changed the same lines, or that is unknown.
-    pub fn merged(&self, file: &Path, own: &str, of_home: &str) -> Option<String> {
+    /// Returns the text of a home.yaml with the home's changes, or `None` if both may have changed the same lines.
+    pub fn merged(&self, file: &Path, own: &str, home_text: &str) -> Option<String> {
         let ours = line_hashes(own);
-        let theirs = line_hashes(of_home);
+        let theirs = line_hashes(home_text);
         if ours == theirs {
             return Some(own.to_owned());
         }
         if self.former.get(file) == Some(&theirs) {
             return None;
         }
+
         let merged = diffy::merge(self.texts.get(file)?, &ours, &theirs).ok()?;
         if merged == ours || merged == theirs {
-            return Some(if merged == ours { own } else { of_home }.to_owned());
+            return Some(if merged == ours { own } else { home_text }.to_owned());
         }
+
         let lines: BTreeMap<String, &str> =
-            own.lines().chain(of_home.lines()).map(|it| (hash(it), it)).collect();
-        let end = if own.contains("\r\n") { "\r\n" } else { "\n" };
-        merged.lines().map(|it| Some(format!("{}{end}", lines.get(it)?))).collect()
+            own.lines().chain(home_text.lines()).map(|it| (hash(it), it)).collect();
+        let line_end = if own.contains("\r\n") { "\r\n" } else { "\n" };
+        merged.lines().map(|it| Some(format!("{}{line_end}", lines.get(it)?))).collect()
     }
 }
 
@@ -101,6 +105,7 @@ mod tests {
         state.declared.as_mut().unwrap().text = "a\n".into();
         let record = serde_json::json!({ "/new.yaml": blake3::hash(b"a\n").to_string(), "/old.yaml": "0" });
         std::fs::write(paths.data.join("applied-files.json"), record.to_string()).unwrap();
+
         let known = CommonVersions::load(&paths, &state);
         assert_eq!(known.merged(Path::new("/new.yaml"), "b\n", "a\n").unwrap(), "b\n");
         assert_eq!(known.merged(Path::new("/old.yaml"), "b\n", "a\n"), None);

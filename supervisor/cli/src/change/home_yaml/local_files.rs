@@ -24,16 +24,16 @@ use thermidor_model::State;
 use thermidor_model::spec::SHELL_FILE;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum FileStatus {
     Same,
-    /// Only this machine's has changed.
+    /// Only this machine's version has changed.
     Edited,
     Deleted,
-    /// Only the home's has.
+    /// Only the home's version has changed.
     Behind,
     NeverHere,
     BothChanged,
-    /// It differs, and nothing is known of its past.
+    /// The file differs, and nothing is known of its past.
     Unknown,
 }
 
@@ -50,11 +50,12 @@ pub struct LocalFiles<'a> {
     known: CommonVersions,
 }
 
+#[deprecated = "whole=>absolute_path"]
 pub fn whole(path: &Path) -> Result<PathBuf, CommandError> {
     std::path::absolute(path).map(|path| cleaned(&path)).map_err(refused)
 }
 
-fn unwritable(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
+fn write_error(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
     move |e| CommandError::new(format!("can't write {}: {e}", path.display()))
 }
 
@@ -71,7 +72,8 @@ pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
 
 const FORGOTTEN_AFTER_MS: u64 = 30 * 24 * 3_600_000;
 
-/// `None`: that is unknown. Earlier releases forgot an apply after a month, so a later file is newer than that.
+/// Whether a file is older than the last `apply`, or `None` if that is unknown. Earlier releases forgot an apply after
+/// a month, so without a record a file of the last month counts as newer.
 pub fn predates_last_apply(state: &State, file: &Path) -> Option<bool> {
     let modified = file.metadata().ok()?.modified().ok()?;
     let predates = |at_ms| modified < UNIX_EPOCH + Duration::from_millis(at_ms);
@@ -81,17 +83,17 @@ pub fn predates_last_apply(state: &State, file: &Path) -> Option<bool> {
     }
 }
 
-pub fn lacking_lines(own: &str, of_home: &str) -> usize {
+pub fn lacking_lines(own: &str, home_text: &str) -> usize {
     let own = BTreeSet::from_iter(own.lines().map(str::trim));
-    of_home.lines().filter(|line| !own.contains(line.trim())).count()
+    home_text.lines().filter(|line| !own.contains(line.trim())).count()
 }
 
-/// The revision at which these files were last found up to date. It reads none of them.
+/// Returns the revision at which these files were last found up to date, without reading any of them.
 pub fn known_revision(paths: &Paths, state: &State, file: &Path) -> Option<u64> {
     CommonVersions::load(paths, state).revisions.remove(&whole(file).ok()?)
 }
 
-/// Whether the home has not changed since then.
+/// Whether the home has not changed since these files were last found up to date.
 pub fn is_current(paths: &Paths, state: &State, file: &Path) -> bool {
     known_revision(paths, state, file) == state.declared.as_ref().map(|it| it.revision)
 }
@@ -107,6 +109,7 @@ impl<'a> LocalFiles<'a> {
             entries.extend(others.map(|(path, entry)| (cleaned(&file.with_file_name(path)), entry)));
             entries.remove(&file);
         }
+
         let aside_in = file.with_file_name("");
         let known = CommonVersions::load(paths, state);
         Ok(Self { paths, state, file, entries, tree: copy.tree.as_ref(), aside_in, known })
@@ -143,7 +146,8 @@ impl<'a> LocalFiles<'a> {
             && !projects(self.state, &self.file).iter().any(|folder| path.starts_with(folder))
     }
 
-    /// Earlier versions recorded only home.yaml. If the home still has that text, the other files are judged by their dates.
+    /// Whether a file was edited since an earlier version applied it. Those versions recorded only home.yaml, so if
+    /// the home still has that text, the other files are judged by their dates.
     fn is_edit_after_upgrade(&self, path: &Path) -> bool {
         !self.known.revisions.contains_key(&self.file)
             && self.known.texts.get(&self.file)
@@ -151,35 +155,35 @@ impl<'a> LocalFiles<'a> {
             && predates_last_apply(self.state, path) == Some(false)
     }
 
-    fn standing(&self, path: &Path, entry: &TreeEntry) -> Standing {
+    fn status(&self, path: &Path, entry: &TreeEntry) -> FileStatus {
         let is_as_known = |known: &String| {
             fs::read(path).is_ok_and(|it| hash(it) == *known)
                 || apply::read(path).is_ok_and(|it| hash(it) == *known)
         };
         match (self.known.files.get(path), &entry.body) {
-            _ if entry.is_at(path) => Standing::Same,
-            (None, _) if is_missing(path) => Standing::NeverHere,
-            _ if is_missing(path) => Standing::Deleted,
+            _ if entry.is_at(path) => FileStatus::Same,
+            (None, _) if is_missing(path) => FileStatus::NeverHere,
+            _ if is_missing(path) => FileStatus::Deleted,
             // A link, or something of another kind, is never replaced.
-            (_, EntryBody::Folder | EntryBody::Link(_)) => Standing::Edited,
-            _ if !path.is_file() || path.is_symlink() => Standing::Edited,
-            // It may belong to the machine, as a certificate in /etc does.
-            (None, _) if self.is_outside(path) => Standing::Edited,
-            (None, _) if self.is_replaced(path) => Standing::Behind,
-            (None, _) if self.is_edit_after_upgrade(path) => Standing::Edited,
-            (None, _) => Standing::Unknown,
-            (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => Standing::Edited,
+            (_, EntryBody::Folder | EntryBody::Link(_)) => FileStatus::Edited,
+            _ if !path.is_file() || path.is_symlink() => FileStatus::Edited,
+            // The file may belong to the machine, as a certificate in /etc does.
+            (None, _) if self.is_outside(path) => FileStatus::Edited,
+            (None, _) if self.is_replaced(path) => FileStatus::Behind,
+            (None, _) if self.is_edit_after_upgrade(path) => FileStatus::Edited,
+            (None, _) => FileStatus::Unknown,
+            (Some(known), EntryBody::File(bytes)) if *known == hash(&bytes[..]) => FileStatus::Edited,
             (_, EntryBody::File(bytes)) if self.known.former.get(path) == Some(&hash(&bytes[..])) => {
-                Standing::BothChanged
+                FileStatus::BothChanged
             }
-            (Some(known), _) if is_as_known(known) => Standing::Behind,
-            _ => Standing::BothChanged,
+            (Some(known), _) if is_as_known(known) => FileStatus::Behind,
+            _ => FileStatus::BothChanged,
         }
     }
 
-    fn those(&self, wanted: &[Standing]) -> Vec<&Path> {
-        let found = self.entries.iter().filter(|(path, entry)| wanted.contains(&self.standing(path, entry)));
-        found.map(|(path, _)| path.as_path()).collect()
+    fn with_status(&self, wanted: &[FileStatus]) -> Vec<&Path> {
+        let matching = self.entries.iter().filter(|(path, entry)| wanted.contains(&self.status(path, entry)));
+        matching.map(|(path, _)| path.as_path()).collect()
     }
 
     /// Whether this text of home.yaml may lack a change of the home that can't be merged into it.
@@ -187,22 +191,25 @@ impl<'a> LocalFiles<'a> {
         self.state.declared.is_some() && !is_witness(self.paths) && self.merged(text).is_none()
     }
 
-    /// The other files of that kind.
+    /// Returns the files beside home.yaml that may lack a change of the home that can't be merged into them.
     pub fn clashing(&self) -> Vec<&Path> {
-        self.those(&[Standing::BothChanged, Standing::Unknown])
+        self.with_status(&[FileStatus::BothChanged, FileStatus::Unknown])
     }
 
     /// The files whose past is unknown, and which lack something that the home's have.
     pub fn doubtful(&self, text: &str) -> Vec<&Path> {
-        let mut all = self.those(&[Standing::Unknown]);
+        let mut all = self.with_status(&[FileStatus::Unknown]);
         all.retain(|path| match (&self.entries[*path].body, apply::read(path)) {
             (EntryBody::File(bytes), Ok(own)) => {
                 lacking_lines(&own, &String::from_utf8_lossy(&bytes[..])) > 0
             }
             _ => true,
         });
+
         let lacks_lines = self.state.declared.as_ref().is_some_and(|it| lacking_lines(text, &it.text) > 0);
-        all.extend((lacks_lines && self.clashes_with(text)).then_some(self.file.as_path()));
+        if lacks_lines && self.clashes_with(text) {
+            all.push(self.file.as_path());
+        }
         all
     }
 
@@ -226,7 +233,7 @@ impl<'a> LocalFiles<'a> {
 
     /// The files that were added elsewhere to a project that is here.
     fn added_elsewhere(&self) -> Vec<&Path> {
-        let mut all = self.those(&[Standing::NeverHere]);
+        let mut all = self.with_status(&[FileStatus::NeverHere]);
         let missing = missing_projects(self.state, &self.file);
         all.retain(|path| {
             self.is_tracked()
@@ -246,6 +253,7 @@ impl<'a> LocalFiles<'a> {
                 path.ancestors().skip(1).any(|it| self.entries.contains_key(it))
             }
         };
+
         let gone =
             self.known.files.keys().filter(|path| !self.entries.contains_key(*path) && **path != self.file);
         gone.map(PathBuf::as_path).filter(|path| would_be_read(path) && path.is_file()).collect()
@@ -254,7 +262,7 @@ impl<'a> LocalFiles<'a> {
     /// The files that would undo a change if they were applied as they are.
     pub fn outdated(&self) -> Vec<&Path> {
         [
-            self.those(&[Standing::Behind, Standing::BothChanged]),
+            self.with_status(&[FileStatus::Behind, FileStatus::BothChanged]),
             self.added_elsewhere(),
             self.deleted_elsewhere(),
         ]
@@ -267,12 +275,12 @@ impl<'a> LocalFiles<'a> {
             Draft::of(path, &bytes[..])?.save()?;
             eprintln!("Updated {} from the home's copy.", path.display());
         }
-        entry.set_attributes(path).map_err(unwritable(path))
+        entry.set_attributes(path).map_err(write_error(path))
     }
 
     /// Follows the changes that only the home has made. Files that it has deleted are set aside.
     pub fn catch_up(&self) -> Result<(), CommandError> {
-        let behind = self.those(&[Standing::Behind]);
+        let behind = self.with_status(&[FileStatus::Behind]);
         // Somebody may have brought an old version here on purpose, and the home has only its hash.
         let brought = behind.iter().copied().filter(|path| !self.known.files.contains_key(*path));
         self.set_aside(&Vec::from_iter(brought), "is a version that the home has replaced")?;
@@ -282,30 +290,32 @@ impl<'a> LocalFiles<'a> {
         let deleted = self.deleted_elsewhere();
         self.add(|path| added.iter().any(|it| it.starts_with(path)))?;
         self.set_aside(&deleted, "is no longer in the home's copy")?;
-        deleted.into_iter().try_for_each(|path| fs::remove_file(path).map_err(unwritable(path)))
+        deleted.into_iter().try_for_each(|path| fs::remove_file(path).map_err(write_error(path)))
     }
 
     /// Writes the files that are missing here and wanted.
     pub fn borrow(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<BorrowedFiles, CommandError> {
-        let mut made = BorrowedFiles::default();
+        let mut borrowed = BorrowedFiles::default();
         let missing =
             Vec::from_iter(self.entries.iter().filter(|(path, _)| is_missing(path) && is_wanted(path)));
         for (path, entry) in &missing {
-            made.create(path, entry).map_err(unwritable(path))?;
+            borrowed.create(path, entry).map_err(write_error(path))?;
         }
+
         missing
             .iter()
             .rev()
-            .try_for_each(|(path, entry)| entry.set_attributes(path).map_err(unwritable(path)))?;
-        Ok(made)
+            .try_for_each(|(path, entry)| entry.set_attributes(path).map_err(write_error(path)))?;
+        Ok(borrowed)
     }
 
-    /// The same for good. Those that no app mounts belong to the owner of their folder, who may keep them in git.
+    /// Writes the missing and wanted files for good. Those that no app mounts belong to the owner of their folder, who
+    /// may keep them in git.
     fn add(&self, is_wanted: impl Fn(&Path) -> bool) -> Result<(), CommandError> {
         for path in self.borrow(is_wanted)?.keep() {
             if self.entries.get(&path).is_none_or(|entry| entry.attributes.is_none()) {
-                let above = path.with_file_name(".").metadata().map_err(unwritable(&path))?;
-                lchown(&path, Some(above.uid()), Some(above.gid())).map_err(unwritable(&path))?;
+                let above = path.with_file_name(".").metadata().map_err(write_error(&path))?;
+                lchown(&path, Some(above.uid()), Some(above.gid())).map_err(write_error(&path))?;
             }
             if !path.is_dir() {
                 eprintln!("Added {}.", path.display());
@@ -315,6 +325,7 @@ impl<'a> LocalFiles<'a> {
     }
 
     /// Records that home.yaml has all of this text of the home, and which of the other files are the home's.
+    #[deprecated = "note=>record"]
     pub fn note(mut self, text: &str) -> Result<(), CommandError> {
         for (path, entry) in &self.entries {
             if let EntryBody::File(bytes) = &entry.body
@@ -322,36 +333,51 @@ impl<'a> LocalFiles<'a> {
             {
                 let new = hash(&bytes[..]);
                 let old = self.known.files.insert(path.clone(), new.clone());
-                self.known.former.extend(old.filter(|it| *it != new).map(|it| (path.clone(), it)));
+                if let Some(old) = old
+                    && old != new
+                {
+                    self.known.former.insert(path.clone(), old);
+                }
             }
         }
-        // They were left out from here, as by a .dockerignore.
+
+        // These files were left out on this machine, as by a .dockerignore.
         for path in Vec::from_iter(self.deleted_elsewhere().into_iter().map(PathBuf::from)) {
             self.known.files.remove(&path);
         }
+
         let old = self.known.texts.insert(self.file.clone(), line_hashes(text));
-        self.known.former.extend(old.filter(|it| *it != line_hashes(text)).map(|it| (self.file.clone(), it)));
-        if let Some(declared) =
-            self.state.declared.as_ref().filter(|it| it.text == text && self.outdated().is_empty())
+        if let Some(old) = old
+            && old != line_hashes(text)
+        {
+            self.known.former.insert(self.file.clone(), old);
+        }
+        if let Some(declared) = &self.state.declared
+            && declared.text == text
+            && self.outdated().is_empty()
         {
             self.known.revisions.insert(self.file.clone(), declared.revision);
         }
-        self.known.save(self.paths).map_err(unwritable(&self.paths.data))
+        self.known.save(self.paths).map_err(write_error(&self.paths.data))
     }
 
     /// Brings all files up to date, and keeps edits that are not applied yet. A file whose edits can't be kept is first
-    /// copied to a new folder. Returns whether there was none.
+    /// copied to a new folder. Returns whether all edits were kept.
     pub fn update(self, yes: bool) -> Result<bool, CommandError> {
         let file = &self.file;
-        let of_home = &super::declared(self.state)?.text;
-        let own = (!is_missing(file)).then(|| apply::read(file)).transpose()?;
-        let merged = self.merged(own.as_ref().unwrap_or(of_home));
-        let text = merged.as_ref().unwrap_or(of_home);
+        let home_text = &super::declared(self.state)?.text;
+        let own = if is_missing(file) { None } else { Some(apply::read(file)?) };
+        let merged = self.merged(own.as_ref().unwrap_or(home_text));
+        let text = merged.as_ref().unwrap_or(home_text);
+
         let clashing = self.clashing();
-        let displaced =
-            Vec::from_iter(clashing.iter().copied().chain(merged.is_none().then_some(file.as_path())));
+        let mut displaced = clashing.clone();
+        if merged.is_none() {
+            displaced.push(file.as_path());
+        }
         let is_clean = displaced.is_empty();
         self.displace(&displaced, yes)?;
+
         let draft = (own.as_ref() != Some(text)).then(|| Draft::of(file, text)).transpose()?;
         clashing.into_iter().try_for_each(|path| self.replace(path))?;
         self.catch_up()?;
@@ -361,17 +387,21 @@ impl<'a> LocalFiles<'a> {
             draft.save()?;
             eprintln!("Updated {} from the home's copy.", file.display());
         }
-        for path in
-            self.those(&[Standing::Edited]).into_iter().chain((text != of_home).then_some(file.as_path()))
-        {
-            eprintln!("{} {}", path.display(), self.why_it_differs(path));
+
+        let mut edited = self.with_status(&[FileStatus::Edited]);
+        if text != home_text {
+            edited.push(file.as_path());
         }
-        self.note(of_home)?;
+        for path in edited {
+            eprintln!("{} {}", path.display(), self.difference_reason(path));
+        }
+
+        self.note(home_text)?;
         Ok(is_clean)
     }
 
     /// A file outside the folders may belong to the machine, so nobody is told to delete it.
-    fn why_it_differs(&self, path: &Path) -> &'static str {
+    fn difference_reason(&self, path: &Path) -> &'static str {
         if self.is_outside(path) {
             "differs from the home's. It stays as it is, because it is outside your folders."
         } else {
@@ -379,25 +409,28 @@ impl<'a> LocalFiles<'a> {
         }
     }
 
-    fn set_aside(&self, files: &[&Path], why: &str) -> Result<(), CommandError> {
+    fn set_aside(&self, files: &[&Path], reason: &str) -> Result<(), CommandError> {
         if files.is_empty() {
             return Ok(());
         }
+
         let top = &self.aside_in;
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o700);
         let folder = tempfile::Builder::new()
             .prefix("replaced-")
             .permissions(mode)
             .tempdir_in(top)
-            .map_err(unwritable(top))?
+            .map_err(write_error(top))?
             .keep();
-        // They may have passwords.
-        fs::write(folder.join(".gitignore"), "*\n").map_err(unwritable(&folder))?;
+        // The copies may contain passwords.
+        fs::write(folder.join(".gitignore"), "*\n").map_err(write_error(&folder))?;
+
         for file in files {
             let copy = folder.join(file.strip_prefix(top).or(file.strip_prefix("/")).map_err(refused)?);
-            let copied = fs::create_dir_all(copy.with_file_name("")).and_then(|()| fs::copy(file, &copy));
-            copied.and_then(|_| fs::File::open(&copy)?.sync_all()).map_err(unwritable(&copy))?;
-            eprintln!("warning: {} {why}; your version is now {}", file.display(), copy.display());
+            fs::create_dir_all(copy.with_file_name("")).map_err(write_error(&copy))?;
+            fs::copy(file, &copy).map_err(write_error(&copy))?;
+            fs::File::open(&copy).and_then(|file| file.sync_all()).map_err(write_error(&copy))?;
+            eprintln!("warning: {} {reason}; your version is now {}", file.display(), copy.display());
         }
         Ok(())
     }
@@ -420,13 +453,16 @@ mod tests {
         let tree = Some(crate::change::home_yaml::tree(&paths, &state, &sources).unwrap());
         let copy = HomeCopy { paths: &paths, state: &state, tree };
         let clashes = || LocalFiles::of(&copy, &file).unwrap().clashing().len();
+
         fs::write(&env, "A=2").unwrap();
         assert_eq!(clashes(), 1, "it may be a fresh clone of old files");
         let text = &state.declared.as_ref().unwrap().text;
         assert_eq!(LocalFiles::of(&copy, &file).unwrap().doubtful(text), [env.as_path()]);
+
         let record = BTreeMap::from([(&file, hash(&state.declared.as_ref().unwrap().text))]);
         fs::write(paths.data.join("applied-files.json"), serde_json::to_vec(&record).unwrap()).unwrap();
         assert_eq!(clashes(), 0);
+
         fs::File::open(&env).unwrap().set_modified(UNIX_EPOCH).unwrap();
         assert_eq!(clashes(), 1, "the home's version was applied later, from elsewhere");
     }
@@ -455,7 +491,8 @@ mod tests {
         let state = thermidor_model::testing::home_of(1);
         let copy = HomeCopy { paths: &paths, state: &state, tree: None };
         let files = LocalFiles::of(&copy, &dir.path().join("home/home.yaml")).unwrap();
-        let advises_deletion = |name: &str| files.why_it_differs(&dir.path().join(name)).contains("delete");
+        let advises_deletion =
+            |name: &str| files.difference_reason(&dir.path().join(name)).contains("delete");
         assert_eq!(["home/.env", "etc/cert.pem"].map(advises_deletion), [true, false]);
     }
 
@@ -471,6 +508,7 @@ mod tests {
             files: [("./compose.yaml".to_owned(), format!("image: x:{tag}"))].into(),
             ..SourceFiles::default()
         };
+
         let mut second = version(2);
         let mut third = version(3);
         let mut again = version(3);
@@ -484,6 +522,7 @@ mod tests {
         let file = dir.path().join("home.yaml");
         let compose = dir.path().join("compose.yaml");
         let files = || LocalFiles::of(&copy, &file).unwrap();
+
         let is_outdated = |tag: u32| {
             fs::write(&compose, format!("image: x:{tag}")).unwrap();
             !files().outdated().is_empty()

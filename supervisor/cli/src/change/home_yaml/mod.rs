@@ -22,9 +22,9 @@ use thermidor_model::State;
 use thermidor_model::spec::is_sealed_text;
 use thermidor_model::state::Declared;
 
-/// How long this radiator may take to hear of a declaration that the leader has accepted, and how often it is asked.
-const HEARING_TIMEOUT: Duration = Duration::from_secs(10);
-const HEARING_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long this radiator may take to receive a declaration that the leader has accepted, and how often it is polled.
+const REVISION_TIMEOUT: Duration = Duration::from_secs(10);
+const REVISION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Args)]
 pub struct HomeYamlArgs {
@@ -41,6 +41,7 @@ pub struct HomeYamlArgs {
 pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
     let declared = declared(&state)?;
+
     if let Some(file) = &args.update {
         ensure_no_witness(paths)?;
         let file = if file.is_dir() { file.join("home.yaml") } else { file.clone() };
@@ -48,6 +49,7 @@ pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
         eprintln!("The files have all changes of the home. Keep those with passwords out of git.");
         return Ok(());
     }
+
     match &args.to {
         Some(folder) => write_out(paths, &state, folder),
         None => {
@@ -71,41 +73,43 @@ pub fn ensure_no_witness(paths: &Paths) -> Result<(), CommandError> {
 }
 
 /// Records that the home has got this text, and the files around it, from `file`.
+#[deprecated = "note_applied=>record_applied"]
 pub fn note_applied(paths: &Paths, file: &Path, text: &str) {
     note_revision(paths, file, text, 0);
 }
 
-/// The same for a declaration that has only just become `revision`.
+/// Like [`record_applied`], for a declaration that has only just become `revision`.
+#[deprecated = "note_revision=>record_revision"]
 pub fn note_revision(paths: &Paths, file: &Path, text: &str, revision: u64) {
-    let noted = state_with(revision, || client::ask(paths, request::State)).and_then(|state| {
+    let recorded = wait_for_revision(revision, || client::ask(paths, request::State)).and_then(|state| {
         if is_current(paths, &state, file) {
             return Ok(());
         }
         LocalFiles::of(&HomeCopy::of(paths, &state)?, file)?.note(text)
     });
-    noted.unwrap_or_else(warn_of_no_note);
+    recorded.unwrap_or_else(warn_of_unrecorded);
 }
 
-/// The state, once it has that revision. The leader answers before this radiator has heard of a declaration. A record
-/// of the state from before would make the file's next edit look like a clash with the home.
-fn state_with(
+/// Returns the state once it has that revision. The leader responds before this radiator has received a declaration.
+/// A record of the state from before would make the file's next edit look like a clash with the home.
+fn wait_for_revision(
     revision: u64,
     mut fetch: impl FnMut() -> Result<State, CommandError>,
 ) -> Result<State, CommandError> {
-    let deadline = Instant::now() + HEARING_TIMEOUT;
+    let deadline = Instant::now() + REVISION_TIMEOUT;
     while Instant::now() < deadline {
         let state = fetch()?;
         if state.declared.as_ref().is_some_and(|declared| declared.revision >= revision) {
             return Ok(state);
         }
-        std::thread::sleep(HEARING_POLL_INTERVAL);
+        std::thread::sleep(REVISION_POLL_INTERVAL);
     }
     Err(CommandError::new(
         "this radiator has not heard of the change yet, so run `thermidor home-yaml --update` before your next edit",
     ))
 }
 
-fn warn_of_no_note(error: CommandError) {
+fn warn_of_unrecorded(error: CommandError) {
     eprintln!("warning: can't note which files are the home's: {}", error.text);
 }
 
@@ -125,7 +129,7 @@ fn tree(paths: &Paths, state: &State, sources: &SourceFiles) -> Result<SourceTre
     SourceTree::of(declared(state)?, sources, &packed).map_err(CommandError::from)
 }
 
-/// The run folder is in memory, and the home's files have passwords in clear.
+/// Creates a temporary folder in the run folder, which is in memory, because the home's files have passwords in clear.
 pub fn scratch_folder(paths: &Paths) -> Result<tempfile::TempDir, CommandError> {
     tempfile::Builder::new().prefix("edit-").tempdir_in(&paths.run).map_err(refused)
 }
@@ -134,7 +138,7 @@ pub fn scratch_folder(paths: &Paths) -> Result<tempfile::TempDir, CommandError> 
 pub struct HomeCopy<'a> {
     paths: &'a Paths,
     state: &'a State,
-    /// A witness has none, and neither has a declaration that an early release has applied.
+    /// `None` on a witness, and for a declaration that an early release has applied.
     tree: Option<SourceTree>,
 }
 
@@ -151,7 +155,7 @@ impl<'a> HomeCopy<'a> {
         Self { paths, state, tree: None }
     }
 
-    /// Returns the path of home.yaml.
+    /// Writes the files into a new folder, and returns the path of home.yaml.
     fn write(&self, folder: &Path) -> Result<PathBuf, CommandError> {
         let written = match &self.tree {
             Some(tree) => tree.write(folder),
@@ -166,8 +170,9 @@ impl<'a> HomeCopy<'a> {
                 tree(self.paths, self.state, &sources)?.write(folder)
             }
         };
+
         let file = written.map_err(refused)?;
-        LocalFiles::of(self, &file)?.note(&declared(self.state)?.text).unwrap_or_else(warn_of_no_note);
+        LocalFiles::of(self, &file)?.note(&declared(self.state)?.text).unwrap_or_else(warn_of_unrecorded);
         Ok(file)
     }
 
@@ -179,7 +184,7 @@ impl<'a> HomeCopy<'a> {
         Ok(files)
     }
 
-    /// Returns the path of home.yaml.
+    /// Writes the files into a scratch folder, and returns the path of home.yaml.
     pub fn write_scratch(&self, scratch: &Path) -> Result<PathBuf, CommandError> {
         self.outside_of(scratch)?.catch_up()?;
         self.write(&scratch.join("home"))
@@ -187,10 +192,11 @@ impl<'a> HomeCopy<'a> {
 
     /// The file that was applied last, if it is on this machine and has no edits of its own. It may be out of date.
     pub fn own_file(&self) -> Result<Option<PathBuf>, CommandError> {
-        self.tree.as_ref().map_or(Ok(None), |it| self.if_unedited(Path::new(&it.folder).join(&it.name)))
+        let Some(tree) = &self.tree else { return Ok(None) };
+        self.if_unedited(Path::new(&tree.folder).join(&tree.name))
     }
 
-    /// The same for the home.yaml in the working folder, if it was ever applied or updated.
+    /// The home.yaml in the working folder, if it was ever applied or updated, and has no edits of its own.
     pub fn file_here(&self) -> Result<Option<PathBuf>, CommandError> {
         match local_files::whole(Path::new("home.yaml")) {
             Ok(file) if LocalFiles::of(self, &file)?.is_tracked() => self.if_unedited(file),
@@ -199,7 +205,8 @@ impl<'a> HomeCopy<'a> {
     }
 
     fn if_unedited(&self, file: PathBuf) -> Result<Option<PathBuf>, CommandError> {
-        let (declared, Ok(text)) = (declared(self.state)?, apply::read(&file)) else { return Ok(None) };
+        let declared = declared(self.state)?;
+        let Ok(text) = apply::read(&file) else { return Ok(None) };
         let files = LocalFiles::of(self, &file)?;
         let is_unedited = files.merged(&text).is_some_and(|text| text == declared.text);
         Ok((is_unedited && files.clashing().is_empty()).then_some(file))
@@ -213,9 +220,11 @@ impl<'a> HomeCopy<'a> {
             let first = scratch.path().join("home.yaml");
             return Ok((scratch, first));
         };
+
         let written = self.write_scratch(scratch.path())?;
         std::env::set_current_dir(written.parent().unwrap_or(scratch.path())).map_err(refused)?;
         let file = PathBuf::from(written.file_name().unwrap_or_default());
+
         let unchanged = quietly(|| Proposal::of(self.paths, &file, declared.text.clone(), true));
         if !unchanged.is_ok_and(|proposal| proposal.difference.is_empty()) {
             return Err(refused("the home's copy of its files would change more than you have asked for")
@@ -229,8 +238,9 @@ fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandE
     let file = HomeCopy::of(paths, state)?.write(folder)?;
     println!("{}", file.display());
 
-    let unfit = |why: CommandError| why.context("the files are written, but `apply` would not take them");
-    let proposal = Proposal::of(paths, &file, apply::read(&file)?, true).map_err(unfit)?;
+    let with_context =
+        |error: CommandError| error.context("the files are written, but `apply` would not take them");
+    let proposal = Proposal::of(paths, &file, apply::read(&file)?, true).map_err(with_context)?;
     if proposal.difference.is_empty() {
         eprintln!(
             "`thermidor apply {}` changes nothing. These files have your passwords in clear.",
@@ -238,7 +248,7 @@ fn write_out(paths: &Paths, state: &State, folder: &Path) -> Result<(), CommandE
         );
     } else {
         eprint!("warning: `thermidor apply {}` would change this:\n{}", file.display(), proposal.difference);
-        proposal.difference.refusals.iter().for_each(|words| eprintln!("! {words}"));
+        proposal.difference.refusals.iter().for_each(|refusal| eprintln!("! {refusal}"));
     }
     Ok(())
 }
@@ -254,8 +264,8 @@ mod tests {
         let revision = declared(&before).unwrap().revision + 1;
         after.declared.as_mut().unwrap().revision = revision;
 
-        let mut answers = [before.clone(), before, after].into_iter();
-        let state = state_with(revision, || Ok(answers.next().unwrap())).unwrap();
+        let mut states = [before.clone(), before, after].into_iter();
+        let state = wait_for_revision(revision, || Ok(states.next().unwrap())).unwrap();
         assert_eq!(declared(&state).unwrap().revision, revision);
     }
 }

@@ -12,7 +12,7 @@ const REPLACED_MAX: usize = 500;
 /// Stands for the path of home.yaml, which may have any name.
 pub(super) const HOME_FILE: &str = "";
 
-/// `path` is from the folder of home.yaml, or absolute.
+/// Hashes one version of a file. `path` is relative to the folder of home.yaml, or absolute.
 pub(super) fn version_hash(path: &Path, text: &str) -> String {
     hash(format!("{}\0{text}", cleaned(path).display()))
 }
@@ -22,13 +22,14 @@ fn versions(sources: &SourceFiles, text: &str) -> BTreeSet<String> {
     files.chain([version_hash(Path::new(HOME_FILE), text)]).collect()
 }
 
-/// Notes in `new` what it replaces of `old`. Each comes with its text of home.yaml.
+/// Records in `new` which versions of `old` it replaces. Each comes with its text of home.yaml.
+#[deprecated = "note_replaced=>record_replaced"]
 pub fn note_replaced(new: &mut SourceFiles, new_text: &str, old: &SourceFiles, old_text: &str) {
     let present = versions(new, new_text);
     let earlier = versions(old, old_text).into_iter().chain(old.replaced.iter().cloned());
     new.replaced = earlier.filter(|version| !present.contains(version)).take(REPLACED_MAX).collect();
 
-    // The files themselves matter more.
+    // The files themselves matter more than their history.
     if !serde_json::to_vec(&*new).is_ok_and(|json| json.len() <= SOURCES_MAX_BYTES) {
         new.replaced.clear();
     }

@@ -19,13 +19,13 @@ use thermidor_model::state::Declared;
 /// The folder for the home's copies of files whose own paths are taken.
 const ELSEWHERE: &str = "elsewhere";
 
-const SHELL_HEAD: &str =
+const SHELL_FILE_HEADER: &str =
     "# What `thermidor apply` got from its shell when it read these files. It reads this file too.\n";
 
 pub(super) struct TreeEntry {
     pub body: EntryBody,
     is_executable: bool,
-    /// Those of a file that an app mounts. Any other is for its owner alone.
+    /// The owner and mode of a file that an app mounts. Any other file is for its owner alone.
     pub attributes: Option<FileAttributes>,
 }
 
@@ -33,13 +33,13 @@ pub struct SourceTree {
     /// The name of home.yaml, and the folder from which it was applied.
     pub(super) name: String,
     pub(super) folder: String,
-    /// By the path from the folder of home.yaml, or by an absolute one.
+    /// The files and folders, by their path from the folder of home.yaml, or by an absolute one.
     pub(super) entries: BTreeMap<PathBuf, TreeEntry>,
     /// See [`SourceFiles::replaced`].
     pub(super) replaced: Vec<String>,
 }
 
-/// Without `.`, and with `..` only at the beginning of a relative path.
+/// Returns the path without `.`, and with `..` only at the beginning of a relative path.
 pub(super) fn cleaned(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for step in path.components() {
@@ -57,7 +57,7 @@ fn is_saved_as(text: &str, bytes: &[u8]) -> bool {
 }
 
 impl SourceTree {
-    /// `packed` gives a build context or an archive by its hash.
+    /// Assembles the files of a declaration. `packed` gives a build context or an archive by its hash.
     pub fn of(
         declared: &Declared,
         sources: &SourceFiles,
@@ -69,6 +69,7 @@ impl SourceTree {
             entries: BTreeMap::new(),
             replaced: sources.replaced.clone(),
         };
+
         for (name, service) in &declared.spec.services {
             let packed = |hash: &str, what: &str| {
                 let bytes = packed(hash);
@@ -77,6 +78,7 @@ impl SourceTree {
                 }
                 bytes
             };
+
             let of_parts = service.app.iter().flat_map(|app| app.all_parts()).map(|part| &part.build);
             for build in of_parts.chain([&service.build]).flatten() {
                 let Some(tar) = build.hash.as_ref().and_then(|hash| packed(hash, "a build context")) else {
@@ -85,6 +87,7 @@ impl SourceTree {
                 let added = tree.add_context(Path::new(&build.context), &tar);
                 added.with_context(|| format!("can't unpack the build context of {name}"))?;
             }
+
             if let Some(app) = &service.app
                 && let Some(archive) =
                     app.files_hash.as_ref().and_then(|hash| packed(hash, "the mounted files"))
@@ -92,13 +95,17 @@ impl SourceTree {
                 tree.add_archive(app, FileArchive::unpack(&archive).with_context(|| name.to_string())?);
             }
         }
+
         for (path, text) in &sources.files {
             tree.add_text(Path::new(path), text);
         }
         tree.add_text(Path::new(&sources.name), &declared.text);
         if !sources.shell.is_empty() {
             let lines = sources.shell.iter().map(|(name, value)| format!("{name}=\"{}\"\n", escaped(value)));
-            tree.add_text(Path::new(SHELL_FILE), &(SHELL_HEAD.to_owned() + &lines.collect::<String>()));
+            tree.add_text(
+                Path::new(SHELL_FILE),
+                &(SHELL_FILE_HEADER.to_owned() + &lines.collect::<String>()),
+            );
         }
         Ok(tree)
     }
@@ -106,6 +113,7 @@ impl SourceTree {
     fn add_context(&mut self, folder: &Path, tar: &[u8]) -> io::Result<()> {
         let top = TreeEntry { body: EntryBody::Folder, is_executable: false, attributes: None };
         self.entries.entry(cleaned(folder)).or_insert(top);
+
         for entry in tar::Archive::new(tar).entries()? {
             let mut entry = entry?;
             let path = cleaned(&folder.join(entry.path()?));
@@ -119,7 +127,7 @@ impl SourceTree {
                 entry.read_to_end(&mut bytes)?;
                 EntryBody::File(bytes.into())
             };
-            // An archive knows more of the same file.
+            // An app's archive also has the owner and mode of the same file, so its entry stays.
             self.entries.entry(path).or_insert(TreeEntry { body, is_executable, attributes: None });
         }
         Ok(())
@@ -141,12 +149,13 @@ impl SourceTree {
         }
     }
 
-    /// The same text in a build context or an archive stays as it is there, byte for byte.
+    /// Adds a text file. The same text in a build context or an archive stays as it is there, byte for byte.
     fn add_text(&mut self, path: &Path, text: &str) {
         let mut path = cleaned(path);
         if let Some(EntryBody::Link(target)) = self.entries.get(&path).map(|entry| &entry.body) {
             path = cleaned(&path.with_file_name(target.as_path()));
         }
+
         let body = EntryBody::File(text.as_bytes().to_vec().into());
         match self.entries.get_mut(&path) {
             Some(TreeEntry { body: EntryBody::File(bytes), .. }) if is_saved_as(text, bytes) => {}
@@ -162,27 +171,31 @@ impl SourceTree {
         let steps_up =
             |path: &PathBuf| path.components().take_while(|step| *step == Component::ParentDir).count();
         let depth = self.entries.keys().map(steps_up).max().unwrap_or(0);
+
         let original = cleaned(Path::new(&self.folder));
         let names: Vec<&Path> = original.iter().filter(|name| *name != "/").map(Path::new).collect();
         let name = |up: usize| names.iter().rev().nth(up).copied().unwrap_or(Path::new("home"));
         (0..depth).rev().fold(top.to_owned(), |folder, up| folder.join(name(up)))
     }
 
-    /// Returns the path of home.yaml.
+    /// Writes the files into a new or empty folder, and returns the path of home.yaml.
     pub fn write(&self, folder: &Path) -> anyhow::Result<PathBuf> {
-        let unusable = || format!("can't write into {}", folder.display());
-        DirBuilder::new().recursive(true).mode(0o700).create(folder).with_context(unusable)?;
-        let is_empty = folder.read_dir().with_context(unusable)?.next().is_none();
+        let write_error = || format!("can't write into {}", folder.display());
+        DirBuilder::new().recursive(true).mode(0o700).create(folder).with_context(write_error)?;
+        let is_empty = folder.read_dir().with_context(write_error)?.next().is_none();
         ensure!(is_empty, "{} is not empty: name a new folder; nothing was written", folder.display());
-        let top = folder.canonicalize().with_context(unusable)?;
+        let top = folder.canonicalize().with_context(write_error)?;
         let home = self.home_folder(&top);
-        let mut made = Vec::new();
+
+        let mut written = Vec::new();
         for (path, entry) in &self.entries {
             let mut path = cleaned(&home.join(path));
             let is_outside = !path.starts_with(&top);
             if path.symlink_metadata().is_ok() {
                 if entry.is_at(&path) {
-                    made.extend((!is_outside).then_some((path, entry)));
+                    if !is_outside {
+                        written.push((path, entry));
+                    }
                     continue;
                 }
                 let copy = top.join(ELSEWHERE).join(path.strip_prefix("/").unwrap_or(&path));
@@ -195,11 +208,13 @@ impl SourceTree {
             } else if is_outside && entry.body != EntryBody::Folder {
                 eprintln!("{} is outside of {}: home.yaml looks for it there", path.display(), top.display());
             }
+
             entry.create(&path).with_context(|| format!("can't write {}", path.display()))?;
-            made.push((path, entry));
+            written.push((path, entry));
         }
+
         // A folder gets its mode after its files are in it.
-        for (path, entry) in made.iter().rev() {
+        for (path, entry) in written.iter().rev() {
             entry
                 .set_attributes(path)
                 .with_context(|| format!("can't set the owner and mode of {}", path.display()))?;
@@ -215,12 +230,12 @@ impl TreeEntry {
             EntryBody::Link(target) => fs::read_link(path).is_ok_and(|there| there == target.as_path()),
             EntryBody::File(bytes) => {
                 // A file of that name may be of any size, or a pipe.
-                let may_be_it =
+                let may_match =
                     path.metadata().is_ok_and(|it| it.is_file() && it.len() <= 2 * bytes.len() as u64 + 2);
-                let is_it = |there: Vec<u8>| {
+                let is_match = |there: Vec<u8>| {
                     there == bytes[..] || str::from_utf8(bytes).is_ok_and(|text| is_saved_as(text, &there))
                 };
-                may_be_it && fs::read(path).is_ok_and(is_it)
+                may_match && fs::read(path).is_ok_and(is_match)
             }
         }
     }

@@ -77,24 +77,27 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
     if thermidor_raft::Identity::exists(&paths.data) {
         return Err(thermidor_raft::RecoverError::Already(paths.data.clone()).into());
     }
+
     let listen = listen_address(args.listen.as_deref())?;
     let as_of = args.as_of.as_deref().map(crate::backups::restore::moment_s).transpose()?;
     let addresses: Vec<_> = args.from.iter().map(|it| place_address(it)).collect::<Result<_, _>>()?;
+
     let paper = match &args.kit {
-        Some(kit) => EnteredKit::read(&read_paper(kit)?).map_err(|why| why.problem())?,
+        Some(kit) => EnteredKit::read(&read_paper(kit)?).map_err(|error| error.problem())?,
         None => shares::read_kit(&args.share, paper::typed)?,
     };
     if addresses.is_empty() && args.friend.is_empty() && paper.friends.is_empty() {
         return Err(refused("no address of a place or friend that keeps the backups is known")
             .with_hint("give one with `--from ADDRESS` or `--friend HOST[:PORT]`"));
     }
+
     paths.create().map_err(|e| refused(format!("can't create {}: {e}", paths.data.display())))?;
     let consent = if args.yes {
         ServerConsent::ForCertificatesAndHostKeys(&args.certificate)
     } else {
         ServerConsent::ForCertificates(&args.certificate)
     };
-    let wanted = RecoverGoal {
+    let goal = RecoverGoal {
         kit: paper.kit,
         friends: args.friend.iter().map(|address| vec![address.clone()]).collect(),
         listed: paper.friends,
@@ -103,23 +106,26 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
         accept_older: args.accept_older,
         radiator: args.radiator.clone(),
         listen,
-        is_asked: !args.yes,
+        needs_consent: !args.yes,
     };
+
     if !args.others_are_unplugged {
-        print_line(&crate::arguments::runtime()?.block_on(rehearse(paths, &wanted))?);
+        print_line(&crate::arguments::runtime()?.block_on(rehearse(paths, &goal))?);
         return Err(refused("this was a rehearsal: nothing was changed, here or at any place or friend").with_hint(
             "if the home is lost, unplug all old radiators, then add `--others-are-unplugged`. That shuts the old \
              home out of its backups",
         ));
     }
+
     let awaited = daemon_is_waiting(paths);
     crate::machines::listen_address::save_listen_address(paths, listen)?;
-    let done = crate::arguments::runtime()?.block_on(recover(paths, wanted))?;
-    print_line(&done);
-    let then = "run `thermidor invite` for each further machine";
-    match wait_for_daemon(paths, awaited, then) {
-        Some(words) => eprintln!("{words}"),
-        None => eprintln!("It is running. Next: {then}."),
+    let report = crate::arguments::runtime()?.block_on(recover(paths, goal))?;
+    print_line(&report);
+
+    let next_step = "run `thermidor invite` for each further machine";
+    match wait_for_daemon(paths, awaited, next_step) {
+        Some(message) => eprintln!("{message}"),
+        None => eprintln!("It is running. Next: {next_step}."),
     }
     Ok(())
 }
@@ -136,75 +142,79 @@ struct RecoverGoal {
     radiator: RadiatorName,
     listen: SocketAddr,
     /// Whether a loss needs a person's consent.
-    is_asked: bool,
+    needs_consent: bool,
 }
 
-/// Finds the home's export, and writes nothing where it looks. Its generation is the highest that was seen, because an
-/// export from before an earlier recovery must not found that generation a second time.
-async fn find_export(paths: &Paths, wanted: &RecoverGoal) -> Result<FoundExport, CommandError> {
-    let desk = ExportSearch {
+/// Finds the home's export, and writes nothing where it looks. The export gets the highest generation that was seen,
+/// because an export from before an earlier recovery must not found that generation a second time.
+async fn find_export(paths: &Paths, goal: &RecoverGoal) -> Result<FoundExport, CommandError> {
+    let search = ExportSearch {
         dir: paths.data.join("recover"),
-        kit: &wanted.kit,
-        as_of: wanted.as_of,
-        accept_older: wanted.accept_older,
+        kit: &goal.kit,
+        as_of: goal.as_of,
+        accept_older: goal.accept_older,
         last_generation: Cell::new(0),
     };
-    let found = desk.find(&wanted.places, &wanted.friends, &wanted.listed).await;
+    let found = search.find(&goal.places, &goal.friends, &goal.listed).await;
+
     // The folder holds the home's state unencrypted.
-    let cleaned = std::fs::remove_dir_all(&desk.dir);
+    let cleaned = std::fs::remove_dir_all(&search.dir);
     let mut found = found?;
     if let Err(e) = cleaned {
         eprintln!(
             "warning: can't delete {}, which holds the home's secrets; delete it by hand: {e}",
-            desk.dir.display()
+            search.dir.display()
         );
     }
-    found.home.state.generation = found.home.state.generation.max(desk.last_generation.get());
+
+    found.home.state.generation = found.home.state.generation.max(search.last_generation.get());
     Ok(found)
 }
 
-/// What a recovery would bring back.
-async fn rehearse(paths: &Paths, wanted: &RecoverGoal) -> Result<String, CommandError> {
-    let FoundExport { home, from, .. } = find_export(paths, wanted).await?;
+/// Describes what a recovery would bring back.
+async fn rehearse(paths: &Paths, goal: &RecoverGoal) -> Result<String, CommandError> {
+    let FoundExport { home, from, .. } = find_export(paths, goal).await?;
     let name = home.state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut lines = vec![format!("The kit opens the backup of {name} at {from}.")];
     for service in home.state.spec().into_iter().flat_map(|spec| spec.services_with_data()) {
-        lines.push(format!("{service} {}.", fate(&home.state, service)));
+        lines.push(format!("{service} {}.", recovery_outlook(&home.state, service)));
     }
     Ok(lines.join("\n"))
 }
 
-/// What a recovery would do about a service's data.
-fn fate(state: &State, service: &ServiceName) -> String {
+/// Describes what a recovery would do about a service's data.
+fn recovery_outlook(state: &State, service: &ServiceName) -> String {
     if !state.is_backed_up(service) {
         return "has no backup".into();
     }
-    let mut words = String::from("would be restored");
+    let mut message = String::from("would be restored");
     let missing = state.declared_service(service).map(|spec| spec.missing_from_backup()).unwrap_or_default();
     if !missing.is_empty() {
-        words += &format!(" without {}", listed(&missing));
+        message += &format!(" without {}", listed(&missing));
     }
 
     // The home's own backup may be older than the service's first.
     let records = state.backups.get(&Subject::Service(service.clone()));
     if !records.is_some_and(|records| records.values().any(|record| record.made.is_some())) {
-        words += ", if it has been backed up since the home's settings were";
+        message += ", if it has been backed up since the home's settings were";
     }
-    words
+    message
 }
 
 /// Finds the home's export and recreates the home here. Returns the report for the user.
-async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandError> {
-    let FoundExport { home: mut found, from, now, logins } = find_export(paths, &wanted).await?;
-    let RecoverGoal { radiator, listen, is_asked, .. } = wanted;
+async fn recover(paths: &Paths, goal: RecoverGoal) -> Result<String, CommandError> {
+    let FoundExport { home: mut found, from, now, logins } = find_export(paths, &goal).await?;
+    let RecoverGoal { radiator, listen, needs_consent, .. } = goal;
     if unix_ms().saturating_sub(now) > CLOCKS_APART_MAX_MS {
         eprintln!(
             "warning: this machine's clock is more than a day ahead of the friends', so theirs was used: check it"
         );
     }
+
     if found.state.mail_volumes().next().is_some() {
-        mail_devices::warn(&mail_devices::before_loss("the last backup"), is_asked)?;
+        mail_devices::warn(&mail_devices::before_loss("the last backup"), needs_consent)?;
     }
+
     move_contexts_to_files(paths, &mut found.state);
     let mut notes = Vec::new();
     for (name, login) in &logins {
@@ -212,6 +222,7 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
             places::adopt(&mut found, &paths.data, name, login).map_err(|e| refused(format!("{e:#}")))?,
         );
     }
+
     let options = RecoverOptions {
         data: paths.data.clone(),
         keys: ExportedKeys { authority_key_pem: found.authority_key_pem, home_keys: found.home_keys },
@@ -219,29 +230,30 @@ async fn recover(paths: &Paths, wanted: RecoverGoal) -> Result<String, CommandEr
         radiator: radiator.clone(),
         address: listen,
     };
-    let begins = thermidor_raft::recover_at(options, now).await?;
-    Ok([vec![next(&begins, &radiator, &from)], notes].concat().join("\n"))
+    let state = thermidor_raft::recover_at(options, now).await?;
+    Ok([vec![recovery_report(&state, &radiator, &from)], notes].concat().join("\n"))
 }
 
-/// A folder may be given by a relative path.
+/// Parses the address of a place. A folder may be given by a relative path.
 pub(crate) fn place_address(given: &str) -> Result<PlaceAddress, CommandError> {
-    let folder =
-        Some(Path::new(given)).filter(|path| path.is_relative()).and_then(|path| path.canonicalize().ok());
+    let path = Path::new(given);
+    let folder = if path.is_relative() { path.canonicalize().ok() } else { None };
     folder.as_deref().and_then(Path::to_str).unwrap_or(given).parse().map_err(refused)
 }
 
-/// An export has the build contexts inside its state. One that can't be stored as a file stays there, and works as well.
+/// Moves the build contexts out of an export's state. A context that can't be stored as a file stays in the state, and
+/// works as well.
 fn move_contexts_to_files(paths: &Paths, state: &mut State) {
     let files = ContextFiles::of(paths);
     state.contexts.retain(|hash, bytes| files.write(hash, &bytes[..]).is_err());
 }
 
 /// The report for the user: what was recovered, and what to do next.
-fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
+fn recovery_report(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
     let home = state.home.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut lines = vec![format!("{home} is recovered from {from}: {radiator} is now its only radiator.")];
     for service in state.services.keys() {
-        let own =
+        let is_own_volume =
             |(_, v): (_, &thermidor_model::state::Volume)| !matches!(v.driver, VolumeDriver::Shared { .. });
         if state.blocked_by_restore(service).is_some() && !state.is_backed_up(service) {
             lines.push(format!(
@@ -251,7 +263,7 @@ fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
             lines.push(format!(
                 "{service} starts once its data is restored; `thermidor status` shows the progress."
             ));
-        } else if state.volumes_of(service).any(own) {
+        } else if state.volumes_of(service).any(is_own_volume) {
             lines.push(format!("{service} was never backed up: it starts with empty volumes."));
         }
         for folder in state.declared_service(service).into_iter().flat_map(|it| it.backed_up_folders()) {
@@ -261,6 +273,7 @@ fn next(state: &State, radiator: &RadiatorName, from: &HomeName) -> String {
             ));
         }
     }
+
     for friend in state.friends.keys() {
         let there = state.name_at(friend).map(ToString::to_string).unwrap_or_default();
         lines.push(format!(

@@ -7,7 +7,7 @@ use std::io::Read;
 use std::path::Path;
 use thermidor_api::CommandError;
 
-/// Longest text that is read, bytes: more than twice what all pages of a split need.
+/// The longest text that is read, in bytes. It is more than twice what all pages of a split need.
 const PAPER_MAX: u64 = 256 << 10;
 
 /// Reads the page or the words.
@@ -19,8 +19,8 @@ pub(crate) fn read_paper(from: &Path) -> Result<String, CommandError> {
     read.map_err(|e| refused(format!("can't read {}: {e}", from.display())))
 }
 
-/// Reads from the terminal until an empty line, or all of standard input if that is no terminal. The flag tells whether
-/// the user can be asked again.
+/// Reads from the terminal until an empty line, or all of standard input if that is no terminal. Returns the text, and
+/// whether the user can be asked again.
 pub(super) fn typed(prompt: &str) -> Result<(String, bool), CommandError> {
     let mut text = String::new();
     let stdin = std::io::stdin();
@@ -28,6 +28,7 @@ pub(super) fn typed(prompt: &str) -> Result<(String, bool), CommandError> {
         text = text_file::read_all(stdin.lock().take(PAPER_MAX)).map_err(refused)?;
         return Ok((text, false));
     }
+
     eprintln!("{prompt}");
     for line in stdin.lines() {
         let line = line.map_err(refused)?;

@@ -13,7 +13,7 @@ use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::{BackupPlaceSpec, SecretName};
 use thermidor_raft::ExportedKeys;
 
-/// Nothing can be written through this connection.
+/// Opens a place, or a copy of a friend's vault. Nothing can be written through the connection.
 pub(crate) async fn connect_to_place(login: &PlaceLogin, kit: &Kit) -> anyhow::Result<VaultConnection> {
     let store = Store::of(&login.place, login.password.as_ref().map(Secret::new)).await?;
     let place = match (OwnPlace::open(store, std::slice::from_ref(kit)).await, login.place.address.kind()) {
@@ -30,6 +30,7 @@ pub(crate) async fn connect_to_place(login: &PlaceLogin, kit: &Kit) -> anyhow::R
         }
         (opened, _) => opened?,
     };
+
     Ok(VaultConnection::to_place(PlaceServer::open(place, None, None).await?))
 }
 
@@ -37,7 +38,7 @@ fn keys_of(home: &HomeExport) -> ExportedKeys {
     ExportedKeys { authority_key_pem: home.authority_key_pem.clone(), home_keys: home.home_keys.clone() }
 }
 
-/// The login that the lost home had. Without its password the place refuses it, which is then reported.
+/// Returns the login that the lost home had. Without its password the place refuses the login, which is then reported.
 pub(super) fn exported_login(home: &HomeExport, place: &BackupPlaceSpec) -> PlaceLogin {
     let open = |SecretName(name): &SecretName| {
         String::from_utf8(keys_of(home).open(name, home.state.secrets.get(name)?).ok()?.to_vec()).ok()
@@ -56,30 +57,36 @@ pub(super) fn adopt(
     let address = &login.place.address;
     let Some(declared) = home.state.declared.as_mut().and_then(|it| it.spec.backup_places.get_mut(name))
     else {
+        // This is no declared place, so a folder is the copy of a friend's vault.
         let PlaceKind::Folder(path) = address.kind() else { return Ok(None) };
         let link = vault_copy_link(data, name);
-        link.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        if let Some(folder) = link.parent() {
+            std::fs::create_dir_all(folder)?;
+        }
         thermidor_host::durable_file::remove_if_there(&link)?;
         std::os::unix::fs::symlink(path, link)?;
         return Ok(Some(format!(
             "Keep {path} in place, and add no radiator, until all services are restored."
         )));
     };
-    let mut now =
+
+    let mut updated =
         BackupPlaceSpec { takes_turns_with: declared.takes_turns_with.clone(), ..login.place.clone() };
     if let Some(password) = &login.password {
         let secret = declared.password.clone().unwrap_or_else(|| SecretName(format!("backup/{name}")));
         let sealed = keys.seal(home.state.keys.sealed_under, &secret.0, password.as_bytes())?;
         home.state.secrets.insert(secret.0.clone(), sealed);
-        now.password = Some(secret);
+        updated.password = Some(secret);
     }
+
     if declared.address.kind() == address.kind()
-        && now.certificate == declared.certificate
-        && now.host_keys.iter().all(|key| declared.host_keys.contains(key))
+        && updated.certificate == declared.certificate
+        && updated.host_keys.iter().all(|key| declared.host_keys.contains(key))
     {
         return Ok(None);
     }
-    *declared = now;
+
+    *declared = updated;
     Ok(Some(format!(
         "{name} is now used at {address}. Correct `backup_places.{name}` with `thermidor edit` before any other change."
     )))

@@ -23,7 +23,7 @@ use thermidor_transport::{ConnectError, DialError};
 
 /// The search for the home's export.
 pub(super) struct ExportSearch<'a> {
-    /// For restic's cache and the restored export.
+    /// The folder for restic's cache and the restored export.
     pub dir: PathBuf,
     pub kit: &'a Kit,
     pub as_of: Option<u64>,
@@ -37,44 +37,44 @@ pub(super) struct FoundExport {
     pub from: HomeName,
     /// The current time.
     pub now: UnixMs,
-    /// Those that have worked.
+    /// The logins of places that have worked.
     pub logins: BTreeMap<HomeName, PlaceLogin>,
 }
 
 #[derive(Default)]
-struct Answers {
+struct SearchResults {
     offers: Vec<ExportOffer>,
     /// The current time, by the latest of all clocks.
     now: UnixMs,
     /// Friends that answered, each with the addresses that were tried.
     met: BTreeMap<HomeName, Vec<String>>,
     logins: BTreeMap<HomeName, PlaceLogin>,
-    /// Friends and places that were asked by name, whether they answered or not.
-    asked: BTreeSet<HomeName>,
+    /// Friends and places that were queried by name, whether they responded or not.
+    queried: BTreeSet<HomeName>,
     /// Reasons why a newer backup may exist: friends that could not be asked, and backups that could not be read.
-    troubles: Vec<String>,
+    problems: Vec<String>,
     /// Friends that answered and have no backup of the home.
     empty: Vec<String>,
 }
 
-impl Answers {
-    fn trouble(&mut self, text: String) {
+impl SearchResults {
+    fn add_problem(&mut self, text: String) {
         eprintln!("warning: {text}");
-        self.troubles.push(text);
+        self.problems.push(text);
     }
 
     /// Removes and returns the newest offer.
-    fn newest(&mut self) -> Option<ExportOffer> {
+    fn pop_newest(&mut self) -> Option<ExportOffer> {
         let now = self.now;
         self.offers.sort_by_key(|offer| Reverse(offer.snapshot.rank(now)));
-        (!self.offers.is_empty()).then(|| self.offers.remove(0))
+        if self.offers.is_empty() { None } else { Some(self.offers.remove(0)) }
     }
 
-    fn is_unasked(&self, name: &HomeName) -> bool {
-        !self.met.contains_key(name) && !self.asked.contains(name)
+    fn is_unqueried(&self, name: &HomeName) -> bool {
+        !self.met.contains_key(name) && !self.queried.contains(name)
     }
 
-    fn add(&mut self, (vault, home, found): (HomeName, HomeName, Vec<ExportOffer>)) {
+    fn add(&mut self, VaultResponse { vault, home, offers: found }: VaultResponse) {
         if found.is_empty() {
             let text = format!("{vault} has no backup of the home {home} itself");
             eprintln!("{text}");
@@ -86,7 +86,7 @@ impl Answers {
 
     /// Friends of the home that were not asked yet.
     fn others(&self, home: &State) -> Vec<Friend> {
-        let others = home.friends.iter().filter(|(name, friend)| friend.lends() && self.is_unasked(name));
+        let others = home.friends.iter().filter(|(name, friend)| friend.lends() && self.is_unqueried(name));
         let others = others.map(|(name, friend)| Friend {
             home: name.clone(),
             addresses: friend.identity.addresses.clone(),
@@ -95,26 +95,35 @@ impl Answers {
     }
 }
 
+/// The backups of the home itself that one friend or place has.
+struct VaultResponse {
+    /// The name of the friend or place.
+    vault: HomeName,
+    /// The name by which the friend or place knows this home.
+    home: HomeName,
+    offers: Vec<ExportOffer>,
+}
+
 /// A snapshot of the home's export at one friend.
 struct ExportOffer {
     vault: HomeName,
     home: HomeName,
     connection: VaultConnection,
     snapshot: Snapshot,
-    /// The vault's view that has it: of a past time, or the present one.
+    /// The past time of the vault's view that has the snapshot, or `None` for the present view.
     view: Option<u64>,
-    /// By this machine's clock or the friend's: the clock of a bare machine may be wrong.
+    /// The current time, by this machine's clock or the friend's: the clock of a bare machine may be wrong.
     now: UnixMs,
 }
 
 /// The current time. If this machine's clock is behind the newest backup, the friend's is used, but at most one day
 /// after that backup, because it may be ahead. If both are after it and far apart, the earlier one is used: backups
 /// until a time in the future would pass for those of the lost home.
-pub(super) fn plausible_now(newest: UnixMs, here: UnixMs, friends: UnixMs) -> UnixMs {
+pub(super) fn plausible_now(newest: UnixMs, here: UnixMs, friend_now: UnixMs) -> UnixMs {
     if here <= newest {
-        friends.clamp(newest + 1, newest + CLOCKS_APART_MAX_MS)
-    } else if friends > newest && here.saturating_sub(friends) > CLOCKS_APART_MAX_MS {
-        friends
+        friend_now.clamp(newest + 1, newest + CLOCKS_APART_MAX_MS)
+    } else if friend_now > newest && here.saturating_sub(friend_now) > CLOCKS_APART_MAX_MS {
+        friend_now
     } else {
         here
     }
@@ -131,82 +140,95 @@ impl ExportSearch<'_> {
         thermidor_backup::home_export::make_private(&self.dir).map_err(refused)?;
         let restic =
             Restic::find(ResticSettings::for_restore(self.dir.join("cache"))).await.map_err(refused)?;
-        let mut answers = Answers::default();
+
+        let mut results = SearchResults::default();
         for login in places {
-            self.ask_place(&restic, None, login, &mut answers).await;
+            self.query_place(&restic, None, login, &mut results).await;
         }
-        self.ask_all(&restic, friends, listed, &mut answers).await;
-        while let Some(offer) = answers.newest() {
-            let home = match self.take(&restic, &offer).await {
+        self.query_friends(&restic, friends, listed, &mut results).await;
+
+        while let Some(offer) = results.pop_newest() {
+            let home = match self.restore_export(&restic, &offer).await {
                 Ok(home) => home,
-                Err(why) => {
-                    answers.trouble(format!(
-                        "the backup of {} at {} can't be used: {why:#}",
+                Err(error) => {
+                    results.add_problem(format!(
+                        "the backup of {} at {} can't be used: {error:#}",
                         offer.snapshot.time, offer.vault
                     ));
                     continue;
                 }
             };
-            // However young this one looks, another friend may have a newer one. With --as-of the user chose the time.
+
+            // However young this export looks, another friend may have a newer one. With --as-of the user chose the
+            // time.
             if self.as_of.is_none() {
-                let others = answers.others(&home.state);
-                let places = Vec::from_iter(
-                    home.state
-                        .backup_places()
-                        .filter(|(name, _)| answers.is_unasked(name) && !answers.logins.contains_key(*name)),
-                );
+                let others = results.others(&home.state);
+                let places =
+                    Vec::from_iter(home.state.backup_places().filter(|(name, _)| {
+                        results.is_unqueried(name) && !results.logins.contains_key(*name)
+                    }));
                 if !others.is_empty() || !places.is_empty() {
-                    answers.offers.push(offer);
+                    results.offers.push(offer);
                     for (name, place) in places {
-                        self.ask_place(&restic, Some(name), &exported_login(&home, place), &mut answers)
+                        self.query_place(&restic, Some(name), &exported_login(&home, place), &mut results)
                             .await;
                     }
-                    self.ask_all(&restic, &[], &others, &mut answers).await;
+                    self.query_friends(&restic, &[], &others, &mut results).await;
                     continue;
                 }
-                if !self.accept_older && !answers.troubles.is_empty() {
-                    return Err(maybe_older(&offer, answers.now, &answers.troubles));
+                if !self.accept_older && !results.problems.is_empty() {
+                    return Err(maybe_older_error(&offer, results.now, &results.problems));
                 }
             }
+
             return Ok(FoundExport {
-                home: with_ways(home, &answers.met),
+                home: with_addresses(home, &results.met),
                 from: offer.vault,
-                now: answers.now,
-                logins: answers.logins,
+                now: results.now,
+                logins: results.logins,
             });
         }
-        if answers.met.is_empty() && answers.logins.is_empty() {
-            let text = format!(
-                "no place or friend could be asked for a backup; nothing was changed here. {}",
-                answers.troubles.join("; ")
-            );
-            let error = refused(text);
-            return Err(if friends.is_empty() && listed.is_empty() {
-                error
-            } else {
-                error.with_hint(
-                "a friend whose gateway was the lost home is reached only inside its own network, with `--friend HOST`; \
-                 `--from FOLDER` reads a backup disk, or a copy of a friend's vault",
-            )
-            });
-        }
-        answers.troubles.extend(answers.empty);
-        answers.troubles.extend(self.as_of.map(|_| "`--as-of` has left out all later backups".into()));
-        Err(refused(format!(
-            "no place or friend has a usable backup of the home; nothing was changed here. {}",
-            answers.troubles.join("; ")
-        )))
+
+        let has_friends = !friends.is_empty() || !listed.is_empty();
+        Err(self.no_export_error(results, has_friends))
     }
 
-    /// `name` is that of the place which should be at this address.
-    async fn ask_place(
+    /// Explains why the search has found no usable export.
+    fn no_export_error(&self, mut results: SearchResults, has_friends: bool) -> CommandError {
+        if results.met.is_empty() && results.logins.is_empty() {
+            let text = format!(
+                "no place or friend could be asked for a backup; nothing was changed here. {}",
+                results.problems.join("; ")
+            );
+            let error = refused(text);
+            if !has_friends {
+                return error;
+            }
+            return error.with_hint(
+                "a friend whose gateway was the lost home is reached only inside its own network, with `--friend HOST`; \
+                 `--from FOLDER` reads a backup disk, or a copy of a friend's vault",
+);
+        }
+
+        results.problems.extend(results.empty);
+        if self.as_of.is_some() {
+            results.problems.push("`--as-of` has left out all later backups".into());
+        }
+        refused(format!(
+            "no place or friend has a usable backup of the home; nothing was changed here. {}",
+            results.problems.join("; ")
+        ))
+    }
+
+    /// Queries a place for its backups of the home. `name` is the name of the place that should be at this address.
+    async fn query_place(
         &self,
         restic: &Restic,
         name: Option<&HomeName>,
         login: &PlaceLogin,
-        answers: &mut Answers,
+        results: &mut SearchResults,
     ) {
-        answers.asked.extend(name.cloned());
+        results.queried.extend(name.cloned());
         let connected = connect_to_place(login, self.kit).await.and_then(|connection| {
             anyhow::ensure!(
                 name.is_none_or(|name| *name == connection.vault),
@@ -215,68 +237,74 @@ impl ExportSearch<'_> {
             );
             Ok(connection)
         });
-        match self.ask(restic, connected).await {
-            Ok(answer) => {
-                answers.logins.insert(answer.0.clone(), login.clone());
-                answers.add(answer);
+
+        match self.query(restic, connected).await {
+            Ok(response) => {
+                results.logins.insert(response.vault.clone(), login.clone());
+                results.add(response);
             }
-            Err(why) => {
+            Err(error) => {
                 let whose = name.map(|name| format!("{name} at ")).unwrap_or_default();
-                answers.trouble(format!("{whose}{}: {why:#}", login.place.address));
+                results.add_problem(format!("{whose}{}: {error:#}", login.place.address));
             }
         }
     }
 
-    /// Asks each friend once: first the addresses that the user gave, then the named friends that have not answered
-    /// yet.
-    async fn ask_all(
+    /// Queries each friend once: first the addresses that the user gave, then the named friends that have not
+    /// responded yet.
+    async fn query_friends(
         &self,
         restic: &Restic,
         friends: &[Vec<String>],
         named: &[Friend],
-        answers: &mut Answers,
+        results: &mut SearchResults,
     ) {
-        let is_named =
-            |ways: &Vec<String>| named.iter().any(|f| ways.iter().all(|way| f.addresses.contains(way)));
-        let typed = friends.iter().filter(|ways| !is_named(ways)).map(|ways| (None, ways));
-        for (name, ways) in typed.chain(named.iter().map(|friend| (Some(&friend.home), &friend.addresses))) {
-            if name.is_some_and(|name| answers.met.contains_key(name)) {
+        let is_named = |addresses: &Vec<String>| {
+            named.iter().any(|f| addresses.iter().all(|address| f.addresses.contains(address)))
+        };
+        let typed =
+            friends.iter().filter(|addresses| !is_named(addresses)).map(|addresses| (None, addresses));
+        for (name, addresses) in
+            typed.chain(named.iter().map(|friend| (Some(&friend.home), &friend.addresses)))
+        {
+            if name.is_some_and(|name| results.met.contains_key(name)) {
                 continue;
             }
-            answers.asked.extend(name.cloned());
-            match self.ask(restic, KitConnector(self.kit).open(ways).await).await {
-                Ok(answer) => {
-                    // A copy of its vault may be old.
-                    if !answer.2.is_empty() {
-                        answers.logins.remove(&answer.0);
+
+            results.queried.extend(name.cloned());
+            match self.query(restic, KitConnector(self.kit).open(addresses).await).await {
+                Ok(response) => {
+                    // A copy of the friend's vault may be old, so the friend itself is preferred.
+                    if !response.offers.is_empty() {
+                        results.logins.remove(&response.vault);
                     }
-                    answers.met.entry(answer.0.clone()).or_default().extend(ways.iter().cloned());
-                    answers.add(answer);
+                    results.met.entry(response.vault.clone()).or_default().extend(addresses.iter().cloned());
+                    results.add(response);
                 }
-                Err(why) if name.is_some_and(|name| answers.logins.contains_key(name)) => {
+                Err(error) if name.is_some_and(|name| results.logins.contains_key(name)) => {
                     eprintln!(
-                        "warning: the copy of the vault is used, because {} can't be asked: {why:#}",
-                        ways.join(", ")
+                        "warning: the copy of the vault is used, because {} can't be asked: {error:#}",
+                        addresses.join(", ")
                     );
                 }
-                Err(why) => {
+                Err(error) => {
                     let whose = name.map(|name| format!("{name}, ")).unwrap_or_default();
-                    answers.trouble(format!("{whose}{}: {why:#}", ways.join(", ")));
+                    results.add_problem(format!("{whose}{}: {error:#}", addresses.join(", ")));
                 }
             }
         }
     }
 
-    /// Returns the friend's name, the name by which it knows this home, and its backups of the home itself, the newest
-    /// first.
-    async fn ask(
+    /// Lists the backups of the home itself at one friend or place.
+    async fn query(
         &self,
         restic: &Restic,
         connected: anyhow::Result<VaultConnection>,
-    ) -> anyhow::Result<(HomeName, HomeName, Vec<ExportOffer>)> {
-        let connection = connected.map_err(not_let_in)?;
+    ) -> anyhow::Result<VaultResponse> {
+        let connection = connected.map_err(explain_refusal)?;
         let claimed = connection.place().map_or(0, |place| place.last_writer.generation);
         self.last_generation.set(self.last_generation.get().max(claimed));
+
         let vault = connection.vault.clone();
         let home = connection.home.clone();
         let mut snapshots = self.newest_in(restic, &connection, None).await;
@@ -284,25 +312,28 @@ impl ExportSearch<'_> {
         if self.as_of.is_some() {
             snapshots = match (snapshots, self.newest_in(restic, &connection, self.as_of).await) {
                 (Ok(present), Ok(past)) => Ok([present, past].concat()),
-                (Ok(found), Err(why)) | (Err(why), Ok(found)) if found.is_empty() => Err(why),
+                (Ok(found), Err(error)) | (Err(error), Ok(found)) if found.is_empty() => Err(error),
                 (present, past) => present.or(past),
             };
         }
         let snapshots = snapshots?;
+
         if snapshots.is_empty() {
-            return Ok((vault, home, Vec::new()));
+            return Ok(VaultResponse { vault, home, offers: Vec::new() });
         }
         eprintln!(
             "{vault} has a backup of {home} from {}.",
             snapshots[0].0.time.strftime("%Y-%m-%d %H:%M UTC")
         );
-        let friends =
+
+        let friend_now =
             VaultClient::clock_at(connection.local_address(), &home, &vault).await.unwrap_or_default();
         // A snapshot from the future was made by a clock that was ahead.
-        let dated = snapshots.iter().filter(|(s, _)| !s.is_ahead(unix_ms().max(friends)));
+        let dated = snapshots.iter().filter(|(s, _)| !s.is_ahead(unix_ms().max(friend_now)));
         let newest = dated.map(|(s, _)| s.time.as_millisecond()).max();
         let newest = newest.and_then(|ms| u64::try_from(ms).ok()).unwrap_or_default();
-        let now = plausible_now(newest, unix_ms(), friends);
+        let now = plausible_now(newest, unix_ms(), friend_now);
+
         let offer = |(snapshot, view)| ExportOffer {
             vault: vault.clone(),
             home: home.clone(),
@@ -312,7 +343,7 @@ impl ExportSearch<'_> {
             now,
         };
         let offers = snapshots.into_iter().map(offer).collect();
-        Ok((vault.clone(), home.clone(), offers))
+        Ok(VaultResponse { vault, home, offers })
     }
 
     /// The last snapshots up to the wanted time in one view of a vault, the newest first, each with that view. More
@@ -329,6 +360,7 @@ impl ExportSearch<'_> {
         };
         let generations = snapshots.iter().filter_map(Snapshot::order).map(|order| order.generation);
         self.last_generation.set(generations.fold(self.last_generation.get(), u64::max));
+
         let is_wanted = |snapshot: &Snapshot| {
             view.is_some()
                 || self.as_of.is_none_or(|end| i128::from(snapshot.time.as_second()) <= i128::from(end))
@@ -350,7 +382,7 @@ impl ExportSearch<'_> {
         })
     }
 
-    async fn take(&self, restic: &Restic, offer: &ExportOffer) -> anyhow::Result<HomeExport> {
+    async fn restore_export(&self, restic: &Restic, offer: &ExportOffer) -> anyhow::Result<HomeExport> {
         let target = self.dir.join(offer.snapshot.id.as_str());
         thermidor_backup::home_export::make_private(&target)?;
         let restore =
@@ -359,6 +391,7 @@ impl ExportSearch<'_> {
             .restore(&self.repository(&offer.connection, offer.view)?, &restore)
             .await
             .map_err(|e| cause_of(e, &offer.connection))?;
+
         let home = HomeExport::read_from(&target, self.kit)?;
         // A place keeps the name that the home had when it was prepared.
         if offer.connection.place().is_none() && home.state.name_at(&offer.vault) != Some(&offer.home) {
@@ -370,7 +403,7 @@ impl ExportSearch<'_> {
 
 /// An older export is not used without asking: it would bring back old accounts, passwords, friends and backup records,
 /// and later backups would contain them too.
-fn maybe_older(offer: &ExportOffer, now: UnixMs, troubles: &[String]) -> CommandError {
+fn maybe_older_error(offer: &ExportOffer, now: UnixMs, problems: &[String]) -> CommandError {
     let age = now.saturating_sub(u64::try_from(offer.snapshot.time.as_millisecond()).unwrap_or_default());
     let vault = &offer.vault;
     let time = offer.snapshot.time.strftime("%Y-%m-%d %H:%M UTC");
@@ -379,7 +412,7 @@ fn maybe_older(offer: &ExportOffer, now: UnixMs, troubles: &[String]) -> Command
     refused(format!(
         "the newest available backup of the home is from {time}, {age} ago, at {vault}; there may be a newer one \
          elsewhere: {}. Nothing was changed here",
-        troubles.join("; ")
+        problems.join("; ")
     ))
     .with_hint(format!(
         "fix that and try again; if an address has changed, give the new one with `--from` or `--friend`. Or \
@@ -388,11 +421,11 @@ fn maybe_older(offer: &ExportOffer, now: UnixMs, troubles: &[String]) -> Command
 }
 
 /// Adds the addresses at which friends answered just now: they may have changed since the backup.
-pub(super) fn with_ways(mut home: HomeExport, met: &BTreeMap<HomeName, Vec<String>>) -> HomeExport {
-    for (name, ways) in met {
+pub(super) fn with_addresses(mut home: HomeExport, met: &BTreeMap<HomeName, Vec<String>>) -> HomeExport {
+    for (name, addresses) in met {
         let Some(friend) = home.state.friends.get_mut(name) else { continue };
         let known = &mut friend.identity.addresses;
-        let new: Vec<String> = ways.iter().filter(|way| !known.contains(way)).cloned().collect();
+        let new: Vec<String> = addresses.iter().filter(|address| !known.contains(address)).cloned().collect();
         // A friend without addresses lends no space, and that stays so.
         if !known.is_empty() {
             known.extend(new);
@@ -404,11 +437,14 @@ pub(super) fn with_ways(mut home: HomeExport, met: &BTreeMap<HomeName, Vec<Strin
 
 /// When the connection fails, restic only sees that its local server does not answer.
 fn cause_of(error: ResticError, connection: &VaultConnection) -> anyhow::Error {
-    connection.last_error().map_or_else(|| error.into(), anyhow::Error::msg)
+    match connection.last_error() {
+        Some(cause) => anyhow::Error::msg(cause),
+        None => error.into(),
+    }
 }
 
-/// Why a friend refuses this recovery kit.
-fn not_let_in(error: anyhow::Error) -> anyhow::Error {
+/// Adds a hint about replaced kits to the error of a friend that does not know this recovery kit.
+fn explain_refusal(error: anyhow::Error) -> anyhow::Error {
     let is_stranger = |failed: &ConnectError| matches!(failed, ConnectError::NotKnown);
     match error.downcast_ref::<DialError>() {
         Some(DialError(all)) if all.iter().any(|(_, failed)| is_stranger(failed)) => anyhow!(

@@ -6,53 +6,56 @@ use thermidor_api::CommandError;
 use thermidor_backup::recovery_kit::{EnteredKit, EnteredShares, SplitError};
 use thermidor_model::Problem;
 
-/// Returns the kit, and the friends that the shares' pages name. `typed` prompts for a share and returns the text, and
-/// whether the user can be asked again.
+/// Returns the kit, and the friends that the shares' pages name. `prompt_for_share` prompts for a share and returns
+/// the text, and whether the user can be asked again.
 pub(super) fn read_kit(
     files: &[PathBuf],
-    mut typed: impl FnMut(&str) -> Result<(String, bool), CommandError>,
+    mut prompt_for_share: impl FnMut(&str) -> Result<(String, bool), CommandError>,
 ) -> Result<EnteredKit, CommandError> {
     let mut pages = EnteredShares::default();
     for file in files.iter().filter(|file| *file != Path::new("-")) {
         let read = pages.add(&read_paper(file)?);
-        read.map_err(|why| {
-            let problem = why.problem();
+        read.map_err(|error| {
+            let problem = error.problem();
             Problem { text: format!("{}: {}", file.display(), problem.text), ..problem }
         })?;
     }
+
     if files.iter().any(|file| file == Path::new("-")) {
-        type_in(&mut pages, &mut typed)?;
+        read_typed_shares(&mut pages, &mut prompt_for_share)?;
     }
-    let kit = pages.kit().map_err(|why| why.problem())?;
+    let kit = pages.kit().map_err(|error| error.problem())?;
     Ok(EnteredKit { kit, friends: pages.friends })
 }
 
 /// Asks for shares until there are enough. After a typing error it asks for that share again.
-fn type_in(
+fn read_typed_shares(
     pages: &mut EnteredShares,
-    typed: &mut impl FnMut(&str) -> Result<(String, bool), CommandError>,
+    prompt_for_share: &mut impl FnMut(&str) -> Result<(String, bool), CommandError>,
 ) -> Result<(), CommandError> {
     let mut prompt = "Type the 32 words of a share, then an empty line:".to_owned();
     loop {
-        let (text, asked_again) = typed(&prompt)?;
+        let (text, can_ask_again) = prompt_for_share(&prompt)?;
         let known = pages.clone();
-        let why = match pages.add(&text) {
-            Err(why) => why.problem(),
+        let error = match pages.add(&text) {
+            Err(error) => error.problem(),
             Ok(_) => match pages.kit() {
                 Ok(_) => return Ok(()),
-                Err(why @ SplitError::TooFew { .. }) if asked_again => {
-                    prompt = format!("{why}. Type its 32 words, then an empty line:");
+                Err(error @ SplitError::TooFew { .. }) if can_ask_again => {
+                    prompt = format!("{error}. Type its 32 words, then an empty line:");
                     continue;
                 }
-                Err(why) => why.problem(),
+                Err(error) => error.problem(),
             },
         };
-        if !asked_again {
-            return Err(why.into());
+
+        if !can_ask_again {
+            return Err(error.into());
         }
         *pages = known;
-        prompt =
-            format!("{why}\nThis share was not accepted. Type it again, or another one, then an empty line:");
+        prompt = format!(
+            "{error}\nThis share was not accepted. Type it again, or another one, then an empty line:"
+        );
     }
 }
 
@@ -74,7 +77,7 @@ mod tests {
         Friend { home: HomeName::new("alice").unwrap(), addresses: vec!["alice.example:7746".into()] }
     }
 
-    /// Two of three, as files.
+    /// Splits a new kit into three shares of which two are needed, and writes them to files.
     fn split() -> Split {
         let dir = tempfile::tempdir().unwrap();
         let kit = Kit::generate().unwrap();
@@ -108,19 +111,23 @@ mod tests {
         let other = split();
         let refuse = |files: &[&PathBuf], words: &[&str]| {
             let files: Vec<PathBuf> = files.iter().map(|file| (*file).clone()).collect();
-            let why = read_kit(&files, nobody).unwrap_err().to_string();
+            let error = read_kit(&files, nobody).unwrap_err().to_string();
             for word in words {
-                assert!(why.contains(word), "`{word}` is not in: {why}");
+                assert!(error.contains(word), "`{word}` is not in: {error}");
             }
         };
+
         refuse(&[&one.files[1]], &["one more share of the split", "is needed, any of 1, 3"]);
         refuse(&[&one.files[1], &one.files[1]], &["share 2", "twice"]);
         refuse(&[&one.files[0], &other.files[1]], &["two splits", "the same two words"]);
+
         let away = one.dir.path().join("away.txt");
         refuse(&[&away], &["away.txt", "No such file"]);
+
         let whole = one.dir.path().join("whole.txt");
         std::fs::write(&whole, one.kit.words().unwrap().join(" ")).unwrap();
         refuse(&[&one.files[0], &whole], &["whole.txt", "--kit"]);
+
         let worn = one.dir.path().join("worn.txt");
         let wrong = one.words[0].replacen(' ', "qq ", 1);
         std::fs::write(&worn, &wrong).unwrap();
@@ -138,11 +145,13 @@ mod tests {
             split.words[2].clone(),
         ]
         .into();
+
         let mut prompts = Vec::new();
         let paper = read_kit(&["-".into()], |prompt| {
             prompts.push(prompt.to_owned());
             Ok((answers.pop_front().unwrap(), true))
         });
+
         assert_eq!(paper.unwrap().kit, split.kit);
         let expected = ["Type the 32 words", "word 1", "one more share", "given twice"];
         assert_eq!(prompts.len(), expected.len());
@@ -156,7 +165,7 @@ mod tests {
         use clap::Parser;
         let parsed = |more: &[&str]| {
             let head = ["thermidor", "recover", "--radiator", "salon"];
-            crate::Cli::try_parse_from(head.iter().chain(more)).map(drop).map_err(|why| why.to_string())
+            crate::Cli::try_parse_from(head.iter().chain(more)).map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(parsed(&["--kit", "page"]), Ok(()));
         assert_eq!(parsed(&["--share", "one", "--share", "other"]), Ok(()));
@@ -172,6 +181,7 @@ mod tests {
         assert_eq!(piped(both).unwrap().kit, split.kit);
         assert!(piped(split.words[0].clone()).unwrap_err().to_string().contains("one more share"));
         assert!(piped(String::new()).unwrap_err().to_string().contains("but 0 were given"));
+
         let files = [split.files[1].clone(), "-".into()];
         let mixed = read_kit(&files, |_| Ok((split.words[0].clone(), false)));
         assert_eq!(mixed.unwrap().kit, split.kit, "one out of a file, one piped in");

@@ -1,6 +1,6 @@
 //! Recovery with real restic and friends' vaults as they run in containers, and everything that can fail there.
 
-use super::search::{plausible_now, with_ways};
+use super::search::{plausible_now, with_addresses};
 use super::*;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use thermidor_raft::{Identity, InitOptions};
 use thermidor_testing::{Friend, free_port};
 use thermidor_transport::{Forwarder, OwnCertificate, Pin};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs restic, and dates its snapshots as the file `time` says, if it exists.
-const AT: &str = r#"#!/bin/sh
+const DATED_RESTIC: &str = r#"#!/bin/sh
 time=$(dirname "$0")/time
 if [ "$1" = backup ] && [ -e "$time" ]; then set -- "$@" --time "$(cat "$time")"; fi
 exec restic "$@"
@@ -38,6 +38,7 @@ fn home(dir: &Path) -> HomeExport {
     };
     thermidor_raft::init(&options).unwrap();
     let identity = Identity::load(&data).unwrap();
+
     let kept = [(HomeName::new("alice").unwrap(), BackupRecord::default())].into();
     state.backups.insert(Subject::Service(mail()), kept);
     state.authority_pem = identity.authority_pem.clone();
@@ -52,7 +53,8 @@ fn home(dir: &Path) -> HomeExport {
 /// backups of itself.
 async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: &Kit) {
     let own = OwnCertificate::new(&kit.transport().unwrap(), 3).unwrap();
-    let forwarder = Forwarder::open(vec![at.address.clone()], own, Pin::Anybody, PATIENCE).await.unwrap();
+    let forwarder =
+        Forwarder::open(vec![at.address.clone()], own, Pin::Anybody, CONNECT_TIMEOUT).await.unwrap();
     let repository = Repository {
         at: forwarder.at(),
         home: HomeName::new("maison").unwrap(),
@@ -61,14 +63,16 @@ async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: 
         key: kit.repository(&at.name).unwrap(),
         as_of: None,
     };
+
     let program = dir.join("restic-at");
-    std::fs::write(&program, AT).unwrap();
+    std::fs::write(&program, DATED_RESTIC).unwrap();
     std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let settings = ResticSettings { program, ..ResticSettings::new(dir.join("cache")) };
     let restic = Restic::find(settings).await.unwrap();
     if restic.snapshots(&repository).await.is_err() {
         restic.init(&repository).await.unwrap();
     }
+
     let folder = dir.join("staging");
     thermidor_backup::home_export::make_private(&folder).unwrap();
     home.write_into(&folder, sealed_by).unwrap();
@@ -84,6 +88,7 @@ async fn keep(dir: &Path, kit: &Kit, at: &Friend, home: &HomeExport, sealed_by: 
         images: Vec::new(),
         exclude: Vec::new(),
     };
+
     restic.backup(&repository, &source, &Default::default()).await.unwrap();
 }
 
@@ -106,8 +111,8 @@ impl RecoverFixture {
         keep(self.dir.path(), &self.kit, at, &home, &self.kit).await;
     }
 
-    /// The same, with a snapshot that is `days` old.
-    async fn kept(&self, days: i64, at: &Friend, change: impl FnOnce(&mut HomeExport)) {
+    /// Like [`Self::keep`], with a snapshot that is `days` old.
+    async fn keep_dated(&self, days: i64, at: &Friend, change: impl FnOnce(&mut HomeExport)) {
         let time = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(24 * days);
         let time =
             time.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string();
@@ -124,7 +129,7 @@ impl RecoverFixture {
         (paths, data)
     }
 
-    fn wanted(&self, friends: &[&Friend]) -> RecoverGoal {
+    fn goal(&self, friends: &[&Friend]) -> RecoverGoal {
         RecoverGoal {
             places: Vec::new(),
             kit: self.kit.clone(),
@@ -134,7 +139,7 @@ impl RecoverFixture {
             accept_older: false,
             radiator: RadiatorName::new("neuf").unwrap(),
             listen: "127.0.0.1:7470".parse().unwrap(),
-            is_asked: false,
+            needs_consent: false,
         }
     }
 }
@@ -144,127 +149,139 @@ fn generation_of(data: &Path) -> u64 {
     Identity::load(data).unwrap().generation
 }
 
-fn blame(done: Result<String, CommandError>, words: &[&str]) {
+fn assert_refused(done: Result<String, CommandError>, expected: &[&str]) {
     let refused = done.expect_err("it went well");
     let text = format!("{}\n{}", refused.text, refused.hint.unwrap_or_default());
-    for word in words {
+    for word in expected {
         assert!(text.contains(word), "`{word}` is not in: {text}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_home_comes_back_from_words_and_an_address_alone() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    stage.keep(&alice, |_| {}).await;
-    let (paths, data) = stage.bare_machine();
-    let said = recover(&paths, stage.wanted(&[&alice])).await.unwrap();
-    assert!(said.contains("maison is recovered from alice: neuf is now its only radiator."), "{said}");
-    assert!(said.contains("neuf is now its only radiator"), "{said}");
-    assert!(said.contains("mail starts once its data is restored"), "{said}");
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    fixture.keep(&alice, |_| {}).await;
+
+    let (paths, data) = fixture.bare_machine();
+    let report = recover(&paths, fixture.goal(&[&alice])).await.unwrap();
+    assert!(report.contains("maison is recovered from alice: neuf is now its only radiator."), "{report}");
+    assert!(report.contains("neuf is now its only radiator"), "{report}");
+    assert!(report.contains("mail starts once its data is restored"), "{report}");
     assert_eq!(generation_of(&data), 4);
     assert!(!data.join("recover").exists(), "the unencrypted state is deleted");
+
     let identity = Identity::load(&data).unwrap();
-    let opened = identity.open("mail/marie", &stage.home.state.secrets["mail/marie"]).unwrap();
+    let opened = identity.open("mail/marie", &fixture.home.state.secrets["mail/marie"]).unwrap();
     assert_eq!(opened.as_slice(), b"hunter2");
+
     // A second attempt is refused.
-    blame(recover(&paths, stage.wanted(&[&alice])).await, &["belongs to a home already"]);
+    assert_refused(recover(&paths, fixture.goal(&[&alice])).await, &["belongs to a home already"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_needs_yes_to_recover_mail_that_devices_would_drop() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
     let with_mail = |home: &mut HomeExport| {
         home.state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));
     };
-    stage.keep(&alice, with_mail).await;
-    let (paths, data) = stage.bare_machine();
+    fixture.keep(&alice, with_mail).await;
+    let (paths, data) = fixture.bare_machine();
 
-    let unconfirmed = RecoverGoal { is_asked: true, ..stage.wanted(&[&alice]) };
-    blame(recover(&paths, unconfirmed).await, &["nothing was changed", "add `--yes`"]);
+    let unconfirmed = RecoverGoal { needs_consent: true, ..fixture.goal(&[&alice]) };
+    assert_refused(recover(&paths, unconfirmed).await, &["nothing was changed", "add `--yes`"]);
     assert!(!Identity::exists(&data));
-    recover(&paths, stage.wanted(&[&alice])).await.unwrap();
+    recover(&paths, fixture.goal(&[&alice])).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_build_contexts_of_an_export_come_back_as_files() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
     let hash = blake3::hash(b"a tar").to_hex().to_string();
-    stage.keep(&alice, |home| home.state.contexts = [(hash.clone(), b"a tar".to_vec().into())].into()).await;
-    let (paths, _) = stage.bare_machine();
-    recover(&paths, stage.wanted(&[&alice])).await.unwrap();
+    fixture
+        .keep(&alice, |home| home.state.contexts = [(hash.clone(), b"a tar".to_vec().into())].into())
+        .await;
+
+    let (paths, _) = fixture.bare_machine();
+    recover(&paths, fixture.goal(&[&alice])).await.unwrap();
     assert_eq!(ContextFiles::of(&paths).read(&hash).unwrap(), b"a tar");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newest_is_taken_whoever_has_it_but_not_without_a_word_while_a_friend_is_away() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    let carol = Friend::new("carol", &stage.kit, 3).await;
-    let away = Friend::new("dora", &stage.kit, 3).await;
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    let carol = Friend::new("carol", &fixture.kit, 3).await;
+    let away = Friend::new("dora", &fixture.kit, 3).await;
     away.task.abort();
-    stage.keep(&alice, |_| {}).await;
+    fixture.keep(&alice, |_| {}).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    stage.keep(&carol, |home| home.state.generation = 5).await;
-    let (paths, data) = stage.bare_machine();
-    let wanted = || stage.wanted(&[&away, &alice, &carol]);
-    blame(recover(&paths, wanted()).await, &["at carol", &away.address, "--accept-older"]);
-    let said = recover(&paths, RecoverGoal { accept_older: true, ..wanted() }).await.unwrap();
-    assert!(said.contains("recovered from carol"), "{said}");
+    fixture.keep(&carol, |home| home.state.generation = 5).await;
+
+    let (paths, data) = fixture.bare_machine();
+    let goal = || fixture.goal(&[&away, &alice, &carol]);
+    assert_refused(recover(&paths, goal()).await, &["at carol", &away.address, "--accept-older"]);
+    let report = recover(&paths, RecoverGoal { accept_older: true, ..goal() }).await.unwrap();
+    assert!(report.contains("recovered from carol"), "{report}");
     assert_eq!(generation_of(&data), 6);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_export_is_taken_although_its_clock_was_behind() {
-    let mut stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    let carol = Friend::new("carol", &stage.kit, 3).await;
-    stage.home.state.backups.insert(Subject::HomeItself, Default::default());
-    stage.keep(&alice, |_| {}).await;
-    let order = Some(stage.home.state.next_backup_order(&Subject::HomeItself));
+    let mut fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    let carol = Friend::new("carol", &fixture.kit, 3).await;
+    fixture.home.state.backups.insert(Subject::HomeItself, Default::default());
+    fixture.keep(&alice, |_| {}).await;
+    let order = Some(fixture.home.state.next_backup_order(&Subject::HomeItself));
     let records = [(alice.name.clone(), BackupRecord { order, ..BackupRecord::default() })];
-    stage.home.state.backups.insert(Subject::HomeItself, records.into());
-    stage.kept(400, &carol, |_| {}).await;
-    let (paths, _) = stage.bare_machine();
-    let said = recover(&paths, stage.wanted(&[&alice, &carol])).await.unwrap();
-    assert!(said.contains("recovered from carol"), "{said}");
+    fixture.home.state.backups.insert(Subject::HomeItself, records.into());
+    fixture.keep_dated(400, &carol, |_| {}).await;
+
+    let (paths, _) = fixture.bare_machine();
+    let report = recover(&paths, fixture.goal(&[&alice, &carol])).await.unwrap();
+    assert!(report.contains("recovered from carol"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_export_is_not_taken_without_a_word_while_a_friend_can_not_be_asked() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    let carol = Friend::new("carol", &stage.kit, 3).await;
-    stage.kept(21, &carol, |_| {}).await;
-    stage.keep(&alice, |home| home.state.generation = 5).await;
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    let carol = Friend::new("carol", &fixture.kit, 3).await;
+    fixture.keep_dated(21, &carol, |_| {}).await;
+    fixture.keep(&alice, |home| home.state.generation = 5).await;
     let page = |friend: &Friend| thermidor_backup::recovery_kit::Friend {
         home: friend.name.clone(),
         addresses: vec![friend.address.clone()],
     };
-    let (paths, data) = stage.bare_machine();
+
+    let (paths, data) = fixture.bare_machine();
     // Only carol's address is given; the page names both.
-    let wanted = || RecoverGoal { listed: vec![page(&alice), page(&carol)], ..stage.wanted(&[&carol]) };
+    let goal = || RecoverGoal { listed: vec![page(&alice), page(&carol)], ..fixture.goal(&[&carol]) };
     alice.task.abort();
     while tokio::net::TcpStream::connect(&alice.address).await.is_ok() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let words = ["at carol", "21 days ago", "alice, 127.0.0.1", "Nothing was changed here", "--accept-older"];
-    blame(recover(&paths, wanted()).await, &words);
+
+    let expected =
+        ["at carol", "21 days ago", "alice, 127.0.0.1", "Nothing was changed here", "--accept-older"];
+    assert_refused(recover(&paths, goal()).await, &expected);
     assert!(!data.join("identity").exists() && !data.join("recover").exists());
-    let said = recover(&paths, RecoverGoal { accept_older: true, ..wanted() }).await.unwrap();
-    assert!(said.contains("recovered from carol") && generation_of(&data) == 4, "{said}");
+
+    let report = recover(&paths, RecoverGoal { accept_older: true, ..goal() }).await.unwrap();
+    assert!(report.contains("recovered from carol") && generation_of(&data) == 4, "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn friends_on_the_page_are_asked_too_and_an_old_export_is_enough_where_all_answer() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    let carol = Friend::new("carol", &stage.kit, 3).await;
-    stage.kept(21, &carol, |_| {}).await;
-    stage.kept(9, &alice, |home| home.state.generation = 5).await;
-    let (paths, data) = stage.bare_machine();
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    let carol = Friend::new("carol", &fixture.kit, 3).await;
+    fixture.keep_dated(21, &carol, |_| {}).await;
+    fixture.keep_dated(9, &alice, |home| home.state.generation = 5).await;
+    let (paths, data) = fixture.bare_machine();
     let known = |friend: &Friend, address: &str| thermidor_backup::recovery_kit::Friend {
         home: friend.name.clone(),
         addresses: vec![address.to_owned()],
@@ -272,8 +289,9 @@ async fn friends_on_the_page_are_asked_too_and_an_old_export_is_enough_where_all
     // Carol has moved since the page was printed.
     let moved = format!("127.0.0.1:{}", free_port());
     let listed = vec![known(&carol, &moved), known(&alice, &alice.address)];
-    let said = recover(&paths, RecoverGoal { listed, ..stage.wanted(&[&carol]) }).await.unwrap();
-    assert!(said.contains("recovered from alice") && generation_of(&data) == 6, "{said}");
+
+    let report = recover(&paths, RecoverGoal { listed, ..fixture.goal(&[&carol]) }).await.unwrap();
+    assert!(report.contains("recovered from alice") && generation_of(&data) == 6, "{report}");
 }
 
 /// A friend that lends space, as the home's state has it.
@@ -295,18 +313,19 @@ fn known_at(addresses: Vec<String>) -> thermidor_model::friends::Friend {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn friends_that_an_old_export_names_are_asked_too() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    let carol = Friend::new("carol", &stage.kit, 3).await;
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    let carol = Friend::new("carol", &fixture.kit, 3).await;
     let knows_alice = |home: &mut HomeExport| {
         home.state.friends.insert(alice.name.clone(), known_at(vec![alice.address.clone()]));
     };
-    stage.kept(21, &carol, knows_alice).await;
-    stage.keep(&alice, |home| home.state.generation = 5).await;
-    let (paths, data) = stage.bare_machine();
+    fixture.keep_dated(21, &carol, knows_alice).await;
+    fixture.keep(&alice, |home| home.state.generation = 5).await;
+
+    let (paths, data) = fixture.bare_machine();
     // The words name no friend, and one address is given.
-    let said = recover(&paths, stage.wanted(&[&carol])).await.unwrap();
-    assert!(said.contains("recovered from alice") && generation_of(&data) == 6, "{said}");
+    let report = recover(&paths, fixture.goal(&[&carol])).await.unwrap();
+    assert!(report.contains("recovered from alice") && generation_of(&data) == 6, "{report}");
 }
 
 #[test]
@@ -317,102 +336,116 @@ fn a_home_knows_where_its_friends_were_met() {
     for (name, addresses) in names.iter().zip([vec!["old:1".to_owned()], vec![]]) {
         home.state.friends.insert(name.clone(), known_at(addresses));
     }
+
     let met = names.iter().map(|name| (name.clone(), vec!["old:1".into(), "new:1".into()])).collect();
-    let home = with_ways(home, &met);
-    let ways = |name: &HomeName| home.state.friends[name].identity.addresses.clone();
-    assert_eq!((ways(&names[0]), ways(&names[1])), (vec!["old:1".into(), "new:1".into()], vec![]));
+    let home = with_addresses(home, &met);
+    let addresses_of = |name: &HomeName| home.state.friends[name].identity.addresses.clone();
+    assert_eq!(
+        (addresses_of(&names[0]), addresses_of(&names[1])),
+        (vec!["old:1".into(), "new:1".into()], vec![])
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_that_can_not_be_read_is_passed_over_at_a_persons_word() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    stage.keep(&alice, |_| {}).await;
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    fixture.keep(&alice, |_| {}).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    keep(stage.dir.path(), &stage.kit, &alice, &stage.home, &Kit::generate().unwrap()).await;
-    let (paths, data) = stage.bare_machine();
-    blame(recover(&paths, stage.wanted(&[&alice])).await, &["can't be used", "--accept-older"]);
-    recover(&paths, RecoverGoal { accept_older: true, ..stage.wanted(&[&alice]) }).await.unwrap();
+    keep(fixture.dir.path(), &fixture.kit, &alice, &fixture.home, &Kit::generate().unwrap()).await;
+
+    let (paths, data) = fixture.bare_machine();
+    assert_refused(recover(&paths, fixture.goal(&[&alice])).await, &["can't be used", "--accept-older"]);
+    recover(&paths, RecoverGoal { accept_older: true, ..fixture.goal(&[&alice]) }).await.unwrap();
     assert_eq!(generation_of(&data), 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_founded_where_nothing_comes_back() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    let (paths, data) = stage.bare_machine();
-    let none = |data: &Path| assert!(!data.join("identity").exists() && !data.join("recover").exists());
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    let (paths, data) = fixture.bare_machine();
+    let assert_nothing_founded =
+        |data: &Path| assert!(!data.join("identity").exists() && !data.join("recover").exists());
+
     // The friend has no backup.
-    blame(recover(&paths, stage.wanted(&[&alice])).await, &["nothing was changed here"]);
-    none(&data);
-    stage.keep(&alice, |_| {}).await;
-    // The kit of another home, which alice does not know.
-    let other = RecoverGoal { kit: Kit::generate().unwrap(), ..stage.wanted(&[&alice]) };
-    blame(recover(&paths, other).await, &["does not know this home"]);
-    none(&data);
+    assert_refused(recover(&paths, fixture.goal(&[&alice])).await, &["nothing was changed here"]);
+    assert_nothing_founded(&data);
+
+    fixture.keep(&alice, |_| {}).await;
+    // Alice does not know the kit of another home.
+    let other = RecoverGoal { kit: Kit::generate().unwrap(), ..fixture.goal(&[&alice]) };
+    assert_refused(recover(&paths, other).await, &["does not know this home"]);
+    assert_nothing_founded(&data);
+
     // Nothing listens at the address.
-    let mut nowhere = stage.wanted(&[]);
+    let mut nowhere = fixture.goal(&[]);
     nowhere.friends = vec![vec![format!("127.0.0.1:{}", free_port())]];
-    blame(recover(&paths, nowhere).await, &["can't be reached"]);
-    none(&data);
+    assert_refused(recover(&paths, nowhere).await, &["can't be reached"]);
+    assert_nothing_founded(&data);
+
     // Something else than a vault listens there.
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut no_vault = stage.wanted(&[]);
+    let mut no_vault = fixture.goal(&[]);
     no_vault.friends = vec![vec![other.local_addr().unwrap().to_string()]];
     std::thread::spawn(move || {
         let (mut client, _) = other.accept().unwrap();
         std::io::Write::write_all(&mut client, b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap();
         std::io::copy(&mut client, &mut std::io::sink())
     });
-    blame(recover(&paths, no_vault).await, &["is not a vault of a home"]);
-    none(&data);
+    assert_refused(recover(&paths, no_vault).await, &["is not a vault of a home"]);
+    assert_nothing_founded(&data);
+
     // The time given is before the first backup.
-    let early = RecoverGoal { as_of: Some(1_700_000_000), ..stage.wanted(&[&alice]) };
-    blame(recover(&paths, early).await, &["nothing was changed here"]);
-    none(&data);
+    let early = RecoverGoal { as_of: Some(1_700_000_000), ..fixture.goal(&[&alice]) };
+    assert_refused(recover(&paths, early).await, &["nothing was changed here"]);
+    assert_nothing_founded(&data);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_homes_export_is_not_taken_for_ours() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    stage.keep(&alice, |home| home.state.home = Some(HomeName::new("chalet").unwrap())).await;
-    let (paths, data) = stage.bare_machine();
-    blame(recover(&paths, stage.wanted(&[&alice])).await, &["belongs to another home"]);
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    fixture.keep(&alice, |home| home.state.home = Some(HomeName::new("chalet").unwrap())).await;
+
+    let (paths, data) = fixture.bare_machine();
+    assert_refused(recover(&paths, fixture.goal(&[&alice])).await, &["belongs to another home"]);
     assert!(!data.join("identity").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_home_comes_back_under_its_own_name_from_a_friend_that_has_another_for_it() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
     let chalet_known_as_maison = |home: &mut HomeExport| {
         let mut known = known_at(vec![alice.address.clone()]);
         known.identity.calls_us = home.state.home.replace(HomeName::new("chalet").unwrap());
         home.state.friends.insert(alice.name.clone(), known);
     };
-    stage.keep(&alice, chalet_known_as_maison).await;
-    let (paths, _) = stage.bare_machine();
-    let said = recover(&paths, stage.wanted(&[&alice])).await.unwrap();
-    assert!(said.contains("chalet is recovered from alice"), "{said}");
-    assert!(said.contains("`thermidor friend confirm maison` there"), "{said}");
+    fixture.keep(&alice, chalet_known_as_maison).await;
+
+    let (paths, _) = fixture.bare_machine();
+    let report = recover(&paths, fixture.goal(&[&alice])).await.unwrap();
+    assert!(report.contains("chalet is recovered from alice"), "{report}");
+    assert!(report.contains("`thermidor friend confirm maison` there"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn once_a_friend_has_confirmed_another_kit_its_paper_opens_what_lies_there_and_the_old_one_is_refused()
 {
-    let mut stage = RecoverFixture::new();
-    let old = stage.kit.clone();
-    stage.kit = Kit::generate().unwrap();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    stage.keep(&alice, |_| {}).await;
-    let (paths, data) = stage.bare_machine();
-    let by_old = RecoverGoal { kit: old, ..stage.wanted(&[&alice]) };
-    blame(
+    let mut fixture = RecoverFixture::new();
+    let old = fixture.kit.clone();
+    fixture.kit = Kit::generate().unwrap();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    fixture.keep(&alice, |_| {}).await;
+
+    let (paths, data) = fixture.bare_machine();
+    let by_old = RecoverGoal { kit: old, ..fixture.goal(&[&alice]) };
+    assert_refused(
         recover(&paths, by_old).await,
         &["does not know this home", "if the recovery kit was replaced", "other paper"],
     );
-    recover(&paths, stage.wanted(&[&alice])).await.unwrap();
+    recover(&paths, fixture.goal(&[&alice])).await.unwrap();
     assert_eq!(generation_of(&data), 4);
 }
 
@@ -437,25 +470,27 @@ fn a_friends_clock_counts_where_ours_is_far_ahead() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_of_last_month_is_found_by_its_date_although_the_vault_has_no_view_of_that_time() {
-    let stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    stage.kept(40, &alice, |_| {}).await;
-    stage.keep(&alice, |home| home.state.generation = 5).await;
-    let (paths, data) = stage.bare_machine();
+    let fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    fixture.keep_dated(40, &alice, |_| {}).await;
+    fixture.keep(&alice, |home| home.state.generation = 5).await;
+
+    let (paths, data) = fixture.bare_machine();
     let as_of = Some(unix_ms() / 1000 - 30 * 86_400);
-    recover(&paths, RecoverGoal { as_of, ..stage.wanted(&[&alice]) }).await.unwrap();
+    recover(&paths, RecoverGoal { as_of, ..fixture.goal(&[&alice]) }).await.unwrap();
     assert_eq!(generation_of(&data), 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_from_before_an_earlier_recovery_founds_a_generation_after_that_one() {
-    let mut stage = RecoverFixture::new();
-    let alice = Friend::new("alice", &stage.kit, 3).await;
-    stage.home.state.backups.insert(Subject::HomeItself, Default::default());
-    stage.kept(40, &alice, |_| {}).await;
-    stage.keep(&alice, |home| home.state.generation = 4).await;
-    let (paths, data) = stage.bare_machine();
+    let mut fixture = RecoverFixture::new();
+    let alice = Friend::new("alice", &fixture.kit, 3).await;
+    fixture.home.state.backups.insert(Subject::HomeItself, Default::default());
+    fixture.keep_dated(40, &alice, |_| {}).await;
+    fixture.keep(&alice, |home| home.state.generation = 4).await;
+
+    let (paths, data) = fixture.bare_machine();
     let as_of = Some(unix_ms() / 1000 - 30 * 86_400);
-    recover(&paths, RecoverGoal { as_of, ..stage.wanted(&[&alice]) }).await.unwrap();
+    recover(&paths, RecoverGoal { as_of, ..fixture.goal(&[&alice]) }).await.unwrap();
     assert_eq!(generation_of(&data), 5);
 }

@@ -15,12 +15,12 @@ const YEAR_MS: u64 = 365 * DAY_MS;
 /// Clocks may differ by this much.
 const APART_MAX_MS: u64 = 2 * MINUTE_MS;
 
-/// The beginning of 2025, for a program whose file was copied while the clock was off.
+/// The beginning of 2025, as a lower bound for a program whose file was copied while the clock was off.
 const EARLIEST_MS: u64 = 1_735_689_600_000;
 
-const FIX: &str = "`timedatectl set-ntp true`";
+const FIX_COMMAND: &str = "`timedatectl set-ntp true`";
 
-/// `peers` are the other members that have answered.
+/// Checks this machine's clock. `peers` are the other members that have responded.
 pub fn check(peers: &[PeerLine]) -> Finding {
     let now_ms = unix_ms();
     let step = if peers.is_empty() {
@@ -28,6 +28,7 @@ pub fn check(peers: &[PeerLine]) -> Finding {
     } else {
         "the clock agrees with those of the other members".into()
     };
+
     let earliest_ms = program_date_ms().unwrap_or(0).saturating_sub(DAY_MS).max(EARLIEST_MS);
     Finding::new("clock", problem(now_ms, earliest_ms, peers)).with_step(step)
 }
@@ -40,21 +41,22 @@ fn program_date_ms() -> Option<u64> {
 fn problem(now_ms: u64, earliest_ms: u64, peers: &[PeerLine]) -> Option<String> {
     let shows = format!("it shows {}", local_time(now_ms));
     if now_ms < earliest_ms {
-        return Some(format!("{shows}, which is before this program was built; run {FIX}"));
+        return Some(format!("{shows}, which is before this program was built; run {FIX_COMMAND}"));
     }
+
     let differing: Vec<_> = peers.iter().filter(|peer| peer.ahead_ms.unsigned_abs() > APART_MAX_MS).collect();
     let PeerLine { name, ahead_ms, .. } = differing.first()?;
-    let apart = span(ahead_ms.unsigned_abs());
+    let apart = duration_text(ahead_ms.unsigned_abs());
     let direction = if *ahead_ms > 0 { "ahead" } else { "behind" };
     let place = match (differing.len(), peers.len()) {
         (1, 1) => "on the machine whose clock is wrong".into(),
         (differing, all) if differing == all => "here".into(),
         _ => format!("on {name}"),
     };
-    Some(format!("{shows}, and that of {name} is {apart} {direction}; run {FIX} {place}"))
+    Some(format!("{shows}, and that of {name} is {apart} {direction}; run {FIX_COMMAND} {place}"))
 }
 
-fn span(ms: u64) -> String {
+fn duration_text(ms: u64) -> String {
     let units = [(YEAR_MS, "years"), (DAY_MS, "days"), (HOUR_MS, "hours")];
     let (unit_ms, unit) =
         units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms).unwrap_or((MINUTE_MS, "minutes"));
@@ -79,14 +81,16 @@ mod tests {
     fn a_clock_that_is_off_is_reported_with_the_machine_on_which_to_set_it() {
         assert!(problem(5_000, EARLIEST_MS, &[]).unwrap().contains("before this program was built"));
         assert_eq!((with_peers(&[]), with_peers(&[900, -30_000])), (None, None));
+
         let years = 6 * YEAR_MS as i64;
-        let words = with_peers(&[years, years]).unwrap();
+        let message = with_peers(&[years, years]).unwrap();
         assert!(
-            words.ends_with("that of salon is 6 years ahead; run `timedatectl set-ntp true` here"),
-            "{words}"
+            message.ends_with("that of salon is 6 years ahead; run `timedatectl set-ntp true` here"),
+            "{message}"
         );
-        let words = with_peers(&[0, -3_600_000]).unwrap();
-        assert!(words.contains("cave is 60 minutes behind") && words.ends_with("on cave"), "{words}");
+
+        let message = with_peers(&[0, -3_600_000]).unwrap();
+        assert!(message.contains("cave is 60 minutes behind") && message.ends_with("on cave"), "{message}");
         assert!(with_peers(&[years]).unwrap().ends_with("whose clock is wrong"));
     }
 }

@@ -10,16 +10,16 @@ use std::time::Duration;
 use thermidor_services::http_client;
 use tokio::net::UnixStream;
 
-/// An engine that systemd starts for this question needs some seconds.
-pub const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// How long the engine may take to respond. An engine that systemd starts for this request needs some seconds.
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-const ANSWER_MAX_BYTES: usize = 1 << 20;
+const RESPONSE_MAX_BYTES: usize = 1 << 20;
 
 /// The part of the engine's `/info` that matters here.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct EngineInfo {
-    /// Such as `name=seccomp,profile=builtin`.
+    /// The engine's security options, such as `name=seccomp,profile=builtin`.
     #[serde(default)]
     security_options: Option<Vec<String>>,
     #[serde(default)]
@@ -27,14 +27,15 @@ struct EngineInfo {
 }
 
 /// Why the container engine at this socket can't be used. `podman` is Podman's socket, if there is one.
-pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Option<String> {
+pub fn problem(socket: &Path, podman: Option<PathBuf>, timeout: Duration) -> Option<String> {
     let at = socket.display();
     let restart = if socket.ends_with("podman.sock") {
         "run `systemctl restart podman.socket podman.service`"
     } else {
         "run `systemctl restart docker`"
     };
-    let asked = async {
+
+    let query = async {
         let stream = match UnixStream::connect(socket).await {
             Ok(stream) => stream,
             // So many connections wait that the kernel takes no more.
@@ -46,10 +47,12 @@ pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Optio
             Err(e) => Some(format!("{at} gives no usable answer: {e}; {restart}")),
         }
     };
-    let hangs = |_| Some(format!("it hangs: {at} has not answered within {} s; {restart}", limit.as_secs()));
+
+    let hangs =
+        |_| Some(format!("it hangs: {at} has not answered within {} s; {restart}", timeout.as_secs()));
     match runtime() {
         Ok(runtime) => {
-            runtime.block_on(async { tokio::time::timeout(limit, asked).await }).unwrap_or_else(hangs)
+            runtime.block_on(async { tokio::time::timeout(timeout, query).await }).unwrap_or_else(hangs)
         }
         Err(e) => Some(e.to_string()),
     }
@@ -57,28 +60,29 @@ pub fn problem(socket: &Path, podman: Option<PathBuf>, limit: Duration) -> Optio
 
 async fn info(stream: UnixStream) -> anyhow::Result<EngineInfo> {
     let head = Request::get("/info").version(Version::HTTP_10).header(HOST, "localhost");
-    let answer = http_client::answer(stream, head.body(Default::default())?, ANSWER_MAX_BYTES).await?;
-    anyhow::ensure!(answer.status() == StatusCode::OK, "it answers {}", answer.status());
-    Ok(serde_json::from_slice(answer.body())?)
+    let response = http_client::answer(stream, head.body(Default::default())?, RESPONSE_MAX_BYTES).await?;
+    anyhow::ensure!(response.status() == StatusCode::OK, "it answers {}", response.status());
+    Ok(serde_json::from_slice(response.body())?)
 }
 
 fn not_running(socket: &Path, podman: Option<PathBuf>, error: &io::Error) -> String {
-    let deaf = format!("can't connect to {}: {error}", socket.display());
+    let failure = format!("can't connect to {}: {error}", socket.display());
     match podman.filter(|podman| podman != socket) {
         Some(podman) => format!(
-            "{deaf}; run `systemctl enable --now docker`, or use Podman by setting THERMIDOR_DOCKER=unix://{} for the daemon",
+            "{failure}; run `systemctl enable --now docker`, or use Podman by setting THERMIDOR_DOCKER=unix://{} for the daemon",
             podman.display()
         ),
         None => format!(
-            "{deaf}; run `apt-get install docker.io && systemctl enable --now docker`, \
+            "{failure}; run `apt-get install docker.io && systemctl enable --now docker`, \
              or `apt-get install podman catatonit && systemctl enable --now podman.socket`"
         ),
     }
 }
 
-/// Containers whose root is another user can't read their configuration, and their volumes get the wrong owners.
+/// Explains why an engine that responds is of no use. Containers whose root is another user can't read their
+/// configuration, and their volumes get the wrong owners.
 fn unsuitable(info: EngineInfo) -> Option<String> {
-    // Its AppArmor profile starts no container with `no-new-privileges`.
+    // The snap's AppArmor profile starts no container with `no-new-privileges`.
     if info.docker_root_dir.starts_with("/var/snap") {
         return Some(
             "it is Docker from a snap, which can't start the containers of services; run `snap disable docker`, which \
@@ -87,6 +91,7 @@ fn unsuitable(info: EngineInfo) -> Option<String> {
                 .into(),
         );
     }
+
     let options = info.security_options.unwrap_or_default();
     let has = |name: &str| options.iter().any(|option| option.split(',').any(|part| part == name));
     if has("name=rootless") {
@@ -114,17 +119,19 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let docker = dir.path().join("docker.sock");
         let podman = dir.path().join("podman.sock");
-        let words = problem(&docker, None, ANSWER_MAX).unwrap();
-        assert!(words.contains("docker.io") && words.contains("enable --now podman.socket"), "{words}");
+        let message = problem(&docker, None, RESPONSE_TIMEOUT).unwrap();
+        assert!(message.contains("docker.io") && message.contains("enable --now podman.socket"), "{message}");
+
         let frozen = UnixListener::bind(&podman).unwrap();
-        let words = problem(&docker, Some(podman.clone()), ANSWER_MAX).unwrap();
-        assert!(words.contains(&format!("THERMIDOR_DOCKER=unix://{}", podman.display())), "{words}");
-        let words = problem(&podman, Some(podman.clone()), Duration::from_millis(50)).unwrap();
-        assert!(words.contains("it hangs") && words.contains("systemctl restart podman"), "{words}");
+        let message = problem(&docker, Some(podman.clone()), RESPONSE_TIMEOUT).unwrap();
+        assert!(message.contains(&format!("THERMIDOR_DOCKER=unix://{}", podman.display())), "{message}");
+
+        let message = problem(&podman, Some(podman.clone()), Duration::from_millis(50)).unwrap();
+        assert!(message.contains("it hangs") && message.contains("systemctl restart podman"), "{message}");
         drop(frozen);
     }
 
-    fn problem_with(answer: &str) -> Option<String> {
+    fn problem_with(response: &str) -> Option<String> {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("docker.sock");
         let listener = UnixListener::bind(&socket).unwrap();
@@ -132,9 +139,9 @@ mod tests {
             scope.spawn(|| {
                 let (stream, _) = listener.accept().unwrap();
                 assert!(BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()));
-                (&stream).write_all(answer.as_bytes()).unwrap();
+                (&stream).write_all(response.as_bytes()).unwrap();
             });
-            problem(&socket, None, ANSWER_MAX)
+            problem(&socket, None, RESPONSE_TIMEOUT)
         })
     }
 

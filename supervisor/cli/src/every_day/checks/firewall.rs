@@ -1,5 +1,5 @@
-//! Whether a firewall is in the way. This machine's rules are read, and the other members try its ports, which also finds
-//! a firewall between the machines.
+//! Whether a firewall is in the way. This machine's rules are read, and the other members try its ports, which also
+//! finds a firewall between the machines.
 
 use super::Finding;
 use crate::machines::listen_address::saved_address;
@@ -24,21 +24,28 @@ pub fn own_address(paths: &Paths) -> Option<IpAddr> {
 /// The findings about the member with this address. `peers` are the members that have tried its ports.
 pub fn check(needed: &NeededPorts, own: IpAddr, peers: &[PeerLine]) -> Vec<Finding> {
     let firewall = HostFirewall::read();
-    let unread = firewall.failure().filter(|_| peers.is_empty()).map(String::from);
+    let read_failure = match firewall.failure() {
+        Some(failure) if peers.is_empty() => Some(String::from(failure)),
+        _ => None,
+    };
     let step = if peers.is_empty() {
         "no firewall was found in the way"
     } else {
         "no firewall blocks the other radiators from reaching this one"
     };
+
     let by_rules = needed
         .closed_tcp(&firewall, own)
         .or_else(|| needed.closed_targets(&firewall))
         .map(|problem| problem.to_string());
-    let mut findings =
-        vec![Finding::new("firewall", by_rules.or_else(|| blocked_words(peers)).or(unread)).with_step(step)];
+    let mut findings = vec![
+        Finding::new("firewall", by_rules.or_else(|| blocked_message(peers)).or(read_failure))
+            .with_step(step),
+    ];
+
     if needed.has_ports_for_apps() {
-        let words = sentences_of(&needed.closed_for_apps(&firewall, own)).join("; ");
-        findings.push(Finding::new("firewall for apps", Some(words).filter(|words| !words.is_empty())));
+        let message = sentences_of(&needed.closed_for_apps(&firewall, own)).join("; ");
+        findings.push(Finding::new("firewall for apps", Some(message).filter(|message| !message.is_empty())));
     }
     findings
 }
@@ -53,20 +60,27 @@ pub fn closed_way_out(paths: &Paths, home: &HomeStatus) -> Option<Finding> {
     Some(Finding::new("firewall for containers", Some(problem.to_string())))
 }
 
-/// Warns of ports that this machine's rules close. No member tries them: while a Compose project has a port, Docker leads
-/// its connections past the firewall.
+/// Warns of ports that this machine's rules close. No member tries them: while a Compose project has a port, Docker
+/// leads its connections past the firewall.
 pub fn warn_of_closed(paths: &Paths, needed: &NeededPorts) {
-    let Some(own) = own_address(paths).filter(|_| *needed != NeededPorts::default()) else { return };
+    let Some(own) = own_address(paths) else { return };
+    if *needed == NeededPorts::default() {
+        return;
+    }
+
     for problem in needed.all_closed(&HostFirewall::read(), own) {
         eprintln!("warning: on this machine {problem}");
     }
 }
 
-fn blocked_words(peers: &[PeerLine]) -> Option<String> {
-    let hindered = || peers.iter().filter(|peer| !peer.blocked.is_empty());
-    let names: Vec<&str> = hindered().map(|peer| peer.name.as_str()).collect();
-    let ports: BTreeSet<u16> = hindered().flat_map(|peer| peer.blocked.iter().copied()).collect();
-    ports.first()?;
+fn blocked_message(peers: &[PeerLine]) -> Option<String> {
+    let blocked_peers = || peers.iter().filter(|peer| !peer.blocked.is_empty());
+    let names: Vec<&str> = blocked_peers().map(|peer| peer.name.as_str()).collect();
+    let ports: BTreeSet<u16> = blocked_peers().flat_map(|peer| peer.blocked.iter().copied()).collect();
+    if ports.is_empty() {
+        return None;
+    }
+
     Some(format!(
         "{} can't reach this machine on TCP {}; allow that in the firewall here (`nft list ruleset` shows it), or in \
          the network between the machines",
@@ -86,8 +100,11 @@ mod tests {
             ahead_ms: 0,
             blocked: blocked.into(),
         };
-        assert_eq!(blocked_words(&[peer("salon", &[])]), None);
-        let words = blocked_words(&[peer("salon", &[7500, 7471]), peer("cave", &[])]).unwrap();
-        assert!(words.starts_with("salon can't reach this machine on TCP 7471, 7500-7599; allow"), "{words}");
+        assert_eq!(blocked_message(&[peer("salon", &[])]), None);
+        let message = blocked_message(&[peer("salon", &[7500, 7471]), peer("cave", &[])]).unwrap();
+        assert!(
+            message.starts_with("salon can't reach this machine on TCP 7471, 7500-7599; allow"),
+            "{message}"
+        );
     }
 }

@@ -23,9 +23,10 @@ use thermidor_services::docker::podman_socket;
 #[derive(Debug, Serialize)]
 pub struct Finding {
     pub what: &'static str,
-    /// The problem and the command that fixes it; `None`: no problem.
+    /// The problem and the command that fixes it, or `None` if there is no problem.
+    #[deprecated = "wrong=>problem"]
     pub wrong: Option<String>,
-    /// What a step says if there is no problem; `None`: too small a thing for a line.
+    /// The line that a step prints if there is no problem, or `None` if the check is too small for a line.
     #[serde(skip)]
     step: Option<String>,
 }
@@ -39,10 +40,10 @@ impl Finding {
         Self { step: Some(step.into()), ..self }
     }
 
-    /// Shows it as a step of a command, which goes on in any case.
+    /// Prints the finding as a step of a command, which goes on in any case.
     pub fn print(&self) {
         match (&self.wrong, &self.step) {
-            (Some(words), _) => print_obstacle(&format!("{}: {words}", self.what)),
+            (Some(message), _) => print_obstacle(&format!("{}: {message}", self.what)),
             (None, Some(step)) => print_step(step),
             (None, None) => {}
         }
@@ -50,13 +51,13 @@ impl Finding {
 }
 
 /// Shows a step that is done.
-pub fn print_step(words: &str) {
-    eprintln!("✓ {words}");
+pub fn print_step(message: &str) {
+    eprintln!("✓ {message}");
 }
 
 /// Shows what is in the way.
-pub fn print_obstacle(words: &str) {
-    eprintln!("! {words}");
+pub fn print_obstacle(message: &str) {
+    eprintln!("! {message}");
 }
 
 /// The socket of the engine that the daemon would use.
@@ -68,7 +69,7 @@ pub fn is_witness(paths: &Paths) -> bool {
     Identity::load(&paths.data).is_ok_and(|identity| identity.own.role == Role::Witness)
 }
 
-/// What can be checked without a home. `engine` is the container engine's socket; a witness has none.
+/// Runs the checks that need no home. `engine` is the container engine's socket; a witness has none.
 pub fn machine(paths: &Paths, engine: Option<&Path>) -> Vec<Finding> {
     let root = rustix::process::geteuid().is_root();
     let mut findings = vec![Finding::new(
@@ -80,16 +81,17 @@ pub fn machine(paths: &Paths, engine: Option<&Path>) -> Vec<Finding> {
     findings
 }
 
-/// What a witness does without, because it runs no services.
+/// Checks what services need. A witness does without, because it runs no services.
 fn needs_of_services(engine: &Path) -> Vec<Finding> {
     let program = |name: &str, package: &str| {
         find_program(name).is_none().then(|| format!("{name} is missing; run `apt-get install {package}`"))
     };
-    let missing = |device: &str, words: &str| {
-        (!Path::new(device).exists()).then(|| format!("{device} is missing; {words}"))
+    let missing = |device: &str, message: &str| {
+        (!Path::new(device).exists()).then(|| format!("{device} is missing; {message}"))
     };
+
     vec![
-        Finding::new("container engine", engine::problem(engine, podman_socket(), engine::ANSWER_MAX))
+        Finding::new("container engine", engine::problem(engine, podman_socket(), engine::RESPONSE_TIMEOUT))
             .with_step("the container engine answers"),
         Finding::new(
             "FUSE",
@@ -106,7 +108,7 @@ fn needs_of_services(engine: &Path) -> Vec<Finding> {
         Finding::new(
             "memory control groups",
             memory_cgroup::why_unavailable()
-                .map(|why| format!("{why}; a service that runs out of memory may block its volume, and friends' jobs can't run")),
+                .map(|reason| format!("{reason}; a service that runs out of memory may block its volume, and friends' jobs can't run")),
         ),
         Finding::new(
             "restic",
@@ -122,7 +124,7 @@ fn find_program(name: &str) -> Option<PathBuf> {
     dirs.map(|dir| dir.join(name)).find(|program| program.is_file())
 }
 
-/// The disk on which the data folder is, or will be.
+/// Checks the disk on which the data folder is, or will be.
 fn disk(data: &Path) -> Finding {
     let dir = data.ancestors().find(|dir| dir.exists()).unwrap_or(data);
     match DiskSpace::of(dir) {
@@ -144,6 +146,7 @@ fn too_little_room(space: DiskSpace, dir: &Path) -> Option<String> {
             bytes(space.free)
         ));
     }
+
     let files = space.free_files.filter(|files| *files < FILES_LOW)?;
     Some(format!(
         "there is room for only {files} more files under {dir}; delete some (`du -x --inodes --max-depth=2 /` shows \
@@ -156,7 +159,9 @@ pub fn other_holder(port: u16) -> Option<PortHolder> {
     PortHolder::find(port).filter(|holder| holder.program != "thermidor")
 }
 
-/// Has the other members compare their clocks and try these ports. `None`: no daemon of this version answers.
+/// Has the other members compare their clocks and try these ports. Returns `None` if no daemon of this version
+/// responds.
+#[deprecated = "ask_peers=>query_peers"]
 pub fn ask_peers(paths: &Paths, ports: &[u16]) -> Option<PeerReport> {
     client::ask(paths, request::CheckPeers { ports: ports.to_vec() }).ok()
 }
@@ -167,14 +172,14 @@ mod tests {
 
     #[test]
     fn too_little_room_is_reported_with_the_command_that_shows_why() {
-        let words = |free, size, free_files| {
+        let message = |free, size, free_files| {
             too_little_room(DiskSpace { used: 0, free, size, free_files }, Path::new("/srv"))
         };
-        assert_eq!(words(2 << 30, 500 << 30, None), None);
-        assert_eq!(words(400 << 20, 480 << 20, Some(FILES_LOW)), None, "a small disk that is empty");
-        assert!(words(900 << 20, 500 << 30, None).unwrap().contains("only 900.0 MiB are free under /srv"));
-        assert!(words(40 << 20, 100 << 20, None).unwrap().contains("du -xh"), "the log needs more");
-        assert!(words(9 << 30, 10 << 30, Some(5)).unwrap().contains("only 5 more files"));
+        assert_eq!(message(2 << 30, 500 << 30, None), None);
+        assert_eq!(message(400 << 20, 480 << 20, Some(FILES_LOW)), None, "a small disk that is empty");
+        assert!(message(900 << 20, 500 << 30, None).unwrap().contains("only 900.0 MiB are free under /srv"));
+        assert!(message(40 << 20, 100 << 20, None).unwrap().contains("du -xh"), "the log needs more");
+        assert!(message(9 << 30, 10 << 30, Some(5)).unwrap().contains("only 5 more files"));
     }
 
     #[test]
