@@ -11,10 +11,10 @@ use thermidor_api::CommandError;
 use thermidor_host::paths::DATA_DEFAULT;
 use thermidor_model::spec::nearest;
 
-/// One command on each line. It is an example of the deepest command that it names, and of those above.
+/// One command line on each line. It is an example of the deepest command that it names, and of that one's parents.
 const EXAMPLES: &str = include_str!("examples.txt");
 
-/// A group shows so many examples of its commands.
+/// How many examples a command with subcommands shows.
 const GROUP_EXAMPLES: usize = 3;
 
 const GROUPS: [(&str, &[&str]); 9] = [
@@ -48,7 +48,7 @@ const NEAR_MISSES: [(&[&str], &str); 6] = [
     (&["apps", "services"], "`thermidor ps` lists the services"),
 ];
 
-/// The program with its whole help.
+/// Returns the program's definition with its whole help.
 pub fn command() -> Command {
     let plain = with_examples(Cli::command(), "thermidor");
     let list = |(title, names): (&str, &[&str])| {
@@ -57,12 +57,13 @@ pub fn command() -> Command {
         format!("{title}:\n{}\n", lines.collect::<String>())
     };
     let groups: String = GROUPS.into_iter().map(list).collect();
+
     plain.before_help(groups.trim_end().to_owned()).help_template(
         "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}Options:\n{options}{after-help}",
     )
 }
 
-/// Its description, which is one short line; the details are in the paragraphs after it.
+/// Returns a command's description, which is one short line; the details are in the paragraphs after it.
 fn summary(command: &Command) -> String {
     command.get_about().map(ToString::to_string).unwrap_or_default()
 }
@@ -73,6 +74,7 @@ fn with_examples(command: Command, path: &str) -> Command {
     let shown = if command.has_subcommands() { GROUP_EXAMPLES } else { usize::MAX };
     let examples: String =
         EXAMPLES.lines().filter(is_meant).take(shown).map(|line| format!("\n  {line}")).collect();
+
     let command = command.mut_subcommands(|below| {
         let path = format!("{path} {}", below.get_name());
         with_examples(below, &path)
@@ -85,6 +87,7 @@ pub fn read_arguments() -> Result<Cli, CommandError> {
     if let Ok(process) = ProcessCli::try_parse() {
         return Ok(process.into());
     }
+
     // The help is put together only if it may be shown.
     let matches = Cli::command().try_get_matches().or_else(|_| command().try_get_matches());
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
@@ -116,7 +119,7 @@ impl From<ProcessCli> for Cli {
     }
 }
 
-/// clap would suggest hidden commands, and any that begins alike.
+/// Returns the error for an unknown command. clap's own would suggest hidden commands, and any that begins alike.
 fn unknown_command(word: &str) -> CommandError {
     let known =
         NEAR_MISSES.iter().find(|(words, _)| words.contains(&word)).map(|(_, hint)| (*hint).to_owned());
@@ -126,12 +129,13 @@ fn unknown_command(word: &str) -> CommandError {
     unknown.with_hint(hint.unwrap_or_else(|| "`thermidor help` lists all commands".to_owned()))
 }
 
-/// clap would complete hidden commands too.
+/// Prints a shell's completion script without the hidden commands, which clap would complete too.
 pub fn completions(shell: clap_complete::Shell) {
     let all = Cli::command();
     let shown = all.get_subcommands().filter(|command| !command.is_hide_set()).cloned();
     let program =
         Command::new("thermidor").version(env!("CARGO_PKG_VERSION")).args(all.get_arguments().cloned());
+
     let mut text = Vec::new();
     clap_complete::generate(shell, &mut program.subcommands(shown), "thermidor", &mut text);
     write_output(&text);
@@ -141,6 +145,7 @@ pub fn manual(verb: &[String]) -> Result<(), CommandError> {
     let mut program = with_examples(Cli::command(), "thermidor");
     // Only a built command has the options that its subcommands inherit.
     program.build();
+
     let mut command = &program;
     for name in verb {
         command = command.find_subcommand(name).filter(|c| !c.is_hide_set()).ok_or_else(|| {
@@ -148,6 +153,7 @@ pub fn manual(verb: &[String]) -> Result<(), CommandError> {
                 .with_hint("`thermidor help` lists all commands")
         })?;
     }
+
     let mut text = Vec::new();
     clap_mangen::Man::new(command.clone()).render(&mut text).map_err(|e| CommandError::new(e.to_string()))?;
     write_output(&text);
@@ -172,6 +178,7 @@ mod tests {
         for line in ["status", "help", "run --help", "guard --version"] {
             assert!(ProcessCli::try_parse_from(words(line)).is_err(), "{line}");
         }
+
         let options = |command: Command| -> Vec<String> {
             command
                 .get_arguments()
@@ -195,11 +202,11 @@ mod tests {
 
     #[test]
     fn each_command_has_an_example_and_each_example_is_understood() {
-        fn bare(command: &Command) -> Vec<String> {
+        fn without_examples(command: &Command) -> Vec<String> {
             let own = command.get_after_help().is_none().then(|| command.get_name().to_owned());
-            own.into_iter().chain(shown(command).flat_map(bare)).collect()
+            own.into_iter().chain(shown(command).flat_map(without_examples)).collect()
         }
-        assert_eq!(bare(&command()), [""; 0]);
+        assert_eq!(without_examples(&command()), [""; 0]);
         for line in EXAMPLES.lines() {
             let words = line.split(' ').take_while(|word| !["<", ">", "|"].contains(word));
             <Cli as clap::Parser>::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}"));

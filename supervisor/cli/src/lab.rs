@@ -1,5 +1,5 @@
 //! The commands of `thermidor-lab`: a program of its own, which runs several radiators on one computer for the demo and
-//! the tests. `thermidor` knows their arguments and starts that program; it takes them from here too.
+//! the tests. Both programs use these arguments; `thermidor` only parses them and starts `thermidor-lab`.
 
 use clap::{Args, Subcommand};
 use std::net::SocketAddr;
@@ -60,10 +60,12 @@ impl LabCommand {
         };
         let beside = this.with_file_name(PROGRAM);
         let program = if beside.exists() { beside } else { PathBuf::from(PROGRAM) };
+
         // The lab's radiators run this `thermidor`, wherever the lab was found.
         let mut command = Command::new(&program);
         command.arg("--thermidor").arg(&this).args(std::env::args_os().skip(1));
         let error = command.exec();
+
         if error.kind() == std::io::ErrorKind::NotFound {
             return CommandError::new(format!("this command needs the program `{PROGRAM}`, which is not installed"))
                 .with_hint(format!(

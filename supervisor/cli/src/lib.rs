@@ -1,8 +1,25 @@
-//! The command line: its arguments, and the function that runs each command. Doc comments of arguments are their help.
+//! The command line of Thermidor: its arguments, and the function that runs each command.
+//!
+//! [`Cli`] holds the arguments, whose doc comments are their help. [`help`] parses them, [`main`] runs the command, and
+//! [`program`] sets up the log and reports the result. Most other modules follow the groups of `thermidor --help`.
+//! This crate does not depend on the daemon, so the program passes in the functions that need it.
+//!
+//! ```no_run
+//! use std::process::ExitCode;
+//! use thermidor_cli::{help, program};
+//!
+//! # let run_process: thermidor_cli::process_commands::RunProcess = unimplemented!();
+//! # let claim_tie_breaker = unimplemented!();
+//! let result = help::read_arguments().and_then(|cli| {
+//!     program::begin();
+//!     thermidor_cli::main(cli, run_process, claim_tie_breaker, "0a1b2c3")
+//! });
+//! let exit_code = program::end(result.map(|()| ExitCode::SUCCESS));
+//! ```
 
 #![forbid(unsafe_code)]
 
-// First, because only later modules see its macros.
+// This module comes first, because only later modules see its macros.
 #[macro_use]
 mod standard_streams;
 pub mod apps;
@@ -321,7 +338,7 @@ enum SecretCommand {
     },
 }
 
-/// Runs the command; the error holds the exit code. `commit` is the one from which the program was built.
+/// Runs the command; the error holds the exit code. `commit` is the commit from which the program was built.
 pub fn main(
     cli: Cli,
     run_process: RunProcess,
@@ -329,13 +346,14 @@ pub fn main(
     commit: &str,
 ) -> Result<(), CommandError> {
     let paths = &Paths::of(&cli.data);
-    // A process does this once it has a home, and the page's must never read the keys.
+    // A radiator's process loads these settings once it has a home, and the page's process must never read the keys.
     if !matches!(cli.verb, CliCommand::Process(_))
         && let Ok(identity) = thermidor_raft::Identity::load(&paths.data)
     {
         thermidor_host::slowness::set(identity.own.timing.slowness());
         thermidor_host::time_zone::load(&paths.run);
     }
+
     match cli.verb {
         CliCommand::Lab(command) => Err(command.hand_over()),
         CliCommand::Doctor(args) => every_day::doctor::main(paths, &args),

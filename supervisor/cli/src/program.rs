@@ -23,28 +23,29 @@ pub fn begin() {
         .finish()
         .with(LastErrorLayer)
         .init();
-    // Only fails if a provider is already installed, and then it is this one.
+
+    // This only fails if a provider is already installed, and then it is the same one.
     let _installed_before = rustls::crypto::aws_lc_rs::default_provider().install_default();
 }
 
-/// The exit code; an error is printed.
+/// Returns the program's exit code, after printing the error if there is one.
 pub fn end(result: Result<ExitCode, CommandError>) -> ExitCode {
     let unwritten =
         standard_streams::output_error().map(|e| CommandError::new(format!("can't write the output: {e}")));
-    match result.and_then(|code| unwritten.map_or(Ok(code), Err)) {
-        Ok(code) => code,
-        Err(refused) => {
-            eprintln!("{}", error_text(&refused));
-            ExitCode::from(refused.exit)
+    match (result, unwritten) {
+        (Ok(code), None) => code,
+        (Err(error), _) | (Ok(_), Some(error)) => {
+            eprintln!("{}", error_text(&error));
+            ExitCode::from(error.exit)
         }
     }
 }
 
-/// The error and, after an empty line, its hint.
-fn error_text(refused: &CommandError) -> String {
-    match &refused.hint {
-        Some(hint) => format!("error: {}\n\nhint: {hint}", refused.text),
-        None => format!("error: {}", refused.text),
+/// Formats the error and, after an empty line, its hint.
+fn error_text(error: &CommandError) -> String {
+    match &error.hint {
+        Some(hint) => format!("error: {}\n\nhint: {hint}", error.text),
+        None => format!("error: {}", error.text),
     }
 }
 

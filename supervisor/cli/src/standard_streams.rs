@@ -18,7 +18,7 @@ thread_local! {
     pub static IS_QUIET: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Prints nothing to standard error meanwhile.
+/// Runs `work`, and prints no messages to standard error meanwhile.
 pub fn quietly<T>(work: impl FnOnce() -> T) -> T {
     let was_quiet = IS_QUIET.replace(true);
     let result = work();
@@ -58,27 +58,27 @@ pub fn print_styled(line: &str) {
     write_output(format!("{line}\n").as_bytes());
 }
 
-/// Why some of standard output is missing, although somebody wanted it.
+/// Returns the first error in writing to standard output, unless that was only a reader that has gone.
 pub fn output_error() -> Option<&'static io::Error> {
     OUTPUT_ERROR.get()
 }
 
 #[cfg(not(test))]
 macro_rules! print {
-    ($($words:tt)*) => { $crate::standard_streams::write_output(::thermidor_model::printable::printable(&format!($($words)*)).as_bytes()) };
+    ($($arg:tt)*) => { $crate::standard_streams::write_output(::thermidor_model::printable::printable(&format!($($arg)*)).as_bytes()) };
 }
 
 #[cfg(not(test))]
 macro_rules! println {
     () => { print!("\n") };
-    ($($words:tt)*) => { print!("{}\n", format_args!($($words)*)) };
+    ($($arg:tt)*) => { print!("{}\n", format_args!($($arg)*)) };
 }
 
 #[cfg(not(test))]
 macro_rules! eprint {
-    ($($words:tt)*) => {{
+    ($($arg:tt)*) => {{
         if !$crate::standard_streams::IS_QUIET.get() {
-            $crate::standard_streams::write_error(&::thermidor_model::printable::printable(&format!($($words)*)));
+            $crate::standard_streams::write_error(&::thermidor_model::printable::printable(&format!($($arg)*)));
         }
     }};
 }
@@ -86,5 +86,5 @@ macro_rules! eprint {
 #[cfg(not(test))]
 macro_rules! eprintln {
     () => { eprint!("\n") };
-    ($($words:tt)*) => { eprint!("{}\n", format_args!($($words)*)) };
+    ($($arg:tt)*) => { eprint!("{}\n", format_args!($($arg)*)) };
 }

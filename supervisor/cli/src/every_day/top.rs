@@ -16,14 +16,13 @@ use thermidor_api::verdict::Condition;
 use thermidor_host::paths::Paths;
 use thermidor_model::printable::printable;
 
-/// How often the screen is drawn.
-const EVERY: Duration = Duration::from_secs(2);
+const REDRAW_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Clears the screen and moves the cursor to its top left.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 const CTRL_C: u8 = 3;
 
-/// What programs get.
+/// The JSON and YAML output: the home's status together with what its services use.
 #[derive(serde::Serialize)]
 struct MeasuredHome<'a> {
     #[serde(flatten)]
@@ -45,42 +44,44 @@ pub fn main(paths: &Paths, once: bool, format: Format) -> Result<(), CommandErro
             }
             format => print(&MeasuredHome { home: &home, usage: &usage }, format)?,
         }
+
         if once {
             return super::show::require_quorum(&home);
         }
         match &keys {
-            Some(keys) if keys.is_quit_within(EVERY) => return Ok(()),
+            Some(keys) if keys.is_quit_within(REDRAW_INTERVAL) => return Ok(()),
             Some(_) => {}
-            None => std::thread::sleep(EVERY),
+            None => std::thread::sleep(REDRAW_INTERVAL),
         }
     }
 }
 
 fn text(home: &HomeStatus, usage: &HomeUsage) -> String {
-    let missing = |r: &RadiatorLine| Some(r.demand_w? - heat_w(r)?);
+    let missing = |radiator: &RadiatorLine| Some(radiator.demand_w? - heat_w(radiator)?);
     let heat: f64 = home.radiators.iter().filter_map(heat_w).fold(0.0, |sum, w| sum + w);
     let wanted: f64 =
         home.radiators.iter().filter_map(missing).filter(|w| *w > 0.0).fold(0.0, |sum, w| sum + w);
     let leader = home.leader.as_deref().unwrap_or("none");
     let about = if home.radiators.iter().any(RadiatorLine::is_estimated) { "about " } else { "" };
-    let head = match home.quorum {
-        true if !home.heats => format!("{}, led by {leader}", home.home),
-        false if !home.heats => format!("{}: without a majority, the other radiators are unknown", home.home),
-        true => format!(
-            "{}: heating with {about}{heat:.0} W, {wanted:.0} W more needed; leader: {leader}",
-            home.home
-        ),
-        false => format!("{}: without a majority, the heat of the other radiators is unknown", home.home),
+    let head = if home.quorum && home.heats {
+        format!("{}: heating with {about}{heat:.0} W, {wanted:.0} W more needed; leader: {leader}", home.home)
+    } else if home.quorum {
+        format!("{}, led by {leader}", home.home)
+    } else if home.heats {
+        format!("{}: without a majority, the heat of the other radiators is unknown", home.home)
+    } else {
+        format!("{}: without a majority, the other radiators are unknown", home.home)
     };
-    let radiators = home.radiators.iter().map(|r| {
-        let hosts = services_on(home, &r.name);
+
+    let radiators = home.radiators.iter().map(|radiator| {
+        let hosts = services_on(home, &radiator.name);
         [
-            r.name.clone(),
-            r.state.word(),
-            celsius(r.temperature_c),
-            celsius(r.target_c),
-            watts(r.demand_w),
-            watts(r.power_w),
+            radiator.name.clone(),
+            radiator.state.word(),
+            celsius(radiator.temperature_c),
+            celsius(radiator.target_c),
+            watts(radiator.demand_w),
+            watts(radiator.power_w),
             if hosts.is_empty() { "-".into() } else { hosts.join(" ") },
         ]
     });
@@ -89,36 +90,47 @@ fn text(home: &HomeStatus, usage: &HomeUsage) -> String {
         ["RADIATOR", "STATE", "TEMP", "TARGET", "DEMAND", "POWER", "SERVICES"],
         radiators,
     );
-    let services = home.services.iter().map(|s| {
-        let active = s.active.clone().unwrap_or("-".into());
-        let health = probe_text(s.probe.as_ref());
-        let state = Condition::of(home, s).word().to_owned();
-        let UsageTexts { cpu, memory, disk } = usage.texts(home, &s.name);
-        let [cpu, memory, disk] = [cpu, memory, disk].map(|text| text.unwrap_or("-".into()));
-        [s.name.clone(), active, state, cpu, memory, disk, watts(s.power_w), health]
+
+    let services = home.services.iter().map(|service| {
+        let active = service.active.clone().unwrap_or("-".into());
+        let health = probe_text(service.probe.as_ref());
+        let state = Condition::of(home, service).word().to_owned();
+        let UsageTexts { cpu, memory, disk } = usage.texts(home, &service.name);
+        let cell = |text: Option<String>| text.unwrap_or("-".into());
+        [
+            service.name.clone(),
+            active,
+            state,
+            cell(cpu),
+            cell(memory),
+            cell(disk),
+            watts(service.power_w),
+            health,
+        ]
     });
     let columns = ["SERVICE", "ACTIVE", "STATE", "CPU", "MEMORY", "DISK", "POWER", "PROBE"];
     let services = heat_table(home.heats, columns, services);
+
     let mode = heat_text::mode(home);
     let details = heat_text::below_table(&home.radiators);
     let details = if home.heats { details } else { String::new() };
     format!("{head}{mode}\n\n{radiators}{details}\n\n{services}")
 }
 
-/// Single keys from the terminal, for a screen that is drawn again and again. It holds the terminal's settings as they
-/// were found.
+/// Reads single keys from the terminal. It holds the terminal's original settings, to restore them after each read.
 struct Keys(Termios);
 
 impl Keys {
-    /// `None` without a terminal, and in the background, where reading would stop the program.
+    /// Returns `None` without a terminal, and in the background, where reading would stop the program.
     fn open() -> Option<Self> {
         let is_in_front = tcgetpgrp(stdin()).is_ok_and(|group| group == rustix::process::getpgrp());
-        tcgetattr(stdin()).ok().filter(|_| is_in_front).map(Self)
+        let settings = tcgetattr(stdin()).ok()?;
+        is_in_front.then_some(Self(settings))
     }
 
     /// Waits for `q`. Ctrl-C ends the program as usual, but only once the settings are back.
-    fn is_quit_within(&self, time: Duration) -> bool {
-        let key = self.next(time);
+    fn is_quit_within(&self, timeout: Duration) -> bool {
+        let key = self.next(timeout);
         if key == Ok(Some(CTRL_C)) {
             std::process::exit(130);
         }
@@ -126,21 +138,24 @@ impl Keys {
         matches!(key, Ok(Some(b'q' | b'Q')) | Err(_))
     }
 
-    fn next(&self, time: Duration) -> rustix::io::Result<Option<u8>> {
-        let mut single = self.0.clone();
-        single.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
-        tcsetattr(stdin(), OptionalActions::Now, &single)?;
+    fn next(&self, timeout: Duration) -> rustix::io::Result<Option<u8>> {
+        let mut unbuffered = self.0.clone();
+        unbuffered.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
+        tcsetattr(stdin(), OptionalActions::Now, &unbuffered)?;
+
         let input = stdin();
         let mut key = [0];
-        let limit = Timespec { tv_sec: time.as_secs() as _, tv_nsec: 0 };
+        let limit = Timespec { tv_sec: timeout.as_secs() as _, tv_nsec: 0 };
         let read = match poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&limit)) {
             Ok(0) | Err(rustix::io::Errno::INTR) => Ok(None),
             Ok(_) => {
                 rustix::io::read(&input, &mut key).map(|count| Some(if count == 0 { b'q' } else { key[0] }))
             }
-            Err(why) => Err(why),
+            Err(error) => Err(error),
         };
-        tcsetattr(stdin(), OptionalActions::Now, &self.0).and(read)
+
+        tcsetattr(stdin(), OptionalActions::Now, &self.0)?;
+        read
     }
 }
 

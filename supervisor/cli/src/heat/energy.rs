@@ -9,7 +9,7 @@ use thermidor_model::energy::Computing;
 use thermidor_model::energy_ledger::CalendarMonth;
 use thermidor_model::spec::units::rounded_duration;
 
-/// Less is printed as 0.
+/// A smaller amount of energy would be printed as 0.
 const SHOWN_MIN_KWH: f64 = 0.005;
 
 #[derive(Debug, Args)]
@@ -45,6 +45,7 @@ fn text(report: &EnergyReport) -> String {
         ([only], _) => tables(report, &only.name),
         ([first, .., last], _) => tables(report, &format!("{} to {}", first.name, last.name)),
     };
+
     let notes = notes(report);
     if !notes.is_empty() {
         parts.push(notes.join("\n"));
@@ -56,11 +57,12 @@ fn tables(report: &EnergyReport, span: &str) -> Vec<String> {
     let classes = report.classes.iter().filter(|class| class.given_kwh > 0.0);
     let mut tables = vec![
         format!("energy of {span}"),
-        sums("RADIATOR", report.radiators.iter().chain([&report.total])),
-        sums("CLASS", classes),
+        sums_table("RADIATOR", report.radiators.iter().chain([&report.total])),
+        sums_table("CLASS", classes),
     ];
+
     if !report.services.is_empty() {
-        tables.push(sums("SERVICE", report.services.iter()));
+        tables.push(sums_table("SERVICE", report.services.iter()));
     }
     if !report.friends.is_empty() {
         let rows =
@@ -68,12 +70,12 @@ fn tables(report: &EnergyReport, span: &str) -> Vec<String> {
         tables.push(table(["FRIEND", "GIVEN TO ITS JOBS", "RECEIVED FOR OURS"], rows));
     }
     if report.months.len() > 1 {
-        tables.push(sums("MONTH", report.months.iter()));
+        tables.push(sums_table("MONTH", report.months.iter()));
     }
     tables
 }
 
-fn sums<'a>(of: &str, lines: impl Iterator<Item = &'a EnergyLine>) -> String {
+fn sums_table<'a>(title: &str, lines: impl Iterator<Item = &'a EnergyLine>) -> String {
     let in_unit = |number: Option<f64>, unit: &str| number.map_or("-".into(), |n| format!("{n:.2} {unit}"));
     let row = |line: &EnergyLine| {
         [
@@ -86,9 +88,10 @@ fn sums<'a>(of: &str, lines: impl Iterator<Item = &'a EnergyLine>) -> String {
             in_unit(line.co2_kg, "kg"),
         ]
     };
-    table([of, "GIVEN", "WANTED", "WASTED", "COST", "WOULD HAVE COST", "CO2"], lines.map(row))
+    table([title, "GIVEN", "WANTED", "WASTED", "COST", "WOULD HAVE COST", "CO2"], lines.map(row))
 }
 
+#[deprecated = "used=>computing_text"]
 pub fn used(computing: Computing) -> String {
     let energy =
         if computing.wh < 1000.0 { format!("{:.1} Wh", computing.wh) } else { kwh(computing.wh / 1000.0) };
@@ -99,7 +102,7 @@ fn kwh(kwh: f64) -> String {
     format!("{kwh:.2} kWh")
 }
 
-/// What the tables leave out.
+/// Returns notes on what the tables leave out.
 fn notes(report: &EnergyReport) -> Vec<String> {
     let total = &report.total;
     let mut notes = Vec::new();
@@ -113,8 +116,9 @@ fn notes(report: &EnergyReport) -> Vec<String> {
             kwh(total.unpriced_kwh)
         ));
     }
-    for (radiator, why) in &report.not_answering {
-        notes.push(format!("! {radiator} does not answer, so its last hours may be missing ({why})"));
+
+    for (radiator, reason) in &report.not_answering {
+        notes.push(format!("! {radiator} does not answer, so its last hours may be missing ({reason})"));
     }
     notes
 }

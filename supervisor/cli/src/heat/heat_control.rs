@@ -47,6 +47,7 @@ pub fn heat(paths: &Paths, HeatArgs { switch, mut radiators }: HeatArgs) -> Resu
     if let Some(unknown) = radiators.iter().find(|name| state.node(name).is_none()) {
         return Err(state.unknown_radiator(unknown).into());
     }
+
     if radiators.is_empty() {
         let declared = state.spec().into_iter().flat_map(|home| &home.radiators);
         let rooms = declared.filter(|(name, spec)| spec.heats == Heats::Room && state.node(name).is_some());
@@ -55,6 +56,7 @@ pub fn heat(paths: &Paths, HeatArgs { switch, mut radiators }: HeatArgs) -> Resu
     if radiators.is_empty() {
         return Err(CommandError::new("no radiator heats a room").with_hint("name the radiator"));
     }
+
     for radiator in radiators {
         client::ask(paths, request::SetHeat { radiator: radiator.clone(), on: switch == HeatSwitch::On })?;
         let is_off =

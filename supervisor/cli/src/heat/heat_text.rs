@@ -1,14 +1,14 @@
-//! How radiators heat, in words: for `status`, `radiator` and `top`.
+//! Text on how radiators heat, for `status`, `radiator` and `top`.
 
 use crate::console::output::{local_time, time_of_day, watts};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::{HomeStatus, RadiatorLine};
 use thermidor_model::heat::{Activity, Air, HeatReport};
 
-/// A room is cold if it is this far below its target, K.
+/// A room is cold if it is this many kelvins below its target.
 const COLD_K: f64 = 0.5;
 
-/// Less is printed as 0.
+/// A smaller power would be printed as 0.
 const SHOWN_MIN_W: f64 = 0.5;
 
 /// The home's mode as the end of a headline; empty while it is `home`.
@@ -18,7 +18,7 @@ pub fn mode(home: &HomeStatus) -> String {
     format!("; mode: {}{until}", set.mode.word())
 }
 
-/// The price and the surplus, as the first radiator that knows them has them.
+/// Returns notes on the price and the surplus, each from the first radiator that knows it.
 pub fn power_notes(radiators: &[RadiatorLine], now_ms: u64) -> Vec<String> {
     let reports = || radiators.iter().filter_map(|line| line.heat.as_ref());
     let price = reports().find_map(|heat| {
@@ -26,6 +26,7 @@ pub fn power_notes(radiators: &[RadiatorLine], now_ms: u64) -> Vec<String> {
             heat.prices_until_ms.map(|end| format!("; prices are known until {}", time_of_day(end, now_ms)));
         Some(format!("Power costs {:.2} €/kWh{}.", heat.price?, known.unwrap_or_default()))
     });
+
     let surplus = reports().find_map(|heat| heat.surplus_w).map(|watts| {
         if watts > 0.0 {
             format!("The house has a surplus of {watts:.0} W.")
@@ -33,10 +34,11 @@ pub fn power_notes(radiators: &[RadiatorLine], now_ms: u64) -> Vec<String> {
             format!("The house buys {:.0} W.", watts.abs())
         }
     });
+
     price.into_iter().chain(surplus).collect()
 }
 
-/// What follows a table of radiators: after an empty line, one line for each that has something to say.
+/// Returns the text below a table of radiators: an empty line, then a line for each radiator that has [`facts`].
 pub fn below_table(radiators: &[RadiatorLine]) -> String {
     let line = |radiator: &RadiatorLine| {
         let facts = facts(radiator).into_iter().map(|(name, value)| match name {
@@ -50,7 +52,7 @@ pub fn below_table(radiators: &[RadiatorLine]) -> String {
     if lines.is_empty() { lines } else { format!("\n{lines}") }
 }
 
-/// Names and values of what a radiator says beyond its temperature, demand and power.
+/// Returns the names and values of what a radiator reports beyond its temperature, demand and power.
 pub fn facts(radiator: &RadiatorLine) -> Vec<(&'static str, String)> {
     let Some(heat) = &radiator.heat else { return Vec::new() };
     // Without filler the limit holds nothing back.
@@ -58,6 +60,7 @@ pub fn facts(radiator: &RadiatorLine) -> Vec<(&'static str, String)> {
         radiator.has_filler == Some(true) && radiator.declared_w.is_some_and(|w| heat.limit_w < w);
     let heat_off =
         || format!("is switched off, except against frost, until `thermidor heat on {}`", radiator.name);
+
     let facts = [
         ("thermostat", heat.heat_off.then(heat_off)),
         ("activity", activity(heat.activity, radiator.has_filler).map(String::from)),
@@ -72,7 +75,7 @@ pub fn facts(radiator: &RadiatorLine) -> Vec<(&'static str, String)> {
     facts.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
 }
 
-/// What to do about a cold room in which nothing makes heat on demand.
+/// Returns advice for a cold room in which nothing makes heat on demand.
 pub fn cold_hint(radiator: &RadiatorLine) -> Option<String> {
     let is_cold =
         radiator.temperature_c? < radiator.target_c? - COLD_K && radiator.demand_w? > radiator.power_w?;
@@ -82,22 +85,22 @@ pub fn cold_hint(radiator: &RadiatorLine) -> Option<String> {
     })
 }
 
-/// Why a radiator makes no heat, whatever its target is.
+/// Returns the reason if a radiator makes no heat, whatever its target is.
 pub fn pause_note(radiator: &RadiatorLine) -> Option<String> {
-    let why = match radiator.heat.as_ref()?.activity {
+    let reason = match radiator.heat.as_ref()?.activity {
         Activity::WindowOpen => "a window is open",
         Activity::TooHot => "it is too hot",
         Activity::OnBattery => "it runs on battery",
         _ => return None,
     };
-    Some(format!("{} does not heat, because {why}.", radiator.name))
+    Some(format!("{} does not heat, because {reason}.", radiator.name))
 }
 
 fn activity(activity: Activity, has_filler: Option<bool>) -> Option<&'static str> {
     Some(match activity {
-        // The state says the one, the demand the other.
+        // The radiator's state already shows that it is off, and its demand that it is idle.
         Activity::Off | Activity::Idle => return None,
-        // Nothing carries these out.
+        // Without filler, nothing carries these activities out.
         Activity::Heating | Activity::Preheating | Activity::Storing | Activity::Fallback
             if has_filler == Some(false) =>
         {
@@ -115,12 +118,13 @@ fn activity(activity: Activity, has_filler: Option<bool>) -> Option<&'static str
     })
 }
 
-/// `None` if services make all of the heat.
+/// Describes the heat by its classes. Returns `None` if services make all of it.
 fn by_class(heat: &HeatReport, demand_w: Option<f64>) -> Option<String> {
     let given = heat.given;
     if given.total() - given.services < SHOWN_MIN_W {
         return None;
     }
+
     let classes = [
         ("services", given.services),
         ("useful work", given.useful_work),
@@ -129,6 +133,7 @@ fn by_class(heat: &HeatReport, demand_w: Option<f64>) -> Option<String> {
     ];
     let classes = classes.into_iter().filter(|(_, w)| *w >= SHOWN_MIN_W);
     let classes: Vec<String> = classes.map(|(name, w)| format!("{name} {}", watts(Some(w)))).collect();
+
     let wanted = demand_w.map(|w| format!(" of {} wanted", watts(Some(w.max(0.0))))).unwrap_or_default();
     Some(format!("{}{wanted} ({})", watts(Some(given.total())), classes.join(", ")))
 }
@@ -203,7 +208,8 @@ mod tests {
     fn a_thermostat_that_is_off_is_said_to_be() {
         let mut radiator = cold(&[FillerSpec::Load]);
         let heat = radiator.heat.as_mut().unwrap();
-        (heat.heat_off, heat.activity) = (true, Activity::Off);
+        heat.heat_off = true;
+        heat.activity = Activity::Off;
         assert_eq!(
             below_table(&[radiator]),
             "\n\nbureau: thermostat is switched off, except against frost, until `thermidor heat on bureau`"

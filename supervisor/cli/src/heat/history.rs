@@ -1,4 +1,4 @@
-//! `thermidor history`
+//! `thermidor history`: a room's temperature, target and heat over time.
 
 use crate::arguments::{duration_s, past_moment_ms};
 use crate::console::output::{Format, Output, celsius, print_line, print_list, table, watts};
@@ -17,7 +17,7 @@ use thermidor_model::{RadiatorName, State};
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A table has the shortest of these steps that gives it no more rows than this.
+/// A table uses the shortest of these steps that gives it no more than [`TABLE_ROWS`] rows.
 const TABLE_STEPS_MS: [u64; 5] = [STEP_MS, HOUR_MS, 6 * HOUR_MS, DAY_MS, 7 * DAY_MS];
 const TABLE_ROWS: u64 = 50;
 
@@ -53,25 +53,16 @@ pub fn main(paths: &Paths, args: &HistoryArgs) -> Result<(), CommandError> {
         return Err(CommandError::new("`--since` is not before `--until`, or not in the past"));
     }
     let since_ms = since_ms.max(now_ms.saturating_sub(KEPT_MS));
-    let is_table = !args.csv && args.output.format == Format::Table;
-    let fitting =
-        TABLE_STEPS_MS.into_iter().find(|step_ms| until_ms.saturating_sub(since_ms) / step_ms <= TABLE_ROWS);
-    let step_ms = match &args.every {
-        Some(every) => Some(1000 * duration_s(every)?)
-            .filter(|ms| ms.is_multiple_of(STEP_MS) && *ms <= 366 * DAY_MS)
-            .ok_or_else(|| {
-                CommandError::new("`--every` must be a multiple of 5 minutes, and a year at most")
-            })?,
-        None if is_table => fitting.unwrap_or(7 * DAY_MS),
-        None => STEP_MS,
-    };
+    let step_ms = choose_step_ms(args, until_ms.saturating_sub(since_ms))?;
+
     let mut rows = HistoryRows { step_ms, zone: thermidor_host::time_zone::get(), means: BTreeMap::new() };
     let mut is_current = true;
     for from_ms in (rows.beginning_ms(since_ms)..until_ms).step_by(PIECE_MS as usize) {
-        let piece = client::ask(paths, request::History { radiator: radiator.clone(), from_ms, until_ms })?;
-        piece.points.iter().for_each(|point| rows.add(point));
-        is_current &= piece.is_current;
+        let chunk = client::ask(paths, request::History { radiator: radiator.clone(), from_ms, until_ms })?;
+        chunk.points.iter().for_each(|point| rows.add(point));
+        is_current &= chunk.is_current;
     }
+
     let state: State = client::ask(paths, request::State)?;
     match state.node(radiator) {
         None if rows.means.is_empty() => return Err(state.unknown_radiator(radiator).into()),
@@ -83,6 +74,7 @@ pub fn main(paths: &Paths, args: &HistoryArgs) -> Result<(), CommandError> {
         }
         _ => {}
     }
+
     match args.output.format {
         _ if args.csv => print_line(&rows.csv()),
         Format::Table if rows.means.is_empty() => eprintln!("{radiator} has no history for that time."),
@@ -92,11 +84,29 @@ pub fn main(paths: &Paths, args: &HistoryArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// Returns the time that one row stands for, in a history that covers `span_ms`.
+fn choose_step_ms(args: &HistoryArgs, span_ms: u64) -> Result<u64, CommandError> {
+    if let Some(every) = &args.every {
+        let step_ms = 1000 * duration_s(every)?;
+        if !step_ms.is_multiple_of(STEP_MS) || step_ms > 366 * DAY_MS {
+            return Err(CommandError::new("`--every` must be a multiple of 5 minutes, and a year at most"));
+        }
+        return Ok(step_ms);
+    }
+
+    let is_table = !args.csv && args.output.format == Format::Table;
+    if !is_table {
+        return Ok(STEP_MS);
+    }
+    let fitting = TABLE_STEPS_MS.into_iter().find(|step_ms| span_ms / step_ms <= TABLE_ROWS);
+    Ok(fitting.unwrap_or(7 * DAY_MS))
+}
+
 /// Means over steps of the local clock, so that a day begins at midnight.
 struct HistoryRows {
     step_ms: u64,
     zone: TimeZone,
-    /// By their beginnings.
+    /// The mean of each row, by the time at which the row begins.
     means: BTreeMap<UnixMs, PointMean>,
 }
 
@@ -107,14 +117,15 @@ impl HistoryRows {
             .to_zoned_datetime(self.zone.clone())
     }
 
-    /// When the row begins that has this time. A week begins on Monday.
+    /// Returns the beginning of the row that contains `at_ms`. A week begins on Monday.
     fn beginning_ms(&self, at_ms: UnixMs) -> UnixMs {
         let offset_ms = |at_ms| 1000 * i64::from(self.local(at_ms).offset().seconds());
         let since_monday_ms = at_ms.saturating_add_signed(offset_ms(at_ms)) + 3 * DAY_MS;
         let begins_ms = at_ms.saturating_sub(since_monday_ms % self.step_ms);
         // Summer time may have begun or ended since.
-        let set_by_ms = if self.step_ms > HOUR_MS { offset_ms(at_ms) - offset_ms(begins_ms) } else { 0 };
-        begins_ms.saturating_add_signed(set_by_ms)
+        let clock_change_ms =
+            if self.step_ms > HOUR_MS { offset_ms(at_ms) - offset_ms(begins_ms) } else { 0 };
+        begins_ms.saturating_add_signed(clock_change_ms)
     }
 
     fn add(&mut self, point: &HistoryPoint) {
@@ -138,22 +149,20 @@ impl HistoryRows {
         let mut rows = Vec::new();
         let mut last_ms = None;
         for point in self.points() {
-            if last_ms
-                .replace(point.at_ms)
-                .is_some_and(|last_ms| 2 * (point.at_ms - last_ms) > 3 * self.step_ms)
-            {
+            let previous_ms = last_ms.replace(point.at_ms);
+            let follows_gap =
+                previous_ms.is_some_and(|previous_ms| 2 * (point.at_ms - previous_ms) > 3 * self.step_ms);
+            if follows_gap {
                 rows.push(["no data", "", "", "", "", ""].map(String::from));
             }
-            let [temperature, target, outdoors] =
-                [point.temperature_c, point.target_c, point.outdoor_c].map(celsius);
-            let [heat, element] = [point.given_w.total(), point.given_w.element].map(|w| watts(Some(w)));
+
             rows.push([
                 self.local(point.at_ms).strftime(format).to_string(),
-                temperature,
-                target,
-                outdoors,
-                heat,
-                element,
+                celsius(point.temperature_c),
+                celsius(point.target_c),
+                celsius(point.outdoor_c),
+                watts(Some(point.given_w.total())),
+                watts(Some(point.given_w.element)),
             ]);
         }
         table(["FROM", "TEMP", "TARGET", "OUTDOORS", "HEAT", "BY ELEMENT"], rows)

@@ -1,4 +1,4 @@
-//! `thermidor mode`
+//! `thermidor mode`: shows or sets how the whole home is heated.
 
 use crate::arguments::moment_ms;
 use crate::console::output::{Format, Output, local_time, print, print_line};
@@ -14,7 +14,7 @@ use thermidor_model::heat::{Mode, ModeOverride};
 #[derive(Debug, Args)]
 pub struct ModeArgs {
     /// `home`, `away`, `holiday` or `summer`; the present mode is shown if omitted.
-    #[arg(value_parser = mode_named, conflicts_with = "format")]
+    #[arg(value_parser = parse_mode, conflicts_with = "format")]
     mode: Option<Mode>,
     /// When to be warm again: a duration like 12h, a time like 18:00, `tomorrow`, or a date like 2026-09-15.
     #[arg(long, value_name = "TIME", requires = "mode")]
@@ -23,7 +23,7 @@ pub struct ModeArgs {
     output: Output,
 }
 
-fn mode_named(text: &str) -> Result<Mode, String> {
+fn parse_mode(text: &str) -> Result<Mode, String> {
     Mode::from_word(text).ok_or_else(|| "give home, away, holiday or summer".to_string())
 }
 
@@ -31,6 +31,7 @@ pub fn main(paths: &Paths, args: &ModeArgs) -> Result<(), CommandError> {
     let Some(mode) = args.mode else { return show(paths, args.output.format) };
     let mode = ModeOverride { mode, until_ms: args.until.as_deref().map(moment_ms).transpose()? };
     client::ask(paths, request::SetMode { mode })?;
+
     eprintln!("Mode set to {}.", describe(mode));
     if mode.mode != Mode::Home && mode.until_ms.is_none() {
         eprintln!("`thermidor mode home` ends it.");
@@ -40,11 +41,14 @@ pub fn main(paths: &Paths, args: &ModeArgs) -> Result<(), CommandError> {
 
 fn show(paths: &Paths, format: Format) -> Result<(), CommandError> {
     let state: State = client::ask(paths, request::State)?;
-    let now = state.mode_at(unix_ms());
+    let current = state.mode_at(unix_ms());
     if format != Format::Table {
-        return print(&json!({ "version": VERSION, "mode": now.mode, "until_ms": now.until_ms }), format);
+        return print(
+            &json!({ "version": VERSION, "mode": current.mode, "until_ms": current.until_ms }),
+            format,
+        );
     }
-    print_line(&describe(now));
+    print_line(&describe(current));
     Ok(())
 }
 

@@ -22,12 +22,12 @@ pub const MONTHS: [&str; 12] = [
 pub enum MonthError {
     #[error("give 1 to 12, or a name such as january")]
     OfYear,
-    /// With the reason why it is no month like `2026-01`.
+    /// Holds the reason why the text is not a month like `2026-01`.
     #[error("{0}, or 1 to 12, or a name such as january")]
     OfCalendar(String),
 }
 
-/// 1 to 12, from a number or a name.
+/// Parses a month's number or name into 1 to 12.
 pub fn of_year(text: &str) -> Result<u8, MonthError> {
     let is_meant = |(number, name): &(u8, &str)| {
         text.parse::<u8>() == Ok(*number)
@@ -37,7 +37,7 @@ pub fn of_year(text: &str) -> Result<u8, MonthError> {
     found.map(|(number, _)| number).ok_or(MonthError::OfYear)
 }
 
-/// `2026-01`, or the latest month with this number or name that has begun.
+/// Parses a month like `2026-01`. A number or a name alone means the latest such month that has begun.
 pub fn of_calendar(text: &str) -> Result<CalendarMonth, MonthError> {
     of_calendar_on(text, thermidor_host::time_zone::now().date())
 }
@@ -47,7 +47,7 @@ fn of_calendar_on(text: &str, today: Date) -> Result<CalendarMonth, MonthError> 
         Ok(number) => Ok(CalendarMonth::latest(number, today)),
         Err(_) => text.parse::<CalendarMonth>(),
     };
-    month.map_err(|why| MonthError::OfCalendar(why.to_string()))
+    month.map_err(|error| MonthError::OfCalendar(error.to_string()))
 }
 
 #[cfg(test)]

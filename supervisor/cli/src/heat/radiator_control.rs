@@ -17,7 +17,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::spec::minute_of_week;
 use thermidor_model::{RadiatorName, State};
 
-/// A number with a plus that is larger than this is a temperature, as it has always been, K.
+/// The largest change of a target, in kelvins. A larger number with a plus is parsed as a temperature.
 const CHANGE_MAX_K: f64 = 10.0;
 
 #[derive(Debug, Args)]
@@ -54,7 +54,8 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     let until_ms = until.as_deref().map(moment_ms).transpose()?;
     let home = show::home(paths)?;
     let staying = client::ask(paths, request::Staying { radiator: radiator.clone(), power_off })?;
-    let staying = Vec::from_iter(staying.iter().map(ToString::to_string));
+    let staying: Vec<String> = staying.iter().map(ToString::to_string).collect();
+
     let warnings =
         if power_off { power_off_warnings(&home, radiator.as_str(), &staying) } else { Vec::new() };
     warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
@@ -63,6 +64,7 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     }
 
     client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
+
     let (going, gone) = if power_off {
         (
             "; cut its power once its services and any floating address have moved away. Its room on the web page \
@@ -74,12 +76,13 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     };
     let mut moving = movable_services(&home, radiator.as_str());
     moving.retain(|name| !staying.contains(name));
+
     // The next step after `--power-off` is to cut the power.
     let wait = if power_off { wait } else { wait.only_if_watched() };
     wait.until(paths, &format!("{radiator} is going off{going}."), |home| {
         let caveat = if power_off { unplugging_caveat(home, radiator.as_str()) } else { String::new() };
         match (not_off_yet(home, radiator.as_str(), power_off, &staying), outcome::all_run(home, &moving)) {
-            (Some(why), _) => Progress::Waiting(why),
+            (Some(reason), _) => Progress::Waiting(reason),
             (_, Progress::Done(moved)) if moved.is_empty() => {
                 Progress::Done(format!("{radiator} is off: {gone}{caveat}"))
             }
@@ -89,20 +92,21 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
             (_, other) => other,
         }
     })?;
+
     if let Some(until_ms) = until_ms {
         eprintln!("It counts as on again from {}.", local_time(until_ms));
     }
     Ok(())
 }
 
-/// What a person must agree to before a radiator loses its power.
+/// Returns the warnings that a person must accept before a radiator loses its power.
 fn power_off_warnings(home: &HomeStatus, radiator: &str, staying: &[String]) -> Vec<String> {
     let stopping =
         (!staying.is_empty()).then(|| format!("{} can't leave {radiator}, and will stop", listed(staying)));
     stopping.into_iter().chain(failover_warning(home, radiator)).collect()
 }
 
-/// The services on a radiator that another one is ready to run. Nobody need wait for the others to start.
+/// Returns the services on a radiator that another radiator is ready to run. Only these are worth waiting for.
 fn movable_services(home: &HomeStatus, radiator: &str) -> Vec<String> {
     let mut services = show::services_on(home, radiator);
     services.retain(|name| {
@@ -114,12 +118,12 @@ fn movable_services(home: &HomeStatus, radiator: &str) -> Vec<String> {
 pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), CommandError> {
     client::ask(paths, request::On { radiator: radiator.clone() })?;
     let name = radiator.as_str();
-    let unwaited = if show::home(paths).is_ok_and(|home| is_away(&home, name)) {
+    let no_wait_text = if show::home(paths).is_ok_and(|home| is_away(&home, name)) {
         format!("{name} counts as on, but does not answer yet: plug it in.")
     } else {
         format!("{name} is on.")
     };
-    wait.only_if_watched().until(paths, &unwaited, |home| is_back(home, name))
+    wait.only_if_watched().until(paths, &no_wait_text, |home| return_progress(home, name))
 }
 
 fn is_away(home: &HomeStatus, name: &str) -> bool {
@@ -130,8 +134,8 @@ fn is_away(home: &HomeStatus, name: &str) -> bool {
     home.radiators.iter().any(|line| line.name == name && is_silent(line))
 }
 
-/// Until a radiator answers, and has fetched what it has missed.
-fn is_back(home: &HomeStatus, name: &str) -> Progress {
+/// Reports `Done` once a radiator answers and has fetched what it has missed.
+fn return_progress(home: &HomeStatus, name: &str) -> Progress {
     let lags = |volume: &&VolumeLine| {
         volume.active.is_some() && volume.replicas.iter().any(|it| it.radiator == name && !it.in_sync)
     };
@@ -147,25 +151,26 @@ fn is_back(home: &HomeStatus, name: &str) -> Progress {
 }
 
 #[derive(Debug, PartialEq)]
-enum TargetWish {
+enum TargetInput {
     Schedule,
     Celsius(f64),
     Change(f64),
 }
 
-fn target_wish(text: &str) -> Result<TargetWish, CommandError> {
+fn parse_target(text: &str) -> Result<TargetInput, CommandError> {
     let number = text.trim_end_matches(['C', 'c', '°', ' ']).trim().replace(',', ".").parse::<f64>();
     match number.ok().filter(|c| c.is_finite()) {
-        _ if text == "auto" => Ok(TargetWish::Schedule),
-        Some(k) if text.starts_with(['+', '-']) && k <= CHANGE_MAX_K => Ok(TargetWish::Change(k)),
-        Some(c) => Ok(TargetWish::Celsius(c)),
+        _ if text == "auto" => Ok(TargetInput::Schedule),
+        Some(k) if text.starts_with(['+', '-']) && k <= CHANGE_MAX_K => Ok(TargetInput::Change(k)),
+        Some(c) => Ok(TargetInput::Celsius(c)),
         None => Err(CommandError::new(format!("invalid temperature `{text}`"))
             .with_hint("give °C such as 20.5, a change such as +2, or `auto` to follow home.yaml again")),
     }
 }
 
-/// What a command or the schedule asks for now, °C. The radiator's report may be older, or lowered by a mode.
-fn set_target_c(state: &State, radiator: &RadiatorName) -> Option<f64> {
+/// Returns the target in °C that a command or the schedule sets now. The radiator's report may be older, or lowered by
+/// a mode.
+fn current_target_c(state: &State, radiator: &RadiatorName) -> Option<f64> {
     state.overrides.target_at(radiator, unix_ms()).or_else(|| {
         let comfort = state.spec()?.radiators.get(radiator)?.comfort.as_ref()?;
         Some(comfort.target_at(minute_of_week(thermidor_host::time_zone::now().datetime())))
@@ -177,33 +182,36 @@ pub fn target(
     TargetArgs { radiator, celsius, until }: TargetArgs,
 ) -> Result<(), CommandError> {
     let is_until_next = until.as_deref() == Some("next");
-    let wish = target_wish(&celsius)?;
-    let until_ms = until.as_deref().filter(|_| !is_until_next).map(moment_ms).transpose()?;
+    let input = parse_target(&celsius)?;
+    let until_ms = if is_until_next { None } else { until.as_deref().map(moment_ms).transpose()? };
+
     let state: State = client::ask(paths, request::State)?;
     let home = show::home(paths)?;
     let line = home.radiators.iter().find(|line| line.name == radiator.as_str());
-    let before_c = set_target_c(&state, &radiator).or(line.and_then(|line| line.target_c));
-    let celsius = match wish {
-        TargetWish::Schedule if until.is_some() => {
+    let before_c = current_target_c(&state, &radiator).or(line.and_then(|line| line.target_c));
+
+    let celsius = match input {
+        TargetInput::Schedule if until.is_some() => {
             return Err(CommandError::new("`--until` needs a temperature"));
         }
-        TargetWish::Schedule => {
+        TargetInput::Schedule => {
             client::ask(paths, request::Target { radiator: radiator.clone(), celsius: None })?;
             eprintln!("{radiator} follows home.yaml again.");
             return Ok(());
         }
-        TargetWish::Celsius(c) if celsius.starts_with('+') => {
+        TargetInput::Celsius(c) if celsius.starts_with('+') => {
             let error =
                 CommandError::new(format!("a target changes by at most {CHANGE_MAX_K} degrees at a time"));
             return Err(error.with_hint(format!("for {c} °C, leave the plus out")));
         }
-        TargetWish::Celsius(c) => c,
-        TargetWish::Change(_) if line.is_none() => return Err(state.unknown_radiator(&radiator).into()),
-        TargetWish::Change(k) => before_c.map(|c| ((c + k) * 100.0).round() / 100.0).ok_or_else(|| {
+        TargetInput::Celsius(c) => c,
+        TargetInput::Change(_) if line.is_none() => return Err(state.unknown_radiator(&radiator).into()),
+        TargetInput::Change(k) => before_c.map(|c| ((c + k) * 100.0).round() / 100.0).ok_or_else(|| {
             CommandError::new(format!("the present target of {radiator} is unknown"))
                 .with_hint(format!("give a temperature: `thermidor target {radiator} 20`"))
         })?,
     };
+
     let until_ms = match until_ms {
         _ if is_until_next => {
             client::ask(paths, request::Dial { radiator: radiator.clone(), celsius })?.until_ms
@@ -217,6 +225,7 @@ pub fn target(
             None
         }
     };
+
     if is_until_next && until_ms.is_none() {
         eprintln!("warning: {radiator} has no schedule, so this target has no end");
     }
@@ -225,7 +234,13 @@ pub fn target(
     });
     let from = before_c.filter(|c| *c != celsius).map(|c| format!("{c} → ")).unwrap_or_default();
     eprintln!("{radiator}: {from}{celsius} °C until {end}.");
-    let declared = state.spec().and_then(|spec| spec.radiators.get(&radiator));
+
+    warn_if_target_is_out_of_reach(&state, &radiator, line);
+    Ok(())
+}
+
+fn warn_if_target_is_out_of_reach(state: &State, radiator: &RadiatorName, line: Option<&RadiatorLine>) {
+    let declared = state.spec().and_then(|spec| spec.radiators.get(radiator));
     if declared.is_some_and(|it| it.sensor.is_none()) {
         eprintln!(
             "warning: {radiator} has no sensor, so nothing follows this target: add `sensor:` with `thermidor edit`"
@@ -235,7 +250,6 @@ pub fn target(
             "warning: only services heat {radiator}, so it may not get there: add `filler: [load]` with `thermidor edit`"
         );
     }
-    Ok(())
 }
 
 pub fn readdress(paths: &Paths, radiator: RadiatorName, address: MemberAddress) -> Result<(), CommandError> {
@@ -257,10 +271,14 @@ mod tests {
         let mut state = thermidor_model::testing::serving_home(3, 1);
         state.volumes.values_mut().for_each(|volume| volume.in_sync = [1, 2].into());
         let mut home = HomeStatus::of(&state, None);
-        assert!(matches!(is_back(&home, "cave"), Progress::Waiting(words) if words.ends_with("plug it in")));
+        assert!(
+            matches!(return_progress(&home, "cave"), Progress::Waiting(text) if text.ends_with("plug it in"))
+        );
         home.radiators.iter_mut().for_each(|line| line.power_w = Some(10.0));
-        assert!(matches!(is_back(&home, "cave"), Progress::Waiting(words) if words.contains("copy of box")));
-        assert_eq!(is_back(&home, "bureau"), Progress::Done("bureau is on".into()));
+        assert!(
+            matches!(return_progress(&home, "cave"), Progress::Waiting(text) if text.contains("copy of box"))
+        );
+        assert_eq!(return_progress(&home, "bureau"), Progress::Done("bureau is on".into()));
     }
 
     #[test]
@@ -274,14 +292,14 @@ mod tests {
 
     #[test]
     fn a_sign_means_a_change_and_a_temperature_is_read_as_people_type_it() {
-        use TargetWish::*;
+        use TargetInput::*;
         let read =
-            ["+2", "-0,5", "21,5", "21C", "21 °C", "+21", "auto"].map(|text| target_wish(text).unwrap());
+            ["+2", "-0,5", "21,5", "21C", "21 °C", "+21", "auto"].map(|text| parse_target(text).unwrap());
         assert_eq!(
             read,
             [Change(2.0), Change(-0.5), Celsius(21.5), Celsius(21.0), Celsius(21.0), Celsius(21.0), Schedule]
         );
-        assert!(["warm", "NaN", "", "70F"].iter().all(|text| target_wish(text).is_err()));
+        assert!(["warm", "NaN", "", "70F"].iter().all(|text| parse_target(text).is_err()));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! `thermidor sensor test`
+//! `thermidor sensor test`: each sensor's last message, and what was understood of it.
 
 use crate::console::output::{Format, Output, print_line, print_list};
 use clap::Subcommand;
@@ -8,8 +8,8 @@ use thermidor_host::paths::Paths;
 use thermidor_model::RadiatorName;
 use thermidor_model::spec::units::rounded_duration;
 
-/// A longer message is cut in the text; `-o json` has more of it, characters.
-const SHOWN_MAX: usize = 600;
+/// The most characters of a message that the text shows; `-o json` has more of it.
+const SHOWN_MAX_CHARS: usize = 600;
 
 #[derive(Debug, Subcommand)]
 pub enum SensorCommand {
@@ -30,11 +30,13 @@ pub fn main(
     let is_failing = |test: &&SensorTest| test.value.is_none() || test.trouble.is_some();
     let failing = all.iter().flat_map(|it| &it.sensors).filter(is_failing).count();
     let is_complete = all.iter().all(|it| it.error.is_none());
+
     match (output.format, text(&all)) {
         (Format::Table, text) if text.is_empty() => eprintln!("home.yaml declares no sensor to read."),
         (Format::Table, text) => print_line(&text),
         (format, _) => print_list(all, format)?,
     }
+
     match failing {
         0 if is_complete => Ok(()),
         0 => Err(CommandError::new("not every radiator has answered")),
@@ -48,7 +50,7 @@ fn text(all: &[RadiatorSensors]) -> String {
     let mut parts = Vec::new();
     let mut shown = Vec::new();
     for RadiatorSensors { radiator, sensors, error } in all {
-        parts.extend(error.iter().map(|why| format!("{radiator} can't be asked: {why}")));
+        parts.extend(error.iter().map(|reason| format!("{radiator} can't be asked: {reason}")));
         for test in sensors {
             let is_of_home =
                 test.key.starts_with("energy.") || ["outdoor", "presence"].contains(&test.key.as_str());
@@ -66,19 +68,21 @@ fn sensor_text(radiator: &RadiatorName, test: &SensorTest) -> String {
     let age = test.age_s.map(|s| format!("{} ago", rounded_duration(s * 1000)));
     let message = test.message.as_deref().map(|message| {
         let message = message.trim();
-        let more = if message.chars().count() > SHOWN_MAX { " …" } else { "" };
-        message.chars().take(SHOWN_MAX).chain(more.chars()).collect()
+        let more = if message.chars().count() > SHOWN_MAX_CHARS { " …" } else { "" };
+        message.chars().take(SHOWN_MAX_CHARS).chain(more.chars()).collect()
     });
     let field = match (&test.ignored, &test.field) {
         (Some(_), _) => ", from an earlier message".to_owned(),
         (None, field) => field.as_ref().map(|field| format!(", from {field}")).unwrap_or_default(),
     };
-    let is_said = |why: &&String| test.trouble.as_ref().is_some_and(|trouble| trouble.contains(*why));
+
+    let is_in_problem =
+        |reason: &&String| test.trouble.as_ref().is_some_and(|trouble| trouble.contains(*reason));
     let lines = [
         ("source", Some(test.source.clone()).filter(|source| !source.is_empty())),
         ("heard", age),
         ("message", message),
-        ("ignored", test.ignored.as_ref().filter(|why| !is_said(why)).cloned()),
+        ("ignored", test.ignored.as_ref().filter(|reason| !is_in_problem(reason)).cloned()),
         (
             "understood",
             Some(test.value.as_ref().map_or("nothing".to_owned(), |value| format!("{value}{field}"))),
@@ -86,6 +90,7 @@ fn sensor_text(radiator: &RadiatorName, test: &SensorTest) -> String {
         ("warning", test.warning.clone()),
         ("problem", test.trouble.clone()),
     ];
+
     // A device's message must not steer the terminal.
     let plain = |text: String| text.replace(char::is_control, " ");
     let lines = lines.into_iter().filter_map(|(name, text)| Some(format!("\n  {name:<11} {}", plain(text?))));

@@ -3,7 +3,7 @@
 use thermidor_host::time_zone::rule_of;
 use thermidor_model::spec::HomeSpec;
 
-/// The refusal of a new name that this machine does not know.
+/// Returns the reason to refuse `new` if it changes the time zone to one that this machine does not know.
 pub(crate) fn refusal(old: Option<&HomeSpec>, new: &HomeSpec) -> Option<String> {
     let name = new.time_zone.as_deref()?;
     let is_new = old.is_none_or(|old| old.time_zone != new.time_zone);

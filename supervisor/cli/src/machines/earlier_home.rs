@@ -25,7 +25,7 @@ use thermidor_services::docker::{Engine, EngineConfig};
 pub enum LocalMembership {
     /// A majority of its home answers it.
     Member,
-    /// With the reason.
+    /// Its home refuses it, for this reason.
     Refused(String),
     /// Its daemon does not run, or reaches no majority.
     Unknown,
@@ -39,14 +39,15 @@ pub struct EarlierHome {
 }
 
 impl EarlierHome {
-    /// `None`: the machine has no identity.
+    /// Returns `None` if the machine has no identity.
     pub fn of(paths: &Paths) -> Result<Option<Self>, CommandError> {
         membership::finish(paths).map_err(not_replaced)?;
         if !Identity::exists(&paths.data) {
             return Ok(None);
         }
+
         let membership = match client::ask(paths, request::Status) {
-            Ok(HomeStatus { refused: Some(why), .. }) => LocalMembership::Refused(why),
+            Ok(HomeStatus { refused: Some(reason), .. }) => LocalMembership::Refused(reason),
             Ok(home) if home.outlived.as_ref().is_some_and(|newer| newer.stands_down) => {
                 LocalMembership::Refused(thermidor_raft::Refusal::Outdated.to_string())
             }
@@ -54,7 +55,8 @@ impl EarlierHome {
             Ok(_) => LocalMembership::Unknown,
             Err(_) => refusal::reason(paths).map_or(LocalMembership::Unknown, LocalMembership::Refused),
         };
-        // What is damaged here is no reason to refuse a new beginning: there are defaults.
+
+        // Damaged files are no reason to refuse a new beginning, because the name and the address have defaults.
         let usual = || Some((Identity::load(&paths.data).ok()?.own.advertise_ip, HOME_PORT).into());
         let name = last_known_name(&paths.data).ok().flatten();
         Ok(Some(Self { membership, listen: saved_address(paths).or_else(usual), name }))
@@ -65,12 +67,12 @@ impl EarlierHome {
     }
 }
 
-/// Says what ends with the home that this machine gives up, and asks.
+/// Warns of what ends with the home that this machine gives up, and asks for confirmation.
 pub fn confirm_start_over(paths: &Paths, yes: bool) -> Result<(), CommandError> {
     // Without a daemon nothing is known here, and nothing runs.
     let Ok(state) = client::ask(paths, request::State) else { return Ok(()) };
     let losses = losses(&state);
-    losses.iter().for_each(|words| eprintln!("warning: {words}"));
+    losses.iter().for_each(|loss| eprintln!("warning: {loss}"));
     if !losses.is_empty() && !yes {
         ensure_confirmed("Start over?", None)?;
     }
@@ -97,7 +99,7 @@ fn losses(state: &State) -> Vec<String> {
     losses
 }
 
-/// The name that was given, or the one that the machine had, or its host name.
+/// Returns the name that was given, or else the name that the machine had, or else its host name.
 pub fn choose_name(
     given: Option<RadiatorName>,
     earlier: Option<&EarlierHome>,
@@ -124,17 +126,22 @@ pub fn take_identity(
         paths.create().with_context(|| format!("can't create {}", paths.data.display()))?;
         let awaited = crate::machines::waiting_daemon::daemon_is_waiting(paths);
         save_address(&paths.data, listen)?;
-        return create(&paths.data).map(|()| awaited);
+        create(&paths.data)?;
+        return Ok(awaited);
     }
+
     let preparation = Preparation::begin(paths).map_err(refused)?;
     let units_run = preparation.units_run;
     save_address(preparation.dir(), listen)?;
     create(preparation.dir())?;
+
     let earlier_home = home_with_containers(&paths.data);
     let is_another_home = earlier_home != home_with_containers(preparation.dir());
     let former = preparation.finish().map_err(not_replaced)?;
+
     // The daemon looks after the containers of its own home's name, and sees no others.
-    if let Some(home) = earlier_home.filter(|_| is_another_home)
+    if is_another_home
+        && let Some(home) = earlier_home
         && let Err(e) = remove_containers_of(&home, &former.dir())
     {
         eprintln!(
@@ -142,6 +149,7 @@ pub fn take_identity(
              list them: {e}"
         );
     }
+
     print_step(&format!("the earlier identity and log are kept in {}", former.dir().display()));
     let volumes = former.volumes().map_err(refused)?;
     if !volumes.is_empty() {
@@ -158,18 +166,19 @@ pub fn take_identity(
     Ok(units_run)
 }
 
-/// The home of the identity in this folder, unless that is a witness's or can't be read.
+/// Returns the home of the identity in this folder, unless the identity is a witness's or can't be read.
 fn home_with_containers(data: &Path) -> Option<HomeName> {
     let identity = Identity::load(data).ok()?;
     (identity.own.role != Role::Witness).then(|| identity.own.home.clone())
 }
 
-/// A container with data of its own stays, and so does its network.
+/// Removes a home's containers and networks. A container with data of its own stays, and so does its network.
 fn remove_containers_of(home: &HomeName, data: &Path) -> Result<(), CommandError> {
     let socket = own_engine();
     if !socket.exists() {
         return Ok(());
     }
+
     let config = EngineConfig { socket, ..EngineConfig::new(home.to_string(), data) };
     let removed = runtime()?.block_on(async {
         let engine = Engine::new(config)?;

@@ -19,11 +19,11 @@ use thermidor_raft::{
     Identity, IdentityStatus, InitError, InitOptions, Token, identity_status, last_known_members,
 };
 
-/// How long the invitation that `init` prints is valid, s.
-const INVITATION_S: u64 = 3600;
+/// How long the invitation that `init` prints is valid.
+const INVITATION_TTL_S: u64 = 3600;
 
 /// How long a new home may take to elect its leader.
-const LEADER_MAX: Duration = Duration::from_secs(20);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub struct InitArgs {
@@ -55,6 +55,7 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
     if let Some(earlier) = &earlier {
         check_start_over(paths, earlier, &args)?;
     }
+
     let radiator = choose_name(args.radiator, earlier.as_ref())?;
     let earlier_listen = earlier.as_ref().and_then(|earlier| earlier.listen);
     let listen = choose_address(args.listen.as_deref(), earlier_listen)?;
@@ -73,6 +74,7 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
         let needed = NeededPorts::of_new_member(listen.port(), false);
         firewall::check(&needed, listen.ip(), &[]).iter().for_each(checks::Finding::print);
     }
+
     let home = args.home;
     let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
         let data = data.to_owned();
@@ -82,13 +84,14 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
         thermidor_raft::init(&options).map_err(CommandError::from)
     })?;
     print_step(&format!("created the home {home} with {radiator} as its first radiator, at {listen}"));
+
     match crate::machines::waiting_daemon::wait_for_daemon(
         paths,
         awaited,
         "run `thermidor invite` for each further machine",
     ) {
-        Some(words) => eprintln!("{words}"),
-        None => invite_the_next(paths),
+        Some(text) => eprintln!("{text}"),
+        None => invite_second_machine(paths),
     }
     Ok(())
 }
@@ -97,7 +100,9 @@ pub fn init(paths: &Paths, args: InitArgs) -> Result<(), CommandError> {
 fn check_start_over(paths: &Paths, earlier: &EarlierHome, args: &InitArgs) -> Result<(), CommandError> {
     let already = CommandError::from(InitError::Already(paths.data.clone()));
     let is_alone = || last_known_members(&paths.data).map(|members| members.len() <= 1).map_err(refused);
-    match (earlier.is_refused() || is_alone()?, args.start_over) {
+    let may_start_over = earlier.is_refused() || is_alone()?;
+
+    match (may_start_over, args.start_over) {
         (true, true) => Ok(()),
         (true, false) => Err(already.with_hint(format!(
             "`thermidor init {} --start-over` ends that home's services and creates a new home; the old data is kept aside",
@@ -111,13 +116,14 @@ fn check_start_over(paths: &Paths, earlier: &EarlierHome, args: &InitArgs) -> Re
 }
 
 /// Prints the command with which the second machine joins, and tries the address in it.
-fn invite_the_next(paths: &Paths) {
+fn invite_second_machine(paths: &Paths) {
     print_step("its daemon runs");
+
     let began = Instant::now();
     let token: String = loop {
         // The new home first has to elect its leader.
-        match client::ask(paths, request::Invite { ttl_s: INVITATION_S }) {
-            Err(_) if began.elapsed() < LEADER_MAX => std::thread::sleep(Duration::from_millis(200)),
+        match client::ask(paths, request::Invite { ttl_s: INVITATION_TTL_S }) {
+            Err(_) if began.elapsed() < ELECTION_TIMEOUT => std::thread::sleep(Duration::from_millis(200)),
             Err(refused) => {
                 return print_obstacle(&format!(
                     "it has no invitation yet: {refused}. `thermidor invite` prints one for each further machine"
@@ -126,33 +132,35 @@ fn invite_the_next(paths: &Paths) {
             Ok(token) => break token,
         }
     };
+
     eprintln!(
         "\n`thermidor add mail` gives it a mail server, `thermidor mail setup DOMAIN` one for the internet."
     );
     match join_code::join_hint(paths) {
         // The long token would bury the code.
-        Some(words) if std::io::stdout().is_terminal() => {
-            eprintln!("To add a second machine, install Thermidor on it.\n\n{words}");
+        Some(text) if std::io::stdout().is_terminal() => {
+            eprintln!("To add a second machine, install Thermidor on it.\n\n{text}");
             eprintln!("It works once, for an hour. For another network, `thermidor invite` prints a token.");
         }
-        words => {
+        text => {
             eprintln!("To add a second machine, install Thermidor there and run this within an hour:\n");
             println!("thermidor join {token}");
-            words.iter().for_each(|words| eprintln!("\n{words}"));
+            text.iter().for_each(|text| eprintln!("\n{text}"));
         }
     }
+
     eprintln!();
-    match tried_address(paths, &token) {
-        Ok(words) => print_step(&words),
+    match probe_address(paths, &token) {
+        Ok(text) => print_step(&text),
         Err(e) => print_obstacle(&format!("its address does not answer: {e}; run `thermidor doctor`")),
     }
 }
 
 /// Connects to the home as a machine with this token would.
-fn tried_address(paths: &Paths, token: &str) -> anyhow::Result<String> {
+fn probe_address(paths: &Paths, token: &str) -> anyhow::Result<String> {
     let token: Token = token.parse()?;
-    let answer = runtime()?.block_on(identity_status(&Identity::load(&paths.data)?, &token))?;
-    match (answer, token.addresses.first()) {
+    let status = runtime()?.block_on(identity_status(&Identity::load(&paths.data)?, &token))?;
+    match (status, token.addresses.first()) {
         (IdentityStatus::Member, Some(address)) => Ok(format!("{} answers at {address}", token.home)),
         _ => anyhow::bail!("what listens there does not know this radiator"),
     }

@@ -27,11 +27,13 @@ pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
     } else {
         (client::ask(paths, request::Invite { ttl_s })?, "machine")
     };
+
     println!("{token}");
     eprintln!("Valid for {ttl}, for one {machine}. On that machine, run: thermidor join TOKEN");
-    if let Some(words) = join_code::join_hint(paths) {
-        eprintln!("{words}");
+    if let Some(hint) = join_code::join_hint(paths) {
+        eprintln!("{hint}");
     }
+
     let port = saved_address(paths).map_or(HOME_PORT, |address| address.port());
     warn_of_closed(paths, &NeededPorts::of_new_member(port, *witness));
     Ok(())

@@ -21,10 +21,10 @@ use thermidor_raft::{
     last_known_members,
 };
 
-/// How long a new member may take to hear of the home's state.
-const STATE_MAX: Duration = Duration::from_secs(10);
+/// How long a new member may take to receive the home's state.
+const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
-const START_OVER: &str = "`thermidor join --start-over` gives that home up, and keeps its data aside";
+const START_OVER_HINT: &str = "`thermidor join --start-over` gives that home up, and keeps its data aside";
 
 #[derive(Debug, Args)]
 pub struct JoinArgs {
@@ -54,12 +54,17 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     let is_member = earlier.as_ref().is_some_and(|earlier| earlier.membership == LocalMembership::Member);
     let starts_over = args.start_over && (!is_member || is_alone(paths));
     if is_member && !starts_over && args.token.is_none() {
-        return Err(already(paths));
+        return Err(already_member_error(paths));
     }
+
     let radiator = choose_name(args.radiator, earlier.as_ref())?;
     let earlier_listen = earlier.as_ref().and_then(|earlier| earlier.listen);
     let listen = choose_address(args.listen.as_deref(), earlier_listen)?;
-    let token = args.token.map_or_else(join_code::token, Ok).and_then(|text| parse_token(&text));
+    let token_text = match args.token {
+        Some(text) => Ok(text),
+        None => join_code::token(),
+    };
+    let token = token_text.and_then(|text| parse_token(&text));
     let token = match &earlier {
         Some(earlier) if !starts_over => token_for_refused_machine(paths, earlier, token)?,
         _ => token?,
@@ -73,6 +78,7 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
     let engine = (!witness).then(checks::own_engine);
     checks::machine(paths, engine.as_deref()).iter().for_each(checks::Finding::print);
     print_ports(listen, witness);
+
     let awaited = take_identity(paths, listen, earlier.is_some(), |data| {
         let data = data.to_owned();
         let name = radiator.clone();
@@ -85,12 +91,13 @@ pub fn join(paths: &Paths, args: JoinArgs) -> Result<(), CommandError> {
         };
         joined.map(drop).map_err(|e| not_joined(e, &token))
     })?;
+
     let role = if witness { " as a witness" } else { "" };
     print_step(&format!("{radiator} has joined the home {}{role}, at {listen}", token.home));
     match crate::machines::waiting_daemon::wait_for_daemon(paths, awaited, "see `thermidor status`") {
-        Some(words) => {
+        Some(message) => {
             clock::check(&[]).print();
-            eprintln!("{words}");
+            eprintln!("{message}");
         }
         None => print_arrival(paths, &radiator, listen, witness),
     }
@@ -108,12 +115,12 @@ fn parse_token(text: &str) -> Result<Token, CommandError> {
     })
 }
 
-fn already(paths: &Paths) -> CommandError {
-    let already = CommandError::from(JoinError::Already(paths.data.clone()));
+fn already_member_error(paths: &Paths) -> CommandError {
+    let error = CommandError::from(JoinError::Already(paths.data.clone()));
     if is_alone(paths) {
-        already.with_hint(START_OVER)
+        error.with_hint(START_OVER_HINT)
     } else {
-        already.with_hint(
+        error.with_hint(
             "if that is the home to join, nothing is left to do. It has other members, so only `thermidor leave` frees \
              this machine for another one",
         )
@@ -131,26 +138,27 @@ fn token_for_refused_machine(
     earlier: &EarlierHome,
     token: Result<Token, CommandError>,
 ) -> Result<Token, CommandError> {
-    let asked = token.and_then(|token| {
+    let response = token.and_then(|token| {
         // An identity that can't be read counts for nobody.
         let Ok(identity) = Identity::load(&paths.data) else { return Ok((IdentityStatus::Unknown, token)) };
-        let answer = runtime()?.block_on(identity_status(&identity, &token));
-        Ok((answer.map_err(|e| not_joined(e, &token))?, token))
+        let status = runtime()?.block_on(identity_status(&identity, &token));
+        Ok((status.map_err(|e| not_joined(e, &token))?, token))
     });
-    let (why, token) = match (asked, &earlier.membership) {
-        (Ok((IdentityStatus::Refused(why), token)), _) => (why.to_string(), token),
-        (Ok((IdentityStatus::Unknown, token)), LocalMembership::Refused(why)) => (why.clone(), token),
+
+    let (reason, token) = match (response, &earlier.membership) {
+        (Ok((IdentityStatus::Refused(reason), token)), _) => (reason.to_string(), token),
+        (Ok((IdentityStatus::Unknown, token)), LocalMembership::Refused(reason)) => (reason.clone(), token),
         (Err(e), LocalMembership::Refused(_)) => return Err(e),
         (Err(e), LocalMembership::Unknown) => {
-            return Err(already(paths)
+            return Err(already_member_error(paths)
                 .with_hint(format!("the home could not be asked whether that is still so: {e}")));
         }
         (Ok((IdentityStatus::Unknown, _)), LocalMembership::Unknown) => {
-            return Err(already(paths).with_hint(START_OVER));
+            return Err(already_member_error(paths).with_hint(START_OVER_HINT));
         }
-        _ => return Err(already(paths)),
+        _ => return Err(already_member_error(paths)),
     };
-    print_step(&format!("this machine may join again: {why}"));
+    print_step(&format!("this machine may join again: {reason}"));
     Ok(token)
 }
 
@@ -169,7 +177,7 @@ CommandError::from(error).with_hint("`--radiator NAME` gives it one")
     }
 }
 
-/// The steps of a new member whose daemon runs. The last line is its address, which the home has tried.
+/// Prints the steps of a new member whose daemon runs. The last line says whether the home reaches its address.
 fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, witness: bool) {
     print_step("its daemon runs");
     let began = Instant::now();
@@ -179,10 +187,11 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
         let address =
             state.as_ref().and_then(|state| Some(state.members.get(&state.node(radiator)?)?.address));
         match state.zip(address) {
-            None if began.elapsed() < STATE_MAX => std::thread::sleep(Duration::from_millis(200)),
+            None if began.elapsed() < STATE_TIMEOUT => std::thread::sleep(Duration::from_millis(200)),
             arrived => break arrived,
         }
     };
+
     let address = arrived.as_ref().map_or(listen, |(_, address)| *address);
     let needed = match &arrived {
         Some((state, _)) => NeededPorts::of_member(state, address.port(), witness),
@@ -191,6 +200,7 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
     let peers = checks::ask_peers(paths, &needed.to_try()).unwrap_or_default().peers;
     clock::check(&peers).print();
     firewall::check(&needed, address.ip(), &peers).iter().for_each(checks::Finding::print);
+
     let next = match &arrived {
         Some((state, _)) if !witness && state.spec().is_none() => {
             "`thermidor add ./PROJECT` takes a Compose project into the home, and `thermidor add mail` gives it a mail server"

@@ -20,10 +20,12 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
             (own_name(&state, node)?, Some(state))
         }
     };
+
     // Nobody is asked about what is refused anyway.
     if let Some(refused) = refused_by_home(paths) {
         return Err(refused);
     }
+
     warn_of_last_copies(state.as_ref(), &radiator);
     if !yes && state.as_ref().is_none_or(|state| may_leave(state, &radiator)) {
         eprintln!(
@@ -35,16 +37,21 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
         );
         ensure_confirmed("Remove it?", Some(&hint))?;
     }
-    let left = client::ask(paths, request::Leave { radiator: radiator.clone() });
-    left.map_err(|refused| if refused.code == ProblemCode::LastMember { refused.with_hint(
+
+    if let Err(error) = client::ask(paths, request::Leave { radiator: radiator.clone() }) {
+        if error.code != ProblemCode::LastMember {
+            return Err(error);
+        }
+        return Err(error.with_hint(
             "`thermidor init HOME --start-over` creates a new home on this machine, and `thermidor join --start-over` joins \
              another one. Both keep the old data aside",
-        ) } else { refused })?;
+        ));
+    }
     eprintln!("{radiator} has left the home. To add it again, run `thermidor invite` on a member.");
     Ok(())
 }
 
-/// The error for a machine that its home refuses.
+/// Returns the error to show if this machine's home refuses it.
 fn refused_by_home(paths: &Paths) -> Option<CommandError> {
     match client::ask(paths, request::Status) {
         Ok(home) => home.refused.as_deref().map(refusal::error),
@@ -52,7 +59,7 @@ fn refused_by_home(paths: &Paths) -> Option<CommandError> {
     }
 }
 
-/// False if the home will refuse that for certain: the radiator is unknown, or the last member.
+/// Returns false if the home is certain to refuse the removal: the radiator is unknown, or the last member.
 fn may_leave(state: &State, radiator: &RadiatorName) -> bool {
     state.node(radiator).is_some() && state.members.len() > 1
 }
@@ -61,10 +68,10 @@ fn may_leave(state: &State, radiator: &RadiatorName) -> bool {
 fn warn_of_last_copies(state: Option<&State>, radiator: &RadiatorName) {
     let Some(state) = state else { return };
     let Some(node) = state.node(radiator) else { return };
-    last_copies(state, node).iter().for_each(|words| eprintln!("warning: {words}"));
+    last_copies(state, node).iter().for_each(|warning| eprintln!("warning: {warning}"));
 }
 
-/// The volumes of which at most one complete copy is left once a member is gone, and who has it.
+/// Returns warnings that name the volumes with at most one complete copy once a member is gone, and who has that copy.
 fn last_copies(state: &State, node: NodeId) -> Vec<String> {
     let mut volumes: BTreeMap<Option<String>, Vec<&str>> = BTreeMap::new();
     for (name, volume) in &state.volumes {
@@ -74,13 +81,14 @@ fn last_copies(state: &State, node: NodeId) -> Vec<String> {
         if volume.driver.is_folder() || is_empty || !is_concerned {
             continue;
         }
-        let mut left = volume.in_sync.iter().filter(|holder| **holder != node);
-        if let (keeper, None) = (left.next(), left.next()) {
+        let mut remaining = volume.in_sync.iter().filter(|holder| **holder != node);
+        if let (keeper, None) = (remaining.next(), remaining.next()) {
             volumes.entry(keeper.map(|holder| state.name_of(*holder))).or_default().push(name.as_str());
         }
     }
+
     let gone = state.name_of(node);
-    let words = |(keeper, volumes): (&Option<String>, &Vec<&str>)| {
+    let warning = |(keeper, volumes): (&Option<String>, &Vec<&str>)| {
         let volumes = volumes.join(", ");
         match keeper {
             Some(keeper) => format!(
@@ -90,7 +98,7 @@ fn last_copies(state: &State, node: NodeId) -> Vec<String> {
             None => format!("without {gone}, no radiator has a complete copy of {volumes}"),
         }
     };
-    volumes.iter().map(words).collect()
+    volumes.iter().map(warning).collect()
 }
 
 /// Removes a stolen radiator, replaces the keys that are on its disk, and lists what the thief can read.
@@ -98,6 +106,7 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
     warn_of_last_copies(client::ask(paths, request::State).ok().as_ref(), &radiator);
     let done: RemovedStolenRadiator =
         client::ask(paths, request::LeaveStolen { radiator: radiator.clone() })?;
+
     eprintln!(
         "{radiator} was removed from the home. The home has a new certificate authority and a new home key."
     );
@@ -115,6 +124,7 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
     eprintln!(
         "Join tokens from before are invalid. Mail programs ask once whether to trust the new certificate."
     );
+
     eprintln!("The thief can read what is on {radiator}'s disk: its replicas of volumes,");
     let (kits, secrets): (Vec<_>, Vec<_>) =
         done.secrets.iter().partition(|name| [KIT_SECRET, OLD_KIT_SECRET].contains(&name.as_str()));
@@ -126,6 +136,7 @@ pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError>
         );
         secrets.iter().for_each(|name| println!("  {name}"));
     }
+
     if !kits.is_empty() {
         eprintln!(
             "The thief has the recovery kit, which opens your backups. Run `thermidor kit replace` for:"
@@ -167,7 +178,8 @@ mod tests {
         assert_eq!(in_sync(&[3]), ["without cave, no radiator has a complete copy of box"]);
         assert_eq!(in_sync(&[]), Vec::<String>::new(), "it has no data yet");
         let volume = state.volumes.get_mut(&box_volume()).unwrap();
-        (volume.epoch, volume.in_sync) = (0, [3].into());
+        volume.epoch = 0;
+        volume.in_sync = [3].into();
         assert_eq!(last_copies(&state, 3), Vec::<String>::new(), "it was never attached");
     }
 }

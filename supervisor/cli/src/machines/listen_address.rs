@@ -11,26 +11,26 @@ use thermidor_host::paths::{Paths, TUNNEL_PORT};
 use thermidor_network::PortHolder;
 use thermidor_raft::{Identity, listening_ip};
 
-const FILE: &str = "listen";
+const ADDRESS_FILE: &str = "listen";
 
-/// The address given to `init` or `join`.
+/// Returns the address that was given to `init` or `join`.
 pub fn saved_address(paths: &Paths) -> Option<SocketAddr> {
-    std::fs::read_to_string(paths.data.join(FILE)).ok()?.trim().parse().ok()
+    std::fs::read_to_string(paths.data.join(ADDRESS_FILE)).ok()?.trim().parse().ok()
 }
 
-/// Stores it in a data folder before that gets its identity: a daemon that waits starts at once.
+/// Stores the address in a data folder. This must precede the identity, with which a waiting daemon starts at once.
 pub fn save_address(data: &Path, listen: SocketAddr) -> Result<(), CommandError> {
-    let path = data.join(FILE);
+    let path = data.join(ADDRESS_FILE);
     durable_file::write_atomic(&path, format!("{listen}\n").as_bytes())
         .map_err(|e| refused(format!("can't write {}: {e}", path.display())))
 }
 
-/// The address that was given. Else that of an `earlier` membership, as far as the machine still has it.
+/// Returns the address that was given, or else that of an `earlier` membership, as far as the machine still has it.
 pub fn choose_address(given: Option<&str>, earlier: Option<SocketAddr>) -> Result<SocketAddr, CommandError> {
-    match earlier.filter(|_| given.is_none()) {
-        Some(earlier) if TcpListener::bind((earlier.ip(), 0)).is_ok() => Ok(earlier),
-        Some(earlier) => Ok(SocketAddr::new(arguments::listen_address(None)?.ip(), earlier.port())),
-        None => arguments::listen_address(given),
+    match (given, earlier) {
+        (None, Some(earlier)) if TcpListener::bind((earlier.ip(), 0)).is_ok() => Ok(earlier),
+        (None, Some(earlier)) => Ok(SocketAddr::new(arguments::listen_address(None)?.ip(), earlier.port())),
+        _ => arguments::listen_address(given),
     }
 }
 
@@ -56,11 +56,11 @@ pub fn try_address(listen: SocketAddr, earlier: Option<SocketAddr>) -> Result<()
 
 /// Shows the step for the ports of a machine whose address was tried.
 pub fn print_ports(listen: SocketAddr, is_witness: bool) {
-    match other_holder(TUNNEL_PORT).filter(|_| !is_witness) {
-        Some(holder) => checks::print_obstacle(&format!(
+    match other_holder(TUNNEL_PORT) {
+        Some(holder) if !is_witness => checks::print_obstacle(&format!(
             "port {TUNNEL_PORT}, over which other radiators forward connections, is not free: {holder}"
         )),
-        None => checks::print_step(&format!("no other program listens on {listen}")),
+        _ => checks::print_step(&format!("no other program listens on {listen}")),
     }
 }
 

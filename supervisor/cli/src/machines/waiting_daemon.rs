@@ -8,10 +8,11 @@ use thermidor_machine::membership::is_locked;
 use tokio::time::Instant;
 
 /// How often a process looks for a home while this machine belongs to none.
+#[deprecated = "HOME_AGAIN=>HOME_POLL_INTERVAL"]
 pub const HOME_AGAIN: Duration = Duration::from_millis(300);
 
 /// How long a daemon that waited for a home may take to start.
-const START_MAX: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A file that is locked while a daemon waits for a home.
 pub fn waiting_file(paths: &Paths) -> PathBuf {
@@ -23,14 +24,16 @@ pub fn daemon_is_waiting(paths: &Paths) -> bool {
     is_locked(&waiting_file(paths))
 }
 
-/// Waits until the daemon that `awaited` this machine's home answers. If none does: how to start it, `then` the rest.
+/// Waits until the daemon that `awaited` this machine's home answers. If no daemon answers, returns a message on what
+/// to do; `then` is the step that follows starting one.
 pub fn wait_for_daemon(paths: &Paths, awaited: bool, then: &str) -> Option<String> {
     if !awaited {
         return Some(format!("Next: start it with `thermidor system install`, then {then}."));
     }
+
     let began = Instant::now();
     while UnixStream::connect(paths.api_socket()).is_err() {
-        if began.elapsed() > START_MAX {
+        if began.elapsed() > START_TIMEOUT {
             return Some("Its daemon does not answer yet: `journalctl -u thermidor` shows why.".into());
         }
         std::thread::sleep(HOME_AGAIN);

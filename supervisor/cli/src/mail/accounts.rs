@@ -106,8 +106,8 @@ fn await_changes(paths: &Paths, service: &ServiceName) -> Result<(), CommandErro
     Ok(())
 }
 
-/// The same after a secret was set or removed, for the services that have it as a password. It goes by the state from
-/// `before`, since this member may not have applied the change yet.
+/// Waits like [`await_changes`] after a secret was set or removed, for the services that have it as a password. It goes
+/// by the state from `before`, since this member may not have applied the change yet.
 pub fn await_secret(paths: &Paths, before: &State, secret: &str) -> Result<(), CommandError> {
     for (service, settings) in before.mail_services() {
         if settings.accounts.values().any(|account| account.password.0 == secret) {
@@ -117,15 +117,16 @@ pub fn await_secret(paths: &Paths, before: &State, secret: &str) -> Result<(), C
     Ok(())
 }
 
-/// The same after a change of home.yaml, for the services whose people it has changed.
+/// Waits like [`await_changes`] after a change of home.yaml, for the services whose people it has changed.
 pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), CommandError> {
     if before.mail_services().next().is_none() {
         return Ok(());
     }
+
     let now: State = client::ask(paths, request::State)?;
     for (service, settings) in now.mail_services() {
         let Some(was) = before.mail_settings(service) else { continue };
-        let secrets = Vec::from_iter(settings.accounts.values().map(|account| &account.password.0));
+        let secrets: Vec<_> = settings.accounts.values().map(|account| &account.password.0).collect();
         let has_changed = was.accounts != settings.accounts
             || before.mail_recipients(service) != now.mail_recipients(service)
             || secrets.iter().any(|name| before.secrets.get(*name) != now.secrets.get(*name));
@@ -137,105 +138,104 @@ pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), Comma
 }
 
 pub fn account(paths: &Paths, service: ServiceName, verb: AccountArgs) -> Result<(), CommandError> {
-    let (request, done) = match verb {
-        AccountArgs::Ls(output) => return list_accounts(paths, service, output.format),
-        AccountArgs::Add { account, alias, reopen } => {
-            let account = account_named(paths, &service, account)?;
-            let state: State = client::ask(paths, request::State)?;
-            let done = if state.mail_account_names(&service).contains(&account) {
-                format!("the account {account} existed already")
-            } else if reopen && state.is_removed_mail_account(&service, &account) {
-                format!(
-                    "the account {account} was added, with its former mail and with its filters switched off"
-                )
-            } else {
-                format!("the account {account} was added")
-            };
-            let done = with_aliases(done, "it also gets the mail of", &alias);
-            let password = Some(read_new_password(&format!("password of {account}: "))?);
-            (
-                request::MailAccount {
-                    service,
-                    account,
-                    password,
-                    aliases: Some(alias),
-                    remove: false,
-                    reopen,
-                },
-                done,
-            )
-        }
-        AccountArgs::Password { account } => {
-            let account = account_named(paths, &service, account)?;
-            let password = Some(read_new_password(&format!("new password of {account}: "))?);
-            let done = format!("the password of {account} was changed; sessions with the old one end");
-            let state: State = client::ask(paths, request::State)?;
-            if let Some(declared) = state.mail_settings(&service).and_then(|mail| mail.accounts.get(&account))
-            {
-                let name = declared.password.0.clone();
-                // What else uses the secret would get the password too.
-                if state.spec().is_some_and(|home| home.secrets()[name.as_str()].len() == 1) {
-                    client::ask(paths, request::SetSecret { name, value: password })?;
-                    eprintln!("{done}");
-                    print_lost_app_passwords(&state, &service, &account);
-                    return await_changes(paths, &service);
-                }
-            }
-            (
-                request::MailAccount {
-                    service,
-                    account,
-                    password,
-                    aliases: None,
-                    remove: false,
-                    reopen: false,
-                },
-                done,
-            )
-        }
-        AccountArgs::Quota { account, size } => {
-            let bytes = size_bytes(&size);
-            if bytes.is_none() && size != "default" {
-                return Err(CommandError::new(format!("`{size}` is not a size"))
-                    .with_hint("write it like `10g` or `500m`, or `default`"));
-            }
-            let account = account_named(paths, &service, account)?;
-            let quota = bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), format::bytes);
-            let done = format!("the quota of {account} is now {quota}");
-            client::ask(paths, request::Mail { service: service.clone(), ask: SetQuota { account, bytes } })?;
-            eprintln!("{done}");
-            return await_changes(paths, &service);
-        }
-        AccountArgs::Rm { account } => {
-            let account = account_named(paths, &service, account)?;
-            let state: State = client::ask(paths, request::State)?;
-            let gone = aliases_only_of(state.mail_aliases(&service), &account);
-            let done = format!("the account {account} was deleted, and its mail stays on the volume");
-            let done = with_aliases(done, "these aliases went with it:", &gone);
-            (
-                request::MailAccount {
-                    service,
-                    account,
-                    password: None,
-                    aliases: None,
-                    remove: true,
-                    reopen: false,
-                },
-                done,
-            )
-        }
-    };
-
-    let before: State = client::ask(paths, request::State)?;
-    client::ask(paths, request.clone())?;
-    eprintln!("{done}");
-    if request.password.is_some() && request.aliases.is_none() {
-        print_lost_app_passwords(&before, &request.service, &request.account);
+    match verb {
+        AccountArgs::Ls(output) => list_accounts(paths, service, output.format),
+        AccountArgs::Add { account, alias, reopen } => add_account(paths, service, account, alias, reopen),
+        AccountArgs::Password { account } => change_password(paths, service, account),
+        AccountArgs::Quota { account, size } => set_quota(paths, service, account, &size),
+        AccountArgs::Rm { account } => remove_account(paths, service, account),
     }
-    await_changes(paths, &request.service)
 }
 
-/// It reopens no mailbox and confirms no password: an admin's phone must not open the mailboxes of others.
+fn add_account(
+    paths: &Paths,
+    service: ServiceName,
+    account: String,
+    aliases: Vec<String>,
+    reopen: bool,
+) -> Result<(), CommandError> {
+    let account = account_named(paths, &service, account)?;
+    let state: State = client::ask(paths, request::State)?;
+    let done = if state.mail_account_names(&service).contains(&account) {
+        format!("the account {account} existed already")
+    } else if reopen && state.is_removed_mail_account(&service, &account) {
+        format!("the account {account} was added, with its former mail and with its filters switched off")
+    } else {
+        format!("the account {account} was added")
+    };
+    let done = with_aliases(done, "it also gets the mail of", &aliases);
+
+    let password = Some(read_new_password(&format!("password of {account}: "))?);
+    let change =
+        request::MailAccount { service, account, password, aliases: Some(aliases), remove: false, reopen };
+    change_account(paths, change, &done)
+}
+
+fn change_password(paths: &Paths, service: ServiceName, account: String) -> Result<(), CommandError> {
+    let account = account_named(paths, &service, account)?;
+    let password = Some(read_new_password(&format!("new password of {account}: "))?);
+    let done = format!("the password of {account} was changed; sessions with the old one end");
+
+    // An account of home.yaml has its password in a secret.
+    let state: State = client::ask(paths, request::State)?;
+    if let Some(declared) = state.mail_settings(&service).and_then(|mail| mail.accounts.get(&account)) {
+        let name = declared.password.0.clone();
+        // The secret must have no other use, which would get the password too.
+        if state.spec().is_some_and(|home| home.secrets()[name.as_str()].len() == 1) {
+            client::ask(paths, request::SetSecret { name, value: password })?;
+            eprintln!("{done}");
+            print_lost_app_passwords(&state, &service, &account);
+            return await_changes(paths, &service);
+        }
+    }
+
+    let change =
+        request::MailAccount { service, account, password, aliases: None, remove: false, reopen: false };
+    change_account(paths, change, &done)
+}
+
+fn set_quota(paths: &Paths, service: ServiceName, account: String, size: &str) -> Result<(), CommandError> {
+    let bytes = size_bytes(size);
+    if bytes.is_none() && size != "default" {
+        return Err(CommandError::new(format!("`{size}` is not a size"))
+            .with_hint("write it like `10g` or `500m`, or `default`"));
+    }
+
+    let account = account_named(paths, &service, account)?;
+    let quota = bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), format::bytes);
+    let done = format!("the quota of {account} is now {quota}");
+    client::ask(paths, request::Mail { service: service.clone(), ask: SetQuota { account, bytes } })?;
+    eprintln!("{done}");
+    await_changes(paths, &service)
+}
+
+fn remove_account(paths: &Paths, service: ServiceName, account: String) -> Result<(), CommandError> {
+    let account = account_named(paths, &service, account)?;
+    let state: State = client::ask(paths, request::State)?;
+    let gone = aliases_only_of(state.mail_aliases(&service), &account);
+    let done = format!("the account {account} was deleted, and its mail stays on the volume");
+    let done = with_aliases(done, "these aliases went with it:", &gone);
+
+    let change =
+        request::MailAccount { service, account, password: None, aliases: None, remove: true, reopen: false };
+    change_account(paths, change, &done)
+}
+
+/// Sends the change of an account, prints `done`, and waits until the server follows.
+fn change_account(paths: &Paths, change: request::MailAccount, done: &str) -> Result<(), CommandError> {
+    let before: State = client::ask(paths, request::State)?;
+    client::ask(paths, change.clone())?;
+    eprintln!("{done}");
+
+    let is_password_change = change.password.is_some() && change.aliases.is_none();
+    if is_password_change {
+        print_lost_app_passwords(&before, &change.service, &change.account);
+    }
+    await_changes(paths, &change.service)
+}
+
+/// Adds an account for the web page. It reopens no mailbox and confirms no password: an admin's phone must not open the
+/// mailboxes of others.
 pub fn add_from_page(
     paths: &Paths,
     service: ServiceName,
@@ -269,17 +269,17 @@ pub fn add_from_page(
     await_changes(paths, &service)
 }
 
-fn with_aliases(done: String, words: &str, aliases: &[String]) -> String {
-    if aliases.is_empty() { done } else { format!("{done}; {words} {}", aliases.join(", ")) }
+fn with_aliases(done: String, label: &str, aliases: &[String]) -> String {
+    if aliases.is_empty() { done } else { format!("{done}; {label} {}", aliases.join(", ")) }
 }
 
-/// The aliases made by command that lead to nobody else.
+/// Returns the aliases made by command that lead to nobody but `account`.
 fn aliases_only_of(aliases: Vec<MailAlias>, account: &str) -> Vec<String> {
     let is_own = |alias: &MailAlias| !alias.is_declared && alias.accounts.iter().all(|to| to == account);
     aliases.into_iter().filter(is_own).map(|alias| alias.name).collect()
 }
 
-/// Takes an address in one of the service's domains for the name of its account.
+/// Returns the name of the account that `given` means: a name, or an address in one of the service's domains.
 pub(super) fn account_named(
     paths: &Paths,
     service: &ServiceName,
@@ -288,9 +288,11 @@ pub(super) fn account_named(
     if !given.contains('@') {
         return Ok(given.to_ascii_lowercase());
     }
+
     let state: State = client::ask(paths, request::State)?;
     // The daemon says what is wrong with a service that is not one for mail.
     let Some(settings) = state.mail_settings(service) else { return Ok(given) };
+
     let address = given.to_ascii_lowercase();
     settings.account_in(&address).map(str::to_owned).ok_or_else(|| {
 CommandError::new(format!("{given} is not in a domain of {service}, so it names no account")).with_hint(
@@ -328,6 +330,7 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
             done
         }
     };
+
     eprintln!("{done}");
     await_changes(paths, &service)
 }
@@ -365,6 +368,7 @@ fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<
         let row = |line: AccountLine| [line.address, line.aliases.join(" "), line.from];
         return print_rows(lines, format, ["ACCOUNT", "ALIASES", "SET IN"], row);
     }
+
     match client::ask(paths, request::Mail { service, ask: UsedSpace }) {
         Ok(used) => {
             for line in &mut lines {
@@ -373,6 +377,7 @@ fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<
         }
         Err(e) => eprintln!("warning: the used space is not known: {e}"),
     }
+
     let size = |bytes: Option<u64>| bytes.map_or_else(|| "-".to_owned(), format::bytes);
     let row = |line: AccountLine| {
         [line.address, line.aliases.join(" "), line.from, size(line.used_bytes), size(line.quota_bytes)]

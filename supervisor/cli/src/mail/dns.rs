@@ -46,7 +46,7 @@ fn ask<A: Ask<Table = DnsRequest>>(
     client::wait_for(paths, request::Mail { service: service.clone(), ask })
 }
 
-/// The records as they are, after writing them if that is asked for.
+/// Returns the records as they are, after writing them if that is asked for.
 fn report(paths: &Paths, service: &ServiceName, write: Option<Write>) -> Result<DnsReport, CommandError> {
     match write {
         Some(write) => ask(paths, service, write),
@@ -59,10 +59,11 @@ pub fn dns(paths: &Paths, service: ServiceName, args: DnsArgs) -> Result<(), Com
     if args.output.format == Format::Table {
         return records(paths, &service, write);
     }
+
     let report = report(paths, &service, write)?;
-    // As a JSON value its keys are sorted, as in released versions.
+    // Going through a JSON value sorts the keys, as released versions do.
     print(&serde_json::json!(VersionedReport { version: VERSION, report: &report }), args.output.format)?;
-    all_written(&report)
+    ensure_all_written(&report)
 }
 
 /// Shows the records, after writing them if that is asked for. On a terminal it then offers to turn the MX.
@@ -75,12 +76,14 @@ pub(super) fn records(
     let mut report = report(paths, service, write)?;
     print_line(&zone_file(&report));
     print_written(&report)?;
+
     let question = "Mail for an address without an account here would be returned, and the router must forward port 25.\n\
         Write the records that wait, so that mail comes here and no longer to the old provider?";
     if may_ask && has_waiting(&report) && confirmed(question)? {
         report = ask(paths, service, Write { turn_mx: true })?;
         print_written(&report)?;
     }
+
     if has_waiting(&report) {
         print_obstacle(match report.provider {
             Some(_) => "when mail is to come here, run `thermidor mail dns --write --turn-mx`",
@@ -96,10 +99,10 @@ fn has_waiting(report: &DnsReport) -> bool {
 
 fn print_written(report: &DnsReport) -> Result<(), CommandError> {
     report.written.iter().for_each(|what| print_step(&format!("wrote {what}")));
-    all_written(report)
+    ensure_all_written(report)
 }
 
-fn all_written(report: &DnsReport) -> Result<(), CommandError> {
+fn ensure_all_written(report: &DnsReport) -> Result<(), CommandError> {
     if report.failures.is_empty() {
         return Ok(());
     }
@@ -111,21 +114,22 @@ fn zone_line(name: &str, kind: RecordKind, value: &str) -> String {
     format!("{name}. {} IN {} {}", kind.ttl_s(), kind.as_str(), kind.in_zone_file(value))
 }
 
-/// What must not be entered yet is a comment, so that the whole can be pasted.
+/// Returns a record's lines. What must not be entered yet is a comment, so that the whole can be pasted.
 fn zone_entry(planned: &PlannedRecord, is_reason_new: bool) -> String {
     let record = &planned.record;
-    let why = planned.why.as_deref().unwrap_or_default();
+    let reason = planned.why.as_deref().unwrap_or_default();
     let (standing, mark) = match planned.standing {
         RecordStanding::Right => ("is there".into(), ""),
         RecordStanding::Missing => ("is missing".into(), ""),
         RecordStanding::Differs => ("differs".into(), ""),
-        RecordStanding::Waits => (format!("waits: {why}"), "; then: "),
-        RecordStanding::ByHand => (format!("needs you: {why}"), "; then: "),
+        RecordStanding::Waits => (format!("waits: {reason}"), "; then: "),
+        RecordStanding::ByHand => (format!("needs you: {reason}"), "; then: "),
         RecordStanding::Unknown if !is_reason_new => {
             ("could not be read either".into(), "; if there is none: ")
         }
-        RecordStanding::Unknown => (format!("could not be read: {why}"), "; if there is none: "),
+        RecordStanding::Unknown => (format!("could not be read: {reason}"), "; if there is none: "),
     };
+
     let mut lines = vec![format!("; {} ({standing})", record.purpose.describe())];
     for edit in &planned.edits {
         lines.extend(
@@ -146,6 +150,7 @@ fn zone_file(report: &DnsReport) -> String {
     let mut reasons = BTreeSet::new();
     let mut entries: Vec<String> =
         shown.map(|planned| zone_entry(planned, reasons.insert(planned.why.as_deref()))).collect();
+
     for address in &report.addresses {
         let IpAddr::V4(address) = address else { continue };
         let [a, b, c, d] = address.octets();
@@ -160,11 +165,12 @@ fn zone_file(report: &DnsReport) -> String {
 pub fn check(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
     let findings: Vec<CheckFinding> = ask(paths, &service, Check)?;
     let problems = findings.iter().filter(|finding| finding.verdict == CheckVerdict::Problem).count();
-    let is_blind = findings.iter().all(says_nothing);
+    let is_blind = findings.iter().all(is_inconclusive);
     match format {
         Format::Table => paragraphs(&findings).iter().for_each(|text| print_line(text)),
         format => print_list(findings, format)?,
     }
+
     match problems {
         0 if is_blind => Err(CommandError::new("nothing could be checked")
             .with_hint("see that the home reaches the internet, and that its resolver answers")),
@@ -174,8 +180,8 @@ pub fn check(paths: &Paths, service: ServiceName, format: Format) -> Result<(), 
     }
 }
 
-/// The ticks for the address and for a relay may only repeat the settings.
-fn says_nothing(finding: &CheckFinding) -> bool {
+/// Whether a finding proves nothing. The ticks for the address and for a relay may only repeat the settings.
+fn is_inconclusive(finding: &CheckFinding) -> bool {
     finding.verdict == CheckVerdict::Unchecked || [ADDRESS_FINDING, "relay"].contains(&finding.key.as_str())
 }
 
@@ -192,7 +198,9 @@ pub(super) fn check_before(
 
 /// Shows all findings about a service as steps. A problem is no error.
 pub(super) fn check_again(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
-    ask(paths, service, Check).map(|findings| show_as_steps(&findings))
+    let findings = ask(paths, service, Check)?;
+    show_as_steps(&findings);
+    Ok(())
 }
 
 fn show_as_steps(findings: &[CheckFinding]) {
@@ -203,14 +211,15 @@ fn show_as_steps(findings: &[CheckFinding]) {
 fn paragraphs(findings: &[CheckFinding]) -> Vec<String> {
     let mut groups: Vec<(&CheckFinding, usize)> = Vec::new();
     for finding in findings {
-        let same = groups
-            .iter_mut()
-            .find(|(first, _)| shared_reason(first).is_some_and(|why| Some(why) == shared_reason(finding)));
+        let same = groups.iter_mut().find(|(first, _)| {
+            shared_reason(first).is_some_and(|reason| Some(reason) == shared_reason(finding))
+        });
         match same {
             Some((_, more)) => *more += 1,
             None => groups.push((finding, 0)),
         }
     }
+
     let shown = groups.into_iter().map(|(first, more)| match more {
         0 => paragraph(first),
         _ => format!("{}\n  ({more} more could not be checked for the same reason)", paragraph(first)),
@@ -223,13 +232,14 @@ fn shared_reason(finding: &CheckFinding) -> Option<&Unseen> {
     if finding.key == ADDRESS_FINDING { None } else { finding.unseen.as_ref() }
 }
 
-/// A line with a tick, or a paragraph.
+/// Formats a good finding as one line with a tick, and any other as a wrapped paragraph.
 fn paragraph(finding: &CheckFinding) -> String {
     let mut text = match finding.verdict {
         CheckVerdict::Good => return format!("✓ {}", finding.text),
         CheckVerdict::Problem => String::from("!"),
         CheckVerdict::Unchecked => String::from("?"),
     };
+
     let mut width = 1;
     for word in finding.text.split(' ') {
         if width + 1 + word.len() > PARAGRAPH_WIDTH && width > 1 {
@@ -295,7 +305,7 @@ mail.example.org. 300 IN A 192.0.2.1
         );
         let shown = paragraphs(&all).concat();
         assert!(shown.matches(why).count() == 1 && shown.contains("(3 more"), "{shown}");
-        assert!(all.iter().all(says_nothing));
-        assert!(!of_registration("example.org", &Ok((Some(0), None)), 0).iter().any(says_nothing));
+        assert!(all.iter().all(is_inconclusive));
+        assert!(!of_registration("example.org", &Ok((Some(0), None)), 0).iter().any(is_inconclusive));
     }
 }

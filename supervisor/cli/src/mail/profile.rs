@@ -1,4 +1,4 @@
-//! `thermidor mail profile`
+//! `thermidor mail profile`: the settings with which a mail program reaches an account.
 
 use crate::apps::web::qr_code;
 use crate::console::output::print_line;
@@ -21,6 +21,7 @@ pub fn profile(paths: &Paths, service: ServiceName, args: ProfileArgs) -> Result
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the service with `--service`, or run `thermidor mail setup`"));
     };
+
     let given = args.account.to_ascii_lowercase();
     let account =
         settings.account_in(&given).filter(|name| state.mail_account_names(&service).contains(*name));
@@ -28,6 +29,7 @@ pub fn profile(paths: &Paths, service: ServiceName, args: ProfileArgs) -> Result
         return Err(CommandError::new(format!("{service} has no account {given}"))
             .with_hint("`thermidor mail account ls` lists the accounts"));
     };
+
     let address = if given.contains('@') { given.clone() } else { format!("{account}@{}", settings.domain) };
     print_line(&text(home, &service, settings, &address)?);
     Ok(())
@@ -44,6 +46,7 @@ fn text(
         [("User name", address.to_owned()), ("Password", "the account's, or an app password".to_owned())];
     let rows = programs.rows().into_iter().chain(login);
     let mut lines: Vec<String> = rows.map(|(label, value)| format!("{label:<21}{value}")).collect();
+
     if settings.features.pages {
         let page = programs.url(&format!("/?address={address}"));
         lines.push(format!("\nThese settings, Apple's profile and the form for passwords are at {page}"));
@@ -69,6 +72,7 @@ mod tests {
         settings.hostname = "mail.example.org".into();
         settings.features.pages = true;
         settings.features.calendars = true;
+
         let shown = text(&home_spec(1), &mail(), &settings, "marie@example.org").unwrap();
         let page = "https://mail.example.org/?address=marie@example.org";
         let (words, code) = shown.split_once(&format!("{page}\n")).unwrap();

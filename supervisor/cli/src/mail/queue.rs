@@ -14,10 +14,10 @@ use thermidor_api::{Ask, CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 
-/// Enough for a port that is blocked at several addresses, and for the relay after that.
-const TEST_MAX: Duration = Duration::from_secs(300);
+/// This is enough for a port that is blocked at several addresses, and for the relay after that.
+const TEST_TIMEOUT: Duration = Duration::from_secs(300);
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub struct QueueArgs {
@@ -108,6 +108,7 @@ fn queue_text(queue: &MailQueue) -> String {
     } else {
         table(["ID", "SINCE", "SIZE", "FROM", "TO", "WHY"], rows)
     };
+
     let mut lines = vec![own];
     for held in &queue.held {
         lines.push(format!("held for {}: {} sealed, {}", held.home, held.messages, bytes(held.bytes)));
@@ -119,21 +120,22 @@ pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), C
     let TestArgs { address, from } = args;
     let sent: SentTest = ask(paths, &service, SendTest { to: address.clone(), from })?;
     eprintln!("sending from {} to {address}", sent.from);
+
     let began = Instant::now();
     let mut shown = 0;
-    let waits = || {
+    let not_delivered = || {
         CommandError::new("the message is not delivered yet")
             .with_hint("it is tried again by itself: `thermidor mail queue` shows it while it waits")
     };
-    while began.elapsed() < TEST_MAX {
-        std::thread::sleep(LOOK_EVERY);
+    while began.elapsed() < TEST_TIMEOUT {
+        std::thread::sleep(POLL_INTERVAL);
         let attempts: Vec<DeliveryAttempt> = ask(paths, &service, FollowTest { token: sent.token.clone() })?;
         for attempt in attempts.iter().skip(shown) {
             print_line(&format!("{}: {}", attempt.server.as_deref().unwrap_or("no server"), attempt.answer));
             match attempt.end {
                 AttemptEnd::Sent => return Ok(()),
                 AttemptEnd::Rerouted => eprintln!("waiting for the try through the relay"),
-                AttemptEnd::Deferred => return Err(waits()),
+                AttemptEnd::Deferred => return Err(not_delivered()),
                 AttemptEnd::Returned => {
                     return Err(CommandError::new(format!("the message was returned to {}", sent.from))
                         .with_hint("`thermidor mail check` looks for the usual reasons"));
@@ -142,5 +144,5 @@ pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), C
         }
         shown = attempts.len();
     }
-    Err(waits())
+    Err(not_delivered())
 }

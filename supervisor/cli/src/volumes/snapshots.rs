@@ -28,11 +28,11 @@ pub fn ask(
     client::ask(paths, request::Snapshot { volume: volume.clone(), on, order })
 }
 
-fn where_it_is(list: &SnapshotList) -> &str {
+fn holder_name(list: &SnapshotList) -> &str {
     list.radiator.as_deref().unwrap_or("the radiator")
 }
 
-fn name_of_now() -> Result<SnapshotName, CommandError> {
+fn default_name() -> Result<SnapshotName, CommandError> {
     let name = jiff::Timestamp::now().strftime("at-%Y-%m-%d-%H%M%S").to_string();
     SnapshotName::new(name).map_err(CommandError::from)
 }
@@ -43,25 +43,29 @@ pub fn take(
     name: Option<SnapshotName>,
     on: Option<RadiatorName>,
 ) -> Result<(), CommandError> {
-    let name = name.map_or_else(name_of_now, Ok)?;
+    let name = match name {
+        Some(name) => name,
+        None => default_name()?,
+    };
     let list = ask(paths, volume, on, SnapshotCommand::Take { name: name.clone() })?;
-    list.warning.iter().for_each(|words| eprintln!("warning: {words}"));
+
+    list.warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
     eprintln!(
         "Took the snapshot {name} of {volume} on {}; `thermidor volume mount-snapshot {volume} {name}` mounts it.",
-        where_it_is(&list)
+        holder_name(&list)
     );
     print_line(name.as_str());
     Ok(())
 }
 
-fn row(s: &SnapshotLine) -> [String; 6] {
-    let state = match (&s.lost, &s.mounted) {
-        (Some(why), _) => format!("lost: {why}"),
+fn row(line: &SnapshotLine) -> [String; 6] {
+    let state = match (&line.lost, &line.mounted) {
+        (Some(reason), _) => format!("lost: {reason}"),
         (None, Some(at)) => format!("mounted at {}", at.display()),
         (None, None) => "ok".into(),
     };
-    let kept = if s.kept_bytes > 0 { bytes(s.kept_bytes) } else { "-".into() };
-    [s.name.clone(), s.radiator.clone(), local_time(s.taken_ms), s.way.clone(), kept, state]
+    let kept = if line.kept_bytes > 0 { bytes(line.kept_bytes) } else { "-".into() };
+    [line.name.clone(), line.radiator.clone(), local_time(line.taken_ms), line.way.clone(), kept, state]
 }
 
 pub fn list(paths: &Paths, volume: &VolumeName, format: Format) -> Result<(), CommandError> {
@@ -79,20 +83,20 @@ pub fn mount(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> 
     let Some(mount) = &list.mount else {
         return Err(CommandError::new("the daemon's answer has no mount point"));
     };
-    eprintln!("Mounted read-only on {}:", where_it_is(&list));
+    eprintln!("Mounted read-only on {}:", holder_name(&list));
     print_line(&mount.display().to_string());
     Ok(())
 }
 
 pub fn unmount(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
     let list = ask(paths, &volume, on, SnapshotCommand::Unmount { name: name.clone() })?;
-    eprintln!("Unmounted the snapshot {name} of {volume} on {}.", where_it_is(&list));
+    eprintln!("Unmounted the snapshot {name} of {volume} on {}.", holder_name(&list));
     Ok(())
 }
 
 pub fn remove(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
     let list = ask(paths, &volume, on, SnapshotCommand::Remove { name: name.clone() })?;
-    eprintln!("Deleted the snapshot {name} of {volume} on {}.", where_it_is(&list));
+    eprintln!("Deleted the snapshot {name} of {volume} on {}.", holder_name(&list));
     Ok(())
 }
 
@@ -102,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_default_name_is_the_current_time() {
-        assert!(name_of_now().unwrap().as_str().starts_with("at-2"));
+        assert!(default_name().unwrap().as_str().starts_with("at-2"));
     }
 
     #[test]

@@ -12,9 +12,10 @@ use thermidor_model::{NodeId, RadiatorName, VolumeName};
 use thermidor_volume::image_check::{CheckStage, ImageCheck};
 
 /// How often the progress is read.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// How long a comparison may make no progress before the user is told why.
-const STILL: Duration = Duration::from_secs(10);
+const STALL_WARNING_DELAY: Duration = Duration::from_secs(10);
 
 pub fn main(
     paths: &Paths,
@@ -22,8 +23,8 @@ pub fn main(
     on: Option<RadiatorName>,
     accept_loss: bool,
 ) -> Result<(), CommandError> {
-    let asked = request::CheckVolume { volume: volume.clone(), on: on.clone(), accept_loss };
-    let started: StartedCheck = client::ask(paths, asked)?;
+    let check = request::CheckVolume { volume: volume.clone(), on: on.clone(), accept_loss };
+    let started: StartedCheck = client::ask(paths, check)?;
     match started {
         StartedCheck::Pass(pass) => compare(paths, volume, pass),
         StartedCheck::Failed { node, radiator } => check_failed(paths, volume, node, &radiator, on.is_some()),
@@ -45,9 +46,10 @@ fn compare(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<(), CommandE
 
 fn wait(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<ScrubStatus, CommandError> {
     let mut done = None;
-    let mut moved = Instant::now();
-    let mut told = false;
+    let mut last_progress = Instant::now();
+    let mut has_warned = false;
     let on_terminal = std::io::stderr().is_terminal();
+
     loop {
         let home: HomeStatus = client::ask(paths, request::Status)?;
         let line = home.volumes.into_iter().find(|v| v.name == volume.as_str());
@@ -57,21 +59,23 @@ fn wait(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<ScrubStatus, Co
                 return Ok(checked);
             }
             if done != Some(checked.done) {
-                (done, moved) = (Some(checked.done), Instant::now());
+                done = Some(checked.done);
+                last_progress = Instant::now();
                 if on_terminal {
                     write_progress(&format!("\r{}  ", checked.progress()));
                     let _ = std::io::stderr().flush();
                 }
             }
         }
-        if moved.elapsed() > STILL && !told {
-            told = true;
+
+        if last_progress.elapsed() > STALL_WARNING_DELAY && !has_warned {
+            has_warned = true;
             eprintln!(
                 "No progress at the moment: a replica is resyncing, or the service is moving. See \
                  `thermidor volume ls`."
             );
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -85,19 +89,20 @@ fn verdict(volume: &VolumeName, checked: &ScrubStatus) -> Result<(), CommandErro
         println!("{volume}: all replicas are identical{fixed}");
         return Ok(());
     }
-    let mut words = checked.differences.clone();
+
+    let mut problems = checked.differences.clone();
     if !checked.left_out.is_empty() {
-        words.push(format!(
+        problems.push(format!(
             "not compared, because it was not in sync all the time: {}",
             checked.left_out.join(", ")
         ));
     }
-    Err(CommandError::new(format!("{volume}: {}{fixed}", words.join("\n  "))))
+    Err(CommandError::new(format!("{volume}: {}{fixed}", problems.join("\n  "))))
 }
 
 /// `thermidor volume check` for a volume whose last replica has failed: waits until the replica is read, and says
 /// whether it is used again, or what is lost and how a person accepts that. Fails if the replica is not used again.
-/// `is_chosen`: a person has named the radiator.
+/// `is_chosen` means that a person has named the radiator.
 fn check_failed(
     paths: &Paths,
     volume: &VolumeName,
@@ -109,10 +114,11 @@ fn check_failed(
         "The replica of {volume} on {radiator} has failed, and no other one has all data. Reading it; Ctrl-C does not \
          stop that."
     );
+
     let on_terminal = std::io::stderr().is_terminal();
     let checked = loop {
-        let asked = request::ImageCheck { volume: volume.clone(), node };
-        let checked: ImageCheck = client::ask(paths, asked)?;
+        let poll = request::ImageCheck { volume: volume.clone(), node };
+        let checked: ImageCheck = client::ask(paths, poll)?;
         if !checked.is_running() {
             break checked;
         }
@@ -120,8 +126,9 @@ fn check_failed(
             write_progress(&format!("\r{} of {}  ", offset_text(checked.done), checked.of));
             let _ = std::io::stderr().flush();
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     };
+
     if on_terminal {
         eprintln!();
     }
@@ -129,7 +136,7 @@ fn check_failed(
     Ok(())
 }
 
-/// The result, or the error with the command that helps.
+/// Returns the message for a replica that is used again, or else an error that names the command that helps.
 fn failed_verdict(
     volume: &VolumeName,
     radiator: &str,
@@ -141,6 +148,7 @@ fn failed_verdict(
         "If other radiators have older replicas, `thermidor volume show {volume}` lists them, and `thermidor volume \
          promote` continues with one"
     );
+
     match &checked.stage {
         CheckStage::Used if losses.is_empty() => {
             Ok(format!("{volume}: all of it can be read on {radiator}, so its service starts again"))
@@ -156,11 +164,12 @@ fn failed_verdict(
                  backup. {older}"
             )))
         }
-        CheckStage::Failed(why) => {
-            Err(CommandError::new(format!("{volume} can't be used on {radiator}: {why}")).with_hint(format!(
-                "once that is fixed, run this again; `dmesg` on {radiator} shows errors of the disk. {older}"
-            )))
-        }
+        CheckStage::Failed(reason) => Err(CommandError::new(format!(
+            "{volume} can't be used on {radiator}: {reason}"
+        ))
+        .with_hint(format!(
+            "once that is fixed, run this again; `dmesg` on {radiator} shows errors of the disk. {older}"
+        ))),
         CheckStage::Reading => Err(CommandError::new(format!("the check of {volume} has not ended"))),
     }
 }

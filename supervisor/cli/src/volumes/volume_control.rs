@@ -19,9 +19,10 @@ use thermidor_model::{RadiatorName, ServiceName, State, VolumeName};
 use thermidor_volume::health::{Checked, Damage, FullCheck};
 use thermidor_volume::image::header::DATA_OFFSET;
 
-const REPAIR_POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// How long the daemon may take to have the last backup kept.
-const KEEPING_MAX: Duration = Duration::from_secs(15);
+const KEEP_BACKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
     let done: Trimmed = client::ask(paths, request::Trim { volume: volume.clone() })?;
@@ -52,9 +53,11 @@ pub fn promote(
              `--accept-loss`",
         ));
     }
+
     let before = before?;
     client::ask(paths, request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
     eprintln!("{volume} continues with the replica of {radiator}.");
+
     if let Some(service) = before.service_of_volume(&volume).filter(|it| before.may_have_backups(it))
         && before.node(&radiator).is_some_and(|node| !before.volumes[&volume].in_sync.contains(&node))
     {
@@ -67,9 +70,10 @@ pub fn promote(
             eprintln!("note: {}", kept.describe(service));
         }
     }
+
     let later = before.node(&radiator).map(|node| before.images_with_missing_writes(&volume, node));
-    if let Some(left) = later_copies(&volume, &later.unwrap_or_default()) {
-        eprintln!("It lacks later writes, but {left}.");
+    if let Some(copies) = later_copies(&volume, &later.unwrap_or_default()) {
+        eprintln!("It lacks later writes, but {copies}.");
         eprintln!(
             "To read them, copy that file elsewhere and mount the copy: `mount -o loop,offset={DATA_OFFSET} \
              COPY /mnt`."
@@ -84,10 +88,11 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
         let hint = unknown_name_hint("volume", volume.as_str(), home.volumes.iter().map(|v| v.name.as_str()));
         return Err(refused(format!("there is no volume {volume}")).with_hint(hint));
     };
+
     // Nobody is asked about, or told to confirm, what is refused anyway.
     let state: thermidor_model::State = client::ask(paths, request::State)?;
-    if let Some(why) = state.use_of_volume(&volume) {
-        return Err(Refusal::from(why).into());
+    if let Some(reason) = state.use_of_volume(&volume) {
+        return Err(Refusal::from(reason).into());
     }
     if !yes {
         let holders: Vec<String> = line.replicas.iter().map(|r| r.radiator.clone()).collect();
@@ -99,6 +104,7 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
         let hint = format!("`thermidor volume rm {volume} --yes` deletes it without asking");
         ensure_confirmed("Delete it?", Some(&hint))?;
     }
+
     client::ask(paths, request::RemoveVolume { volume: volume.clone() })?;
     eprintln!("Deleted {volume}. A radiator that is off deletes its replica when it returns.");
     Ok(())
@@ -111,8 +117,9 @@ pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(
     eprintln!(
         "Checking the file system of {volume}; its service is stopped meanwhile. Ctrl-C does not stop the check."
     );
+
     loop {
-        std::thread::sleep(REPAIR_POLL);
+        std::thread::sleep(POLL_INTERVAL);
         let Some(now) = ask(None)? else { continue };
         let is_there = place.as_ref() == Some(&now.radiator);
         match (&now.health.damage, now.health.checked, &now.lost_and_found) {
@@ -158,6 +165,7 @@ fn print_losses(paths: &Paths, volume: &VolumeName, repaired: &RepairProgress) -
         }
         None => println!("{}.", losses_text(losses, radiator)),
     }
+
     match restore_advice(&state, volume, losses) {
         Some(advice) => eprintln!("{advice}."),
         None => eprintln!("The home knows of no backup of {service} from before the repair."),
@@ -170,7 +178,7 @@ fn print_losses(paths: &Paths, volume: &VolumeName, repaired: &RepairProgress) -
     Ok(())
 }
 
-/// A quick repair can end before the daemon has had the last backup kept.
+/// Returns the state once the daemon has had the last backup kept, or the wait is over. A quick repair can end sooner.
 fn state_with_kept_backup(
     paths: &Paths,
     volume: &VolumeName,
@@ -181,9 +189,9 @@ fn state_with_kept_backup(
         let state: State = client::ask(paths, request::State)?;
         let epoch = state.volumes.get(volume).map_or(0, |record| record.epoch);
         let is_pending = state.needs_keeping(service, &KeepReason::Repair { volume: volume.clone(), epoch });
-        if !is_pending || began.elapsed() > KEEPING_MAX {
+        if !is_pending || began.elapsed() > KEEP_BACKUP_TIMEOUT {
             return Ok(state);
         }
-        std::thread::sleep(REPAIR_POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }

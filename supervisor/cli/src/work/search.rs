@@ -15,7 +15,7 @@ use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
 use thermidor_services::recipe::{self, yacy};
 use thermidor_services::yacy_admin::{YacyError, form, public_page};
 
-const TRIES: usize = 3;
+const ATTEMPTS_MAX: usize = 3;
 
 #[derive(Debug, Args)]
 pub struct SearchArgs {
@@ -48,7 +48,7 @@ struct Hit {
     description: String,
 }
 
-fn plain(html: &str) -> String {
+fn plain_text(html: &str) -> String {
     let unmarked = html.replace("<b>", "").replace("</b>", "");
     printable(&html_escape::decode_html_entities(&unmarked)).replace(['\r', '\n', '\u{a0}'], " ")
 }
@@ -61,9 +61,10 @@ enum FeedError {
     Unreadable(serde_json::Error),
 }
 
-/// YaCy leaves out a first hit that takes over 10 s, but not the comma after it. Its search goes on meanwhile.
+/// Requests the feed until it can be parsed. YaCy leaves out a first hit that takes over 10 s, but not the comma after
+/// it. Its search goes on meanwhile.
 fn read_feed(mut ask: impl FnMut() -> Result<String, YacyError>) -> Result<Feed, FeedError> {
-    for _ in 1..TRIES {
+    for _ in 1..ATTEMPTS_MAX {
         if let Ok(feed) = serde_json::from_str(&ask()?) {
             return Ok(feed);
         }
@@ -79,26 +80,29 @@ pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
         services.find(|(_, spec)| matches!(spec.recipe, Some(RecipeSpec::Yacy(_)))).ok_or_else(|| {
             CommandError::new("this home has no search engine").with_hint("run `thermidor add yacy`")
         })?;
-    let failed = |why: String| {
-        CommandError::new(format!("can't search with {name}: {why}"))
+
+    let failed = |reason: String| {
+        CommandError::new(format!("can't search with {name}: {reason}"))
             .with_hint("`thermidor status` shows how it is")
     };
     let port = recipe::ports(spec).into_iter().find(|port| port.target == yacy::http_port(spec));
     let port = port.ok_or_else(|| failed("its port is not published".into()))?.published;
     let ip = address(&home, name).ok_or_else(|| failed("it is not running".into()))?;
+
     let query = form(&[("query", &args.words.join(" ")), ("maximumRecords", &args.count.to_string())]);
     let runtime = runtime()?;
     let page = format!("/yacysearch.json?{query}");
     let feed = read_feed(|| runtime.block_on(public_page((ip, port).into(), &page)))
-        .map_err(|why| failed(why.to_string()))?;
+        .map_err(|reason| failed(reason.to_string()))?;
     let hits = feed.channels.into_iter().flat_map(|channel| channel.items);
     let hits: Vec<Hit> = hits
         .map(|hit| Hit {
-            title: plain(&hit.title),
+            title: plain_text(&hit.title),
             link: printable(&hit.link),
-            description: plain(&hit.description),
+            description: plain_text(&hit.description),
         })
         .collect();
+
     if args.output.format != Format::Table {
         return print_list(hits, args.output.format);
     }
@@ -134,6 +138,7 @@ pub fn crawler_text(name: &str, report: CrawlerReport) -> String {
         Some(false) => " It is a junior peer: forward its port at the router, so that other peers reach it.",
         None => "",
     };
+
     let count = |number: u64, what: &str| format!("{number} {what}{}", if number == 1 { "" } else { "s" });
     format!(
         "{name} has {} in its index, and {} in its queue.{crawler}{peer}",
@@ -148,13 +153,16 @@ mod tests {
 
     #[test]
     fn a_page_cannot_steer_the_terminal() {
-        assert_eq!(plain("<b>Tom</b> &amp;\nJerry\x1b[2J"), "Tom & Jerry?[2J");
-        assert!(!plain("&#27;[2J&#x9b;").contains(char::is_control));
+        assert_eq!(plain_text("<b>Tom</b> &amp;\nJerry\x1b[2J"), "Tom & Jerry?[2J");
+        assert!(!plain_text("&#27;[2J&#x9b;").contains(char::is_control));
     }
 
     #[test]
     fn entities_are_decoded_once() {
-        assert_eq!(plain("cr&egrave;me, 180&nbsp;&deg;C, 3 &#8364;, &amp;lt;"), "crème, 180 °C, 3 €, &lt;");
+        assert_eq!(
+            plain_text("cr&egrave;me, 180&nbsp;&deg;C, 3 &#8364;, &amp;lt;"),
+            "crème, 180 °C, 3 €, &lt;"
+        );
     }
 
     #[test]

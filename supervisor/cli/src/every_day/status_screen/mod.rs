@@ -39,6 +39,7 @@ pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
     if let Some(name) = &args.service {
         return show::services(paths, Some(name.as_str()), args.output.format);
     }
+
     let home = show::home(paths)?;
     let now = unix_ms();
     let verdict = Verdict::in_status(&home, now);
@@ -47,7 +48,8 @@ pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
         Format::Table => print_styled(&screen(&home, &verdict, Terminal::of_output(), now)),
         format => print(&home, format)?,
     }
-    // The screen has said what to do.
+
+    // The screen has already said what to do, so the error needs no hint unless the home refuses this machine.
     show::require_quorum(&home)
         .map_err(|error| if home.refused.is_some() { error } else { CommandError { hint: None, ..error } })?;
     if args.check && verdict.needs_a_person() {
@@ -61,7 +63,7 @@ pub fn main(paths: &Paths, args: &StatusArgs) -> Result<(), CommandError> {
     }
 }
 
-/// `thermidor ps`
+/// Runs `thermidor ps`.
 pub fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
     if format != Format::Table {
         return show::services(paths, None, format);
@@ -79,16 +81,22 @@ pub fn screen(home: &HomeStatus, verdict: &Verdict, terminal: Terminal, now: Uni
     let mut parts = vec![headline(home, verdict, terminal)];
     parts.extend(problems(verdict, terminal, now));
     parts.push(radiators(home, terminal));
-    parts.extend((!home.services.is_empty()).then(|| services(home, terminal)));
+    if !home.services.is_empty() {
+        parts.push(services(home, terminal));
+    }
+
     let notes: Vec<String> =
         notes(home, now).into_iter().map(|note| terminal.marked(' ', Colour::Plain, &[note])).collect();
-    parts.extend((!notes.is_empty()).then(|| notes.join("\n")));
+    if !notes.is_empty() {
+        parts.push(notes.join("\n"));
+    }
     parts.extend(to_do(verdict, terminal));
+
     parts.join("\n\n")
 }
 
 pub fn headline(home: &HomeStatus, verdict: &Verdict, terminal: Terminal) -> String {
-    let lack = verdict.missing_protection().filter(|_| verdict.level == Level::Good);
+    let lack = if verdict.level == Level::Good { verdict.missing_protection() } else { None };
     let (mark, colour) = match verdict.level {
         Level::Good if lack.is_some() => ('!', Colour::Yellow),
         Level::Good => ('✓', Colour::Green),
@@ -96,13 +104,14 @@ pub fn headline(home: &HomeStatus, verdict: &Verdict, terminal: Terminal) -> Str
         Level::Attention | Level::Other(_) => ('!', Colour::Yellow),
         Level::Down => ('✗', Colour::Red),
     };
+
     let mut lines = vec![format!("{}: {}", home.home, verdict.text)];
     lines.extend(lack.map(|lack| with_full_stop(lack.heading())));
     lines.extend(verdict.plugs.iter().map(|plugs| plugs.text()));
     terminal.marked(mark, colour, &lines)
 }
 
-/// Each cause, with its consequences.
+/// Returns a paragraph for each cause of problems, with its consequences.
 pub fn problems(verdict: &Verdict, terminal: Terminal, now: UnixMs) -> Vec<String> {
     let text = |problem: &Problem| {
         let (mark, colour) = match verdict.worst_of(problem) {
@@ -110,26 +119,38 @@ pub fn problems(verdict: &Verdict, terminal: Terminal, now: UnixMs) -> Vec<Strin
             Severity::Notice => ('·', Colour::Dim),
             _ => ('!', Colour::Yellow),
         };
+
         let title = problem.heading();
         let since =
             problem.since_ms.map(|at| format!(" (since {})", time_of_day(at, now))).unwrap_or_default();
         let mut lines = vec![format!("{title}{since}")];
         lines.extend(problem.meaning.clone());
-        lines.extend((problem.text != title).then(|| format!("Details: {}", with_full_stop(&problem.text))));
+        if problem.text != title {
+            lines.push(format!("Details: {}", with_full_stop(&problem.text)));
+        }
         lines.extend(problem.output.as_ref().map(|output| format!("Last output: {output}")));
-        lines.extend(verdict.consequences(problem).into_iter().map(|it| {
-            format!("As a result: {}.", if it.heading() == title { &it.text } else { it.heading() })
+
+        lines.extend(verdict.consequences(problem).into_iter().map(|effect| {
+            format!(
+                "As a result: {}.",
+                if effect.heading() == title { &effect.text } else { effect.heading() }
+            )
         }));
         lines.dedup();
         lines.extend(problem.remedy());
+
         terminal.marked(mark, colour, &lines)
     };
     verdict.causes().into_iter().map(text).collect()
 }
 
 pub fn to_do(verdict: &Verdict, terminal: Terminal) -> Option<String> {
-    let item = |it: &Problem| {
-        terminal.marked('-', Colour::Dim, &[format!("{}. {}", it.text, it.remedy().unwrap_or_default())])
+    let item = |problem: &Problem| {
+        terminal.marked(
+            '-',
+            Colour::Dim,
+            &[format!("{}. {}", problem.text, problem.remedy().unwrap_or_default())],
+        )
     };
     let items: Vec<String> = verdict.to_do.iter().map(item).collect();
     (!items.is_empty()).then(|| format!("To do (`silence:` in home.yaml hides items)\n{}", items.join("\n")))
@@ -163,12 +184,16 @@ fn radiators(home: &HomeStatus, terminal: Terminal) -> String {
     let celsius = |value: Option<f64>| plain(value.map(|c| format!("{c:.1} °C")).unwrap_or_default());
     let heat = |line: &RadiatorLine| {
         let mark = if line.is_estimated() { "~" } else { "" };
-        plain(heat_w(line).filter(|_| home.heats).map(|w| format!("{mark}{w:.0} W")).unwrap_or_default())
+        match heat_w(line) {
+            Some(w) if home.heats => plain(format!("{mark}{w:.0} W")),
+            _ => plain(""),
+        }
     };
     let runs = |line: &RadiatorLine| {
-        let here = home.services.iter().filter(|service| place(home, service) == Some(&line.name));
+        let here = home.services.iter().filter(|service| active_radiator(home, service) == Some(&line.name));
         plain(here.map(|service| service.name.as_str()).collect::<Vec<_>>().join(", "))
     };
+
     terminal.table(vec![
         column("RADIATOR", 0, &|line| plain(&line.name)),
         column("STATE", 0, &radiator_state),
@@ -179,9 +204,9 @@ fn radiators(home: &HomeStatus, terminal: Terminal) -> String {
     ])
 }
 
-/// Without a majority the state only says where it was.
-fn place<'a>(home: &HomeStatus, line: &'a ServiceLine) -> Option<&'a String> {
-    line.active.as_ref().filter(|_| home.quorum)
+/// Returns the radiator that runs a service, or `None` without a majority: the state then only says where it ran.
+fn active_radiator<'a>(home: &HomeStatus, line: &'a ServiceLine) -> Option<&'a String> {
+    if home.quorum { line.active.as_ref() } else { None }
 }
 
 fn services(home: &HomeStatus, terminal: Terminal) -> String {
@@ -190,10 +215,18 @@ fn services(home: &HomeStatus, terminal: Terminal) -> String {
         spare,
         cells: home.services.iter().map(cell).collect(),
     };
-    let state = |line: &ServiceLine| match Condition::of(home, line) {
-        it if it.is_failure() => (it.word().to_owned(), Colour::Red),
-        it if it.is_passing() => (it.word().to_owned(), Colour::Yellow),
-        it => (it.word().to_owned(), if it == Condition::Running { Colour::Green } else { Colour::Dim }),
+    let state = |line: &ServiceLine| {
+        let condition = Condition::of(home, line);
+        let colour = if condition.is_failure() {
+            Colour::Red
+        } else if condition.is_passing() {
+            Colour::Yellow
+        } else if condition == Condition::Running {
+            Colour::Green
+        } else {
+            Colour::Dim
+        };
+        (condition.word().to_owned(), colour)
     };
     let volumes =
         |line: &ServiceLine| home.volumes.iter().filter(|it| it.service == line.name).collect::<Vec<_>>();
@@ -216,16 +249,17 @@ fn services(home: &HomeStatus, terminal: Terminal) -> String {
             (age, if backup.is_warning() { Colour::Yellow } else { Colour::Plain })
         }
     };
+
     terminal.table(vec![
         column("SERVICE", 0, &|line| plain(&line.name)),
         column("STATE", 0, &state),
-        column("ON", 1, &|line| plain(place(home, line).cloned().unwrap_or_default())),
+        column("ON", 1, &|line| plain(active_radiator(home, line).cloned().unwrap_or_default())),
         column("COPIES", 2, &fewest_copies),
         column("BACKUP", 3, &backup),
     ])
 }
 
-/// What is neither a problem nor in the tables.
+/// Returns the facts that are neither a problem nor in the tables.
 fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
     let until =
         |end: Option<UnixMs>| end.map(|at| format!(" until {}", time_of_day(at, now))).unwrap_or_default();
@@ -233,32 +267,34 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
     let ip = address.and_then(|line| line.address.split('/').next());
     let mut notes = Vec::from_iter(ip.map(|ip| format!("Clients connect to {ip}.")));
     notes.extend(home.mode.map(|set| format!("The mode is {}{}.", set.mode.word(), until(set.until_ms))));
+
     for line in &home.services {
         let parts = line.app.iter().flat_map(|app| &app.parts);
         let stopped = parts.filter(|part| part.report.state == PartState::Stopped);
         notes.extend(stopped.map(|part| format!("{}/{} {}.", line.name, part.name, part.report)));
     }
+
     for line in &home.radiators {
         notes.extend(line.off_until_ms.map(|end| format!("{} is off{}.", line.name, until(Some(end)))));
         let timed = line.target_until_ms.filter(|end| *end > now);
         notes.extend(timed.map(|end| format!("The target of {} lasts{}.", line.name, until(Some(end)))));
-        let is_heat_off = line.heat.as_ref().is_some_and(|heat| heat.heat_off);
-        notes.extend(
-            is_heat_off
-                .then(|| format!("{0} heats only against frost until `thermidor heat on {0}`.", line.name)),
-        );
+
+        if line.heat.as_ref().is_some_and(|heat| heat.heat_off) {
+            notes.push(format!("{0} heats only against frost until `thermidor heat on {0}`.", line.name));
+        }
         notes.extend(crate::heat::heat_text::pause_note(line));
-        let waits = line.heat.as_ref().is_some_and(|heat| heat.element_waits);
-        notes.extend(
-            waits.then(|| format!("The heater of {} waits: the house is at `energy.limit`.", line.name)),
-        );
+        if line.heat.as_ref().is_some_and(|heat| heat.element_waits) {
+            notes.push(format!("The heater of {} waits: the house is at `energy.limit`.", line.name));
+        }
     }
+
     for backup in home.backups.iter().filter(|it| !it.is_warning()) {
         notes.extend(
             backup.spread.iter().map(|words| format!("The backup of {} is spread: {words}.", backup.subject)),
         );
     }
     notes.extend(crate::heat::heat_text::power_notes(&home.radiators, now));
+
     let starting = home.services.iter().filter(|line| Condition::of(home, line) == Condition::Starting);
     notes.extend(
         starting
@@ -272,6 +308,7 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
     );
     notes.extend(home.restores.iter().filter(|it| it.trouble.is_empty()).map(recovery::restore_text));
     notes.extend(home.updates.iter().map(|update| format!("update: {}", update.text)));
+
     if home.heats && home.radiators.iter().any(RadiatorLine::is_estimated) {
         notes.push("~ marks watts that are estimated.".to_owned());
     }

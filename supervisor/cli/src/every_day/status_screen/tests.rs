@@ -14,11 +14,11 @@ use thermidor_model::{NodeId, ProblemCode, State};
 /// 2027-01-15 08:00 UTC
 const NOW: UnixMs = 1_800_000_000_000;
 
-/// salon, bureau and cave; mail runs on salon.
+/// A home with the radiators salon, bureau and cave, where mail runs on salon.
 struct Scene {
     state: State,
     view: LeaderView,
-    /// Without a majority: the voters that salon can't reach.
+    /// The voters that salon can't reach; empty unless the home has no majority.
     unreachable: BTreeSet<NodeId>,
 }
 
@@ -36,6 +36,7 @@ impl Scene {
         spec.heating.filler = vec![FillerSpec::Load];
         spec.silence = [Reminder::Backup, Reminder::Target].into();
         state.address.holder = Some(1);
+
         let report = |(node, temperature_c, power_w): (NodeId, f64, f64)| {
             let report = json!({
                 "node": node, "demand_w": 40.0, "temperature_c": temperature_c, "target_c": 20.0, "power_w": power_w,
@@ -59,8 +60,9 @@ impl Scene {
             reasons: [(mail(), reason)].into(),
             ..LeaderView::default()
         };
+
         let mut scene = Self { state, view, unreachable: BTreeSet::new() };
-        scene.instance(json!({ "running": true, "healthy": true }));
+        scene.set_instance(json!({ "running": true, "healthy": true }));
         scene
     }
 
@@ -68,7 +70,7 @@ impl Scene {
         self.view.reports.get_mut(&node).unwrap()
     }
 
-    fn instance(&mut self, fields: serde_json::Value) {
+    fn set_instance(&mut self, fields: serde_json::Value) {
         let mut all = json!({ "epoch": self.state.services[&mail()].epoch, "ended_count": 0, "detail": "" });
         all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         self.report(1).instances.insert(mail(), serde_json::from_value::<Instance>(all).unwrap());
@@ -98,24 +100,25 @@ const SITUATIONS: [Situation; 10] = [
     ("all is well", |_| {}),
     ("a new home", |scene| {
         let spec = &mut scene.state.declared.as_mut().unwrap().spec;
-        (spec.address, spec.notify, spec.silence) = (None, None, [Reminder::Target].into());
+        spec.address = None;
+        spec.notify = None;
+        spec.silence = [Reminder::Target].into();
         spec.radiators.remove("cave");
-        scene
-            .view
-            .reports
-            .values_mut()
-            .for_each(|report| (report.temperature_c, report.target_c) = (None, None));
+        for report in scene.view.reports.values_mut() {
+            report.temperature_c = None;
+            report.target_c = None;
+        }
     }),
-    ("mail starts", |scene| scene.instance(json!({ "running": false, "healthy": null }))),
+    ("mail starts", |scene| scene.set_instance(json!({ "running": false, "healthy": null }))),
     ("a radiator is dead", Scene::lose_cave),
     ("no majority", |scene| scene.unreachable = [2, 3].into()),
     ("a crash loop", |scene| {
-        scene.instance(
+        scene.set_instance(
             json!({ "running": false, "healthy": null, "ended_count": 3, "detail": "ended with code 1" }),
         );
     }),
     ("mail hangs", |scene| {
-        scene.instance(json!({ "running": true, "healthy": false }));
+        scene.set_instance(json!({ "running": true, "healthy": false }));
         let probe = ProbeReport {
             healthy: Some(false),
             age_ms: 0,
@@ -161,6 +164,7 @@ fn every_screen_fits_its_terminal_and_is_as_in_the_file() {
             all += &format!("{:=<width$}\n{text}\n\n", format!("== {name} "));
         }
     }
+
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/every_day/status_screen/screens.txt");
     if std::env::var_os("UPDATE_EXPECT").is_some() {
         std::fs::write(file, &all).unwrap();

@@ -17,7 +17,7 @@ use thermidor_planner::simulate::{
     Assumptions, Draws, Heating, HomeTotals, Scenario, SimulationError, TableError, WeatherYear, simulate,
 };
 
-/// Forty years of weather in the longest form, EPW.
+/// This is enough for forty years of weather in the longest format, EPW.
 const DATA_MAX_BYTES: u64 = 64 << 20;
 
 #[derive(Debug, Args)]
@@ -37,19 +37,19 @@ pub struct SimulateArgs {
     #[arg(long, value_name = "FILE")]
     draws: Option<PathBuf>,
     /// Peak power of solar panels; none if omitted.
-    #[arg(long, value_name = "KW", value_parser = amount)]
+    #[arg(long, value_name = "KW", value_parser = parse_amount)]
     roof_kw: Option<f64>,
     /// Power of each steady service; 10 if omitted.
-    #[arg(long, value_name = "WATTS", value_parser = amount)]
+    #[arg(long, value_name = "WATTS", value_parser = parse_amount)]
     service_watts: Option<f64>,
     /// Monthly rent of the server to compare with; 10 if omitted.
-    #[arg(long, value_name = "EUROS", value_parser = amount)]
+    #[arg(long, value_name = "EUROS", value_parser = parse_amount)]
     server_rent: Option<f64>,
     #[command(flatten)]
     output: Output,
 }
 
-fn amount(text: &str) -> Result<f64, String> {
+fn parse_amount(text: &str) -> Result<f64, String> {
     let number = text.parse::<f64>().ok().filter(|number| (0.0..=10_000.0).contains(number));
     number.ok_or_else(|| "give a number from 0 to 10000, such as 7.5".into())
 }
@@ -64,6 +64,7 @@ pub fn main(args: &SimulateArgs) -> Result<(), CommandError> {
     })?;
     weather.notes().iter().for_each(|note| eprintln!("{}: {note}.", args.weather.display()));
     let draws = args.draws.as_deref().map(|file| read(file, Draws::parse)).transpose()?;
+
     let usual = Assumptions::of(&spec);
     let assumptions = Assumptions {
         roof_kw: args.roof_kw.unwrap_or(usual.roof_kw),
@@ -73,18 +74,25 @@ pub fn main(args: &SimulateArgs) -> Result<(), CommandError> {
     };
     let scenario =
         Scenario { spec: &spec, weather: &weather, draws: draws.as_ref(), month: args.month, assumptions };
-    let refused = |why: SimulationError| {
-        let mut problem = why.problem();
+
+    let refused = |error: SimulationError| {
+        let mut problem = error.problem();
         problem.text = format!("can't simulate {}: {}", args.file.display(), problem.text);
         CommandError::from(problem)
     };
     let comparison = compare(&scenario).map_err(refused)?;
-    warnings(&spec, draws.is_some()).iter().for_each(|words| eprintln!("warning: {words}"));
+    warnings(&spec, draws.is_some()).iter().for_each(|warning| eprintln!("warning: {warning}"));
+
     if let Some(folder) = &args.plots {
-        let year = args.month.map(|_| simulate(&Scenario { month: None, ..scenario }, Heating::AsDeclared));
-        let year = year.transpose().map_err(refused)?;
+        // The plots always show a whole year.
+        let year = if args.month.is_some() {
+            Some(simulate(&Scenario { month: None, ..scenario }, Heating::AsDeclared).map_err(refused)?)
+        } else {
+            None
+        };
         plots::write(folder, year.as_ref().unwrap_or(&comparison.as_declared))?;
     }
+
     if args.output.format != Format::Table {
         return print(&comparison, args.output.format);
     }
@@ -103,8 +111,9 @@ fn read<T>(file: &Path, parse: fn(&str) -> Result<T, TableError>) -> Result<T, C
             _ => text,
         }
     };
+
     let parsed = text().map_err(|e| e.to_string()).and_then(|text| parse(&text).map_err(|e| e.to_string()));
-    parsed.map_err(|why| CommandError::new(format!("can't read {}: {why}", file.display())))
+    parsed.map_err(|error| CommandError::new(format!("can't read {}: {error}", file.display())))
 }
 
 /// Simulates each way of heating in a thread of its own.
@@ -113,6 +122,7 @@ fn compare(scenario: &Scenario<'_>) -> Result<Comparison, SimulationError> {
     fn wait(thread: Running<'_>) -> Result<HomeTotals, SimulationError> {
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
+
     std::thread::scope(|scope| {
         let start = |heating| scope.spawn(move || simulate(scenario, heating));
         let ignoring_prices = scenario.has_cheap_hours().then(|| start(Heating::IgnoringPrices));
@@ -130,26 +140,27 @@ fn compare(scenario: &Scenario<'_>) -> Result<Comparison, SimulationError> {
     })
 }
 
-/// Why the results may not be what a person expects.
+/// Returns the reasons why the results may not be what a person expects.
 fn warnings(spec: &HomeSpec, has_draws: bool) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut warnings = Vec::new();
     for (name, radiator) in &spec.radiators {
         if radiator.sensor.is_none() || radiator.comfort.is_none() {
-            found.push(format!(
+            warnings.push(format!(
                 "{name} follows no temperature, as in a real home: it needs `sensor` and `comfort`"
             ));
         }
     }
     for (name, service) in &spec.services {
         if service.heat == HeatClass::Elastic && service.recipe.is_some() {
-            found.push(format!("{name} has work only now and then, so no heat is counted for it"));
+            warnings.push(format!("{name} has work only now and then, so no heat is counted for it"));
         }
     }
     if matches!(spec.heating.energy.price, Some(PriceSpec::Read { .. })) {
-        found.push("published prices are not simulated: give `energy.price` as a number or by hours".into());
+        warnings
+            .push("published prices are not simulated: give `energy.price` as a number or by hours".into());
     }
     if has_draws && spec.radiators.values().all(|radiator| radiator.heats == Heats::Room) {
-        found.push("`--draws` has no effect: no radiator heats water".into());
+        warnings.push("`--draws` has no effect: no radiator heats water".into());
     }
-    found
+    warnings
 }

@@ -12,6 +12,7 @@ use thermidor_model::heat::ByClass;
 use thermidor_planner::simulate::{HomeTotals, date_text, first_hour_of};
 
 const WEEK_HOURS: usize = 7 * 24;
+
 const WIDTH: u32 = 1000;
 const PANEL_HEIGHT: u32 = 190;
 const HEAD_HEIGHT: u32 = 44;
@@ -20,7 +21,7 @@ const FONT: &str = "sans-serif";
 /// A class, its colour, and its power together with the classes that lie below it.
 type Layer = (&'static str, RGBColor, fn(&ByClass) -> f64);
 
-/// The highest first, because each is painted over the one before.
+/// The highest layer comes first, because each is painted over the one before.
 const LAYERS: [Layer; 4] = [
     ("element", RGBColor(213, 94, 0), ByClass::total),
     ("plain load", RGBColor(240, 200, 80), |w| w.services + w.useful_work + w.plain_load),
@@ -31,7 +32,7 @@ const LAYERS: [Layer; 4] = [
 type PlotArea<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 type PlotChart<'a, 'b> =
     ChartContext<'a, SVGBackend<'b>, Cartesian2d<WithKeyPoints<RangedCoordusize>, RangedCoordf64>>;
-type Plotted<T> = Result<T, Box<dyn Error>>;
+type PlotResult<T> = Result<T, Box<dyn Error>>;
 
 /// The hours of a plot, and how many make a point.
 struct PlotSpan {
@@ -40,7 +41,7 @@ struct PlotSpan {
 }
 
 impl PlotSpan {
-    /// What `join` makes of the values of each point's hours, by the hour of the year.
+    /// Returns each point's hour of the year, and what `join` makes of the values of its hours.
     fn joined(&self, value: impl Fn(usize) -> f64, join: impl Fn(&[f64]) -> f64) -> Vec<(usize, f64)> {
         let n = self.hours_per_point;
         let point =
@@ -67,6 +68,7 @@ pub fn write(folder: &Path, year: &HomeTotals) -> Result<(), CommandError> {
     let warmth = |from: &usize| year.outdoor_c[*from..from + WEEK_HOURS].iter().sum::<f64>();
     let mut weeks: Vec<usize> = (0..=hours - WEEK_HOURS).step_by(24).collect();
     weeks.sort_by(|a, b| warmth(a).total_cmp(&warmth(b)));
+
     let week = |from: usize| PlotSpan { hours: from..from + WEEK_HOURS, hours_per_point: 1 };
     for (name, title, span) in [
         ("winter-week.svg", "The coldest week", week(weeks[0])),
@@ -74,7 +76,7 @@ pub fn write(folder: &Path, year: &HomeTotals) -> Result<(), CommandError> {
         ("year.svg", "The year, in daily means", PlotSpan { hours: 0..hours, hours_per_point: 24 }),
     ] {
         let path = folder.join(name);
-        let write = || -> Plotted<()> {
+        let write = || -> PlotResult<()> {
             std::fs::create_dir_all(folder)?;
             Ok(std::fs::write(&path, svg(year, title, &span)?)?)
         };
@@ -84,7 +86,7 @@ pub fn write(folder: &Path, year: &HomeTotals) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn svg(year: &HomeTotals, title: &str, span: &PlotSpan) -> Plotted<String> {
+fn svg(year: &HomeTotals, title: &str, span: &PlotSpan) -> PlotResult<String> {
     let mut text = String::new();
     {
         let count = year.radiators.len() + 2;
@@ -92,10 +94,12 @@ fn svg(year: &HomeTotals, title: &str, span: &PlotSpan) -> Plotted<String> {
         let root = SVGBackend::with_string(&mut text, size).into_drawing_area();
         root.fill(&WHITE)?;
         let (head, body) = root.split_vertically(HEAD_HEIGHT);
-        title_and_legend(&head, title)?;
+        draw_title_and_legend(&head, title)?;
+
         let panels = body.split_evenly((count, 1));
-        power(&panels[0], year, span)?;
-        temperature(&panels[1], "outdoors, °C", span, span.points(|hour| year.outdoor_c[hour]), &[])?;
+        draw_power(&panels[0], year, span)?;
+        draw_temperature(&panels[1], "outdoors, °C", span, span.points(|hour| year.outdoor_c[hour]), &[])?;
+
         for (panel, (name, radiator)) in panels[2..].iter().zip(&year.radiators) {
             let target = |hour: usize| radiator.hours[hour].target_c.unwrap_or(f64::NAN);
             let targets = [f64::min, f64::max]
@@ -103,15 +107,15 @@ fn svg(year: &HomeTotals, title: &str, span: &PlotSpan) -> Plotted<String> {
             let grey =
                 if targets[0] == targets[1] { "its target" } else { "each day's lowest and highest target" };
             let actual = span.points(|hour| radiator.hours[hour].temperature_c);
-            temperature(panel, &format!("{name}, °C; grey: {grey}"), span, actual, &targets)?;
+            draw_temperature(panel, &format!("{name}, °C; grey: {grey}"), span, actual, &targets)?;
         }
         root.present()?;
     }
     Ok(text)
 }
 
-/// Above the panels, where it covers nothing.
-fn title_and_legend(area: &PlotArea<'_>, title: &str) -> Plotted<()> {
+/// Draws the title and the legend above the panels, where they cover nothing.
+fn draw_title_and_legend(area: &PlotArea<'_>, title: &str) -> PlotResult<()> {
     area.draw(&Text::new(title, (58, 12), (FONT, 22)))?;
     for ((name, colour, _), x) in LAYERS.into_iter().rev().zip((500..).step_by(120)) {
         area.draw(&Rectangle::new([(x, 16), (x + 12, 28)], colour.filled()))?;
@@ -125,13 +129,14 @@ fn chart<'a, 'b: 'a>(
     title: &str,
     span: &PlotSpan,
     values: Range<f64>,
-) -> Plotted<PlotChart<'a, 'b>> {
+) -> PlotResult<PlotChart<'a, 'b>> {
     let mut chart = ChartBuilder::on(area)
         .caption(title, (FONT, 16))
         .margin(8)
         .x_label_area_size(22)
         .y_label_area_size(50)
         .build_cartesian_2d(span.hours.clone().with_key_points(span.ticks()), values)?;
+
     chart
         .configure_mesh()
         .max_light_lines(0)
@@ -143,7 +148,7 @@ fn chart<'a, 'b: 'a>(
     Ok(chart)
 }
 
-fn power(area: &PlotArea<'_>, year: &HomeTotals, span: &PlotSpan) -> Plotted<()> {
+fn draw_power(area: &PlotArea<'_>, year: &HomeTotals, span: &PlotSpan) -> PlotResult<()> {
     let layers = LAYERS.map(|(_, colour, watts)| {
         let sum = |hour: usize| year.radiators.values().map(|r| watts(&r.hours[hour].given_w)).sum::<f64>();
         (colour, span.points(sum))
@@ -156,15 +161,17 @@ fn power(area: &PlotArea<'_>, year: &HomeTotals, span: &PlotSpan) -> Plotted<()>
     Ok(())
 }
 
-fn temperature(
+fn draw_temperature(
     area: &PlotArea<'_>,
     title: &str,
     span: &PlotSpan,
     actual: Vec<(usize, f64)>,
     targets: &[Vec<(usize, f64)>],
-) -> Plotted<()> {
+) -> PlotResult<()> {
     let all = || actual.iter().chain(targets.iter().flatten()).map(|(_, celsius)| *celsius);
-    let values = all().fold(f64::MAX, f64::min) - 1.0..all().fold(f64::MIN, f64::max) + 1.0;
+    let lowest = all().fold(f64::MAX, f64::min);
+    let highest = all().fold(f64::MIN, f64::max);
+    let values = lowest - 1.0..highest + 1.0;
     let mut chart = chart(area, title, span, values)?;
     for target in targets {
         chart

@@ -40,7 +40,6 @@ const ROWS: [TotalsRow; 14] = [
 
 pub fn text(comparison: &Comparison) -> String {
     let home = &comparison.as_declared;
-    let assumed = comparison.assumptions;
     let rows = ROWS.map(|(title, number, decimals)| {
         let cell = |totals| format!("{:.decimals$}", number(totals));
         [title.to_owned(), cell(home), cell(&comparison.electric_heaters)]
@@ -52,11 +51,24 @@ pub fn text(comparison: &Comparison) -> String {
             other.cost_eur, other.heat.under_kh
         ));
     }
+
     parts.push(radiators(home));
     if !home.services.is_empty() {
         parts.push(services(home));
     }
-    parts.push(format!(
+    parts.extend(assumption_notes(comparison));
+
+    let span = if comparison.month.is_some() { "month" } else { "year" };
+    let verdicts = home.radiators.iter().map(|(name, radiator)| verdict(name.as_str(), radiator, span));
+    parts.push(verdicts.collect::<Vec<_>>().join("\n"));
+    parts.join("\n\n")
+}
+
+/// Returns the paragraphs that say what the simulation has assumed.
+fn assumption_notes(comparison: &Comparison) -> Vec<String> {
+    let home = &comparison.as_declared;
+    let assumed = comparison.assumptions;
+    let mut notes = vec![format!(
         "Assumed: {} W for each steady service, {} s for a move, {} € a month for the server,\n\
          usually {} € and {} g of CO2 for a bought kWh, {} kW on the roof.",
         assumed.service_w,
@@ -65,23 +77,22 @@ pub fn text(comparison: &Comparison) -> String {
         assumed.price_eur_per_kwh,
         assumed.co2_g_per_kwh,
         assumed.roof_kw
-    ));
+    )];
     if home.heat.kwh.useful_work > 0.0 {
-        parts.push("Assumed for useful work: your filler and elastic services never run out of it.".into());
+        notes.push("Assumed for useful work: your filler and elastic services never run out of it.".into());
     }
-    let assumed = home.radiators.iter().filter(|(_, it)| it.need.is_some_and(|need| need.room_is_assumed));
-    let assumed: Vec<&str> = assumed.map(|(name, _)| name.as_str()).collect();
-    if !assumed.is_empty() {
-        parts.push(format!(
+
+    let undescribed =
+        home.radiators.iter().filter(|(_, it)| it.need.is_some_and(|need| need.room_is_assumed));
+    let undescribed: Vec<&str> = undescribed.map(|(name, _)| name.as_str()).collect();
+    if !undescribed.is_empty() {
+        notes.push(format!(
             "Assumed for {}: a room of 14 m² in a house from 2005.\n\
              Describe yours, as in `room: {{ area: 20, built: 1975 }}`: most rooms need more.",
-            assumed.join(", ")
+            undescribed.join(", ")
         ));
     }
-    let span = if comparison.month.is_some() { "month" } else { "year" };
-    let verdicts = home.radiators.iter().map(|(name, radiator)| verdict(name.as_str(), radiator, span));
-    parts.push(verdicts.collect::<Vec<_>>().join("\n"));
-    parts.join("\n\n")
+    notes
 }
 
 fn verdict(name: &str, radiator: &RadiatorTotals, span: &str) -> String {
@@ -92,6 +103,7 @@ fn verdict(name: &str, radiator: &RadiatorTotals, span: &str) -> String {
     } else {
         String::new()
     };
+
     match radiator.need {
         Some(need) if need.kwh < 0.5 => format!("{name} needs no heat in this {span}."),
         Some(need) => format!(

@@ -15,18 +15,18 @@ pub struct Locations {
 }
 
 impl Locations {
-    /// What this command was given, and the rest from the daemon's unit, which must still be there.
+    /// Takes what this command was given, and the rest from the daemon's unit, which must still be there.
     pub fn of_daemon(given: &Paths) -> Self {
-        let shown = Command::new("systemctl")
+        let output = Command::new("systemctl")
             .args(["show", "--property=Environment", "--value", UNITS[0].0])
             .output();
         // Without systemd there is no unit.
-        let line = shown.map(|done| done.stdout).unwrap_or_default();
+        let line = output.map(|done| done.stdout).unwrap_or_default();
         Self::from_unit(given, &String::from_utf8_lossy(&line), |name| std::env::var(name).ok())
     }
 
-    fn from_unit(given: &Paths, environment: &str, own: impl Fn(&str) -> Option<String>) -> Self {
-        let mut unit = variables(environment);
+    fn from_unit(given: &Paths, environment: &str, own_variable: impl Fn(&str) -> Option<String>) -> Self {
+        let mut unit = parse_variables(environment);
         let data = unit.remove("THERMIDOR_DATA").unwrap_or_else(|| DATA_DEFAULT.to_owned());
         let mut paths = Paths::of(Path::new(&data));
         if given.data != Path::new(DATA_DEFAULT) && given.data != paths.data {
@@ -34,7 +34,8 @@ impl Locations {
             unit.clear();
             paths = given.clone();
         }
-        let value = |name: &str| own(name).or_else(|| unit.get(name).cloned());
+
+        let value = |name: &str| own_variable(name).or_else(|| unit.get(name).cloned());
         if let Some(run) = value("THERMIDOR_RUN") {
             paths.run = run.into();
         }
@@ -43,7 +44,7 @@ impl Locations {
 }
 
 /// Reads `A=b "C=d e"`, which systemctl quotes as for a shell.
-fn variables(line: &str) -> BTreeMap<String, String> {
+fn parse_variables(line: &str) -> BTreeMap<String, String> {
     let mut words = Vec::new();
     let mut word = String::new();
     let mut is_quoted = false;
@@ -57,6 +58,7 @@ fn variables(line: &str) -> BTreeMap<String, String> {
         }
     }
     words.push(word);
+
     let pairs = words.iter().filter_map(|word| word.split_once('='));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }

@@ -23,7 +23,8 @@ const UNITS: [(&str, &str); 3] = [
     ("thermidor-guard.service", include_str!("../../../../systemd/thermidor-guard.service")),
 ];
 
-/// The package has the same files. Ubuntu's needrestart would restart all units at once after each upgrade of a library.
+/// Settings files, which the package has too. Without the first, Ubuntu's needrestart would restart all units at once
+/// after each upgrade of a library.
 const SETTINGS: [(&str, &str); 3] = [
     ("etc/needrestart/conf.d/thermidor-local.conf", include_str!("../../../../systemd/needrestart.conf")),
     ("etc/systemd/system/docker-.scope.d/thermidor.conf", include_str!("../../../../systemd/container.conf")),
@@ -80,28 +81,29 @@ pub struct Target {
 }
 
 impl Target {
-    /// The root folder, once it is sure that it can be changed.
+    /// Returns the root folder, once it is sure that the system in it can be changed.
     fn checked(&self) -> Result<&Path, CommandError> {
         match &self.root {
             Some(root) if root.is_dir() => Ok(root),
             Some(root) => Err(CommandError::new(format!("{} is not a folder", root.display()))),
             None => {
-                let root = rustix::process::geteuid().is_root();
-                changeable(root, Path::new("/run/systemd/system").exists()).map(|()| Path::new("/"))
+                let is_root = rustix::process::geteuid().is_root();
+                ensure_changeable(is_root, Path::new("/run/systemd/system").exists())?;
+                Ok(Path::new("/"))
             }
         }
     }
 }
 
-/// Whether the running system can be changed.
-fn changeable(root: bool, systemd: bool) -> Result<(), CommandError> {
-    if !systemd {
+/// Fails unless the running system can be changed.
+fn ensure_changeable(is_root: bool, has_systemd: bool) -> Result<(), CommandError> {
+    if !has_systemd {
         return Err(CommandError::new("this machine was not started by systemd; nothing was changed").with_hint(
             "let its own supervisor run `thermidor run`, `thermidor guard` and `thermidor ingress`, and restart them \
              whenever they end; `--root DIR` changes the system in another folder",
         ));
     }
-    if !root {
+    if !is_root {
         let program = this_program().map_or_else(|_| "thermidor".into(), |path| path.display().to_string());
         return Err(CommandError::new("this needs root; nothing was changed")
             .with_hint(format!("run it as root, or with `sudo {program} system ...`")));
@@ -117,80 +119,98 @@ fn failed(what: &str, path: &Path) -> impl FnOnce(std::io::Error) -> CommandErro
 pub fn main(paths: &Paths, verb: &SystemCommand, commit: &str) -> Result<(), CommandError> {
     match verb {
         SystemCommand::Install { replace, no_way_back, target } => {
-            let root = target.checked()?;
-            let program = this_program().map_err(|e| CommandError::new(format!("{e:#}")))?;
-            if target.root.is_none() && !no_way_back {
-                let daemon = Locations::of_daemon(paths);
-                if let Some(installed) = staging::program_to_switch_from(&daemon, &program)? {
-                    install_units(root, *replace)?;
-                    systemctl(&["daemon-reload"])?;
-                    systemctl(&[&["start"], &UNITS.map(|(name, _)| name)[..]].concat())?;
-                    return staging::stage_program(&daemon, &program, installed, commit);
-                }
-            }
-            let changed = install(root, &program, *replace)?;
-            if target.root.is_some() {
-                eprintln!("Installed in {}. The units start with that system.", root.display());
-                return Ok(());
-            }
-            systemctl(&["daemon-reload"])?;
-            // What runs already takes the new program; what does not is started by either.
-            systemctl(
-                &[&[if changed { "restart" } else { "start" }], &UNITS.map(|(name, _)| name)[..]].concat(),
-            )?;
-            eprintln!("Installed and started {}.", UNITS.map(|(name, _)| name).join(", "));
-            if paths.data != Path::new(DATA_DEFAULT) {
-                let data = paths.data.display();
-                eprintln!(
-                    "They use {DATA_DEFAULT}. For {data}, run `systemctl edit {}` and write to each file: [Service], \
-                     and below it Environment=THERMIDOR_DATA={data}",
-                    UNITS.map(|(name, _)| name).join(" ")
-                );
-            }
-            eprintln!("{}", next(paths));
-            Ok(())
+            run_install(paths, target, *replace, *no_way_back, commit)
         }
         SystemCommand::StopServices => stop::services(&Locations::of_daemon(paths)),
         SystemCommand::Stage(args) => staging::stage_package(&Locations::of_daemon(paths), args, commit),
         SystemCommand::Unstage => staging::withdraw(&Locations::of_daemon(paths)),
-        SystemCommand::Remove(target) => {
-            let root = target.checked()?;
-            let running = target.root.is_none();
-            let packaged = is_packaged(root);
-            let daemon = running.then(|| Locations::of_daemon(paths));
-            if let Some(daemon) = daemon.as_ref().filter(|_| !packaged) {
-                staging::withdraw(daemon)?;
-                // Fails for units that aren't there.
-                for (name, _) in UNITS.iter().filter(|(name, _)| root.join(UNIT_DIR).join(name).exists()) {
-                    systemctl(&["stop", name])?;
-                    // After the daemon, and while the guard still holds their leases.
-                    if *name == UNITS[0].0 {
-                        stop::services(daemon)?;
-                    }
-                }
-            }
-            let removed = remove(root)?;
-            if running {
-                systemctl(&["daemon-reload"])?;
-                if packaged {
-                    systemctl(&[&["restart"], &UNITS.map(|(name, _)| name)[..]].concat())?;
-                }
-            }
-            match (removed.is_empty(), packaged) {
-                (true, true) => {
-                    eprintln!("Nothing to remove: only the package is installed (`apt remove thermidor`).");
-                }
-                (true, false) => eprintln!("Nothing to remove: the program is not installed here."),
-                (false, _) => removed.iter().for_each(|path| eprintln!("Removed {}.", path.display())),
-            }
-            eprintln!("{}", what_stays(root, daemon.as_ref().map_or(paths, |daemon| &daemon.paths)));
-            Ok(())
-        }
+        SystemCommand::Remove(target) => run_remove(paths, target),
     }
 }
 
-/// The command that a user needs next.
-fn next(paths: &Paths) -> String {
+fn run_install(
+    paths: &Paths,
+    target: &Target,
+    replace: bool,
+    no_way_back: bool,
+    commit: &str,
+) -> Result<(), CommandError> {
+    let root = target.checked()?;
+    let program = this_program().map_err(|e| CommandError::new(format!("{e:#}")))?;
+
+    // A member of a home only stages the new program.
+    if target.root.is_none() && !no_way_back {
+        let daemon = Locations::of_daemon(paths);
+        if let Some(installed) = staging::program_to_switch_from(&daemon, &program)? {
+            install_units(root, replace)?;
+            systemctl(&["daemon-reload"])?;
+            systemctl_all_units("start")?;
+            return staging::stage_program(&daemon, &program, installed, commit);
+        }
+    }
+
+    let changed = install(root, &program, replace)?;
+    if target.root.is_some() {
+        eprintln!("Installed in {}. The units start with that system.", root.display());
+        return Ok(());
+    }
+
+    systemctl(&["daemon-reload"])?;
+    // A restart gives running units the new program. Either verb starts the units that do not run.
+    systemctl_all_units(if changed { "restart" } else { "start" })?;
+
+    eprintln!("Installed and started {}.", UNITS.map(|(name, _)| name).join(", "));
+    if paths.data != Path::new(DATA_DEFAULT) {
+        let data = paths.data.display();
+        eprintln!(
+            "They use {DATA_DEFAULT}. For {data}, run `systemctl edit {}` and write to each file: [Service], \
+             and below it Environment=THERMIDOR_DATA={data}",
+            UNITS.map(|(name, _)| name).join(" ")
+        );
+    }
+    eprintln!("{}", next_step_text(paths));
+    Ok(())
+}
+
+fn run_remove(paths: &Paths, target: &Target) -> Result<(), CommandError> {
+    let root = target.checked()?;
+    let running = target.root.is_none();
+    let packaged = is_packaged(root);
+    let daemon = running.then(|| Locations::of_daemon(paths));
+
+    if !packaged && let Some(daemon) = &daemon {
+        staging::withdraw(daemon)?;
+        // `systemctl stop` fails for units that aren't there.
+        for (name, _) in UNITS.iter().filter(|(name, _)| root.join(UNIT_DIR).join(name).exists()) {
+            systemctl(&["stop", name])?;
+            // The services stop after the daemon, and while the guard still holds their leases.
+            if *name == UNITS[0].0 {
+                stop::services(daemon)?;
+            }
+        }
+    }
+
+    let removed = remove(root)?;
+    if running {
+        systemctl(&["daemon-reload"])?;
+        if packaged {
+            systemctl_all_units("restart")?;
+        }
+    }
+
+    match (removed.is_empty(), packaged) {
+        (true, true) => {
+            eprintln!("Nothing to remove: only the package is installed (`apt remove thermidor`).");
+        }
+        (true, false) => eprintln!("Nothing to remove: the program is not installed here."),
+        (false, _) => removed.iter().for_each(|path| eprintln!("Removed {}.", path.display())),
+    }
+    eprintln!("{}", remaining_data_text(root, daemon.as_ref().map_or(paths, |daemon| &daemon.paths)));
+    Ok(())
+}
+
+/// Names the command that a user needs next.
+fn next_step_text(paths: &Paths) -> String {
     if thermidor_raft::Identity::exists(&paths.data) {
         return "Next: see `thermidor status`.".into();
     }
@@ -203,14 +223,18 @@ fn next(paths: &Paths) -> String {
     )
 }
 
-/// Where the data are.
-fn what_stays(root: &Path, paths: &Paths) -> String {
+/// Says where the radiator's data stay after a removal.
+fn remaining_data_text(root: &Path, paths: &Paths) -> String {
     let data = root.join(paths.data.strip_prefix("/").unwrap_or(&paths.data));
     if thermidor_raft::Identity::exists(&data) {
         format!("This radiator's data are still in {}, and its home still lists it.", data.display())
     } else {
         format!("No home has data in {}.", data.display())
     }
+}
+
+fn systemctl_all_units(verb: &str) -> Result<(), CommandError> {
+    systemctl(&[&[verb], &UNITS.map(|(name, _)| name)[..]].concat())
 }
 
 fn systemctl(arguments: &[&str]) -> Result<(), CommandError> {
@@ -229,14 +253,14 @@ fn is_packaged(root: &Path) -> bool {
     root.join(PACKAGED_UNIT_DIR).join(UNITS[0].0).exists()
 }
 
-fn marked(text: &str) -> String {
+fn with_mark(text: &str) -> String {
     format!("{MARK}{}\n{text}", &blake3::hash(text.as_bytes()).to_hex()[..16])
 }
 
 /// Whether somebody wrote or changed this unit by hand.
 fn is_changed(unit: &str, text: &str) -> bool {
     let below_mark = unit.split_once('\n').map_or("", |(_, below)| below);
-    unit != text && unit != marked(below_mark)
+    unit != text && unit != with_mark(below_mark)
 }
 
 /// Puts the program and the units in place and lets them start at boot. Returns whether anything was changed.
@@ -245,6 +269,14 @@ fn install(root: &Path, program: &Path, replace: bool) -> Result<bool, CommandEr
     Ok(put_program(root, program)? || has_new_units)
 }
 
+/// An installed unit that is missing or differs from this program's.
+struct StaleUnit {
+    path: PathBuf,
+    text: &'static str,
+    is_changed_by_hand: bool,
+}
+
+/// Writes the units and settings, and enables the units. Returns whether a unit was changed.
 fn install_units(root: &Path, replace: bool) -> Result<bool, CommandError> {
     if is_packaged(root) {
         return Err(CommandError::new(
@@ -252,19 +284,21 @@ fn install_units(root: &Path, replace: bool) -> Result<bool, CommandError> {
         )
         .with_hint("start them with `systemctl enable --now thermidor thermidor-guard thermidor-ingress`"));
     }
+
     let mut stale = Vec::new();
     for (name, text) in UNITS {
         let path = root.join(UNIT_DIR).join(name);
-        let present = read_if_there(&path)?;
-        match present {
-            Some(unit) if unit == marked(text) => {}
-            Some(unit) if is_changed(&unit, text) => stale.push((path, text, true)),
-            _ => stale.push((path, text, false)),
-        }
+        let is_changed_by_hand = match read_if_there(&path)? {
+            Some(unit) if unit == with_mark(text) => continue,
+            Some(unit) => is_changed(&unit, text),
+            None => false,
+        };
+        stale.push(StaleUnit { path, text, is_changed_by_hand });
     }
-    let by_hand: Vec<_> = stale.iter().filter(|(_, _, by_hand)| *by_hand).collect();
+
+    let by_hand: Vec<_> = stale.iter().filter(|unit| unit.is_changed_by_hand).collect();
     if !replace && !by_hand.is_empty() {
-        let names: Vec<_> = by_hand.iter().map(|(path, _, _)| path.display().to_string()).collect();
+        let names: Vec<_> = by_hand.iter().map(|unit| unit.path.display().to_string()).collect();
         return Err(CommandError::new(format!(
             "not written by `thermidor system install`, or changed since: {}; nothing was changed",
             names.join(", ")
@@ -274,15 +308,17 @@ fn install_units(root: &Path, replace: bool) -> Result<bool, CommandError> {
              into a drop-in, which stays",
         ));
     }
+
     let changed = !stale.is_empty();
-    for (path, text, by_hand) in stale {
-        if by_hand {
+    for StaleUnit { path, text, is_changed_by_hand } in stale {
+        if is_changed_by_hand {
             set_aside(&path)?;
         }
-        put(&path, marked(text).as_bytes(), 0o644)?;
+        put(&path, with_mark(text).as_bytes(), 0o644)?;
     }
+
     for (name, _) in UNITS {
-        link(root, name, UNIT_DIR)?;
+        enable_unit(root, name, UNIT_DIR)?;
     }
     for (path, text) in SETTINGS {
         put(&root.join(path), text.as_bytes(), 0o644)?;
@@ -302,15 +338,18 @@ fn remove(root: &Path) -> Result<Vec<PathBuf>, CommandError> {
             fs::remove_file(&path).map_err(failed("remove", &path))?;
         }
         removed.push(path);
+
         if is_packaged(root) {
-            link(root, name, PACKAGED_UNIT_DIR)?
+            enable_unit(root, name, PACKAGED_UNIT_DIR)?
         } else {
             remove_if_there(&root.join(WANTS_DIR).join(name)).map(drop)?
         }
     }
+
     for (path, _) in SETTINGS {
         remove_if_there(&root.join(path))?;
     }
+
     let program = root.join(PROGRAM);
     for program in [program.with_file_name(lab::PROGRAM), root.join(STAGED_PROGRAM), program] {
         if remove_if_there(&program)? {
@@ -329,27 +368,29 @@ fn is_searched(program: &Path) -> bool {
 /// Copies the program to where systemd and shells find it, unless it is in such a place. Returns whether it changed.
 fn put_program(root: &Path, program: &Path) -> Result<bool, CommandError> {
     if root == Path::new("/") && is_searched(program) {
-        // Replaced by hand, perhaps: what runs may be older.
+        // The program may have been replaced by hand, so what runs may be older.
         return Ok(true);
     }
+
     let bytes = fs::read(program).map_err(failed("read", program))?;
     let path = root.join(PROGRAM);
     put_lab(program, &path)?;
     if fs::read(&path).is_ok_and(|present| present == bytes) {
         return Ok(false);
     }
-    put(&path, &bytes, 0o755).map(|()| true)
+    put(&path, &bytes, 0o755)?;
+    Ok(true)
 }
 
-/// Copies the program of `thermidor demo` too, where it was built.
+/// Copies the program of `thermidor demo` too, if it was built.
 fn put_lab(program: &Path, installed: &Path) -> Result<(), CommandError> {
     let lab = program.with_file_name(lab::PROGRAM);
-    let bytes = durable_file::read_if_there(&lab).map_err(failed("read", &lab))?;
-    bytes.map_or(Ok(()), |bytes| put(&installed.with_file_name(lab::PROGRAM), &bytes, 0o755))
+    let Some(bytes) = durable_file::read_if_there(&lab).map_err(failed("read", &lab))? else { return Ok(()) };
+    put(&installed.with_file_name(lab::PROGRAM), &bytes, 0o755)
 }
 
 /// Starts a unit at boot, as `systemctl enable` does.
-fn link(root: &Path, name: &str, dir: &str) -> Result<(), CommandError> {
+fn enable_unit(root: &Path, name: &str, dir: &str) -> Result<(), CommandError> {
     let path = root.join(WANTS_DIR).join(name);
     make_parent(&path)?;
     remove_if_there(&path)?;
@@ -371,7 +412,8 @@ fn put(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CommandError> {
 }
 
 fn make_parent(path: &Path) -> Result<(), CommandError> {
-    path.parent().map_or(Ok(()), |dir| fs::create_dir_all(dir).map_err(failed("create", dir)))
+    let Some(dir) = path.parent() else { return Ok(()) };
+    fs::create_dir_all(dir).map_err(failed("create", dir))
 }
 
 fn read_if_there(path: &Path) -> Result<Option<String>, CommandError> {
@@ -379,7 +421,7 @@ fn read_if_there(path: &Path) -> Result<Option<String>, CommandError> {
     Ok(bytes.map(String::from_utf8_lossy_owned))
 }
 
-/// Returns whether it was there.
+/// Removes a file, and returns whether it was there.
 fn remove_if_there(path: &Path) -> Result<bool, CommandError> {
     durable_file::remove_if_there(path).map_err(failed("remove", path))
 }
@@ -447,10 +489,10 @@ mod tests {
         let (_dir, root, program) = system();
         install(&root, &program, false).unwrap();
         let unit = root.join(UNIT_DIR).join("thermidor.service");
-        fs::write(&unit, marked("[Service]\nExecStart=thermidor old\n")).unwrap();
+        fs::write(&unit, with_mark("[Service]\nExecStart=thermidor old\n")).unwrap();
         assert_eq!(install(&root, &program, false), Ok(true));
         let present = fs::read_to_string(&unit).unwrap();
-        assert_eq!(present, marked(UNITS[0].1));
+        assert_eq!(present, with_mark(UNITS[0].1));
 
         let changed = present.replace("Nice=-10", "Nice=0");
         assert_ne!(changed, present);
@@ -472,11 +514,13 @@ mod tests {
     fn drop_ins_and_changed_units_are_kept_when_the_units_go() {
         let (_dir, root, program) = system();
         install(&root, &program, false).unwrap();
+
         let unit = root.join(UNIT_DIR).join("thermidor.service");
         let drop_in = root.join(UNIT_DIR).join("thermidor.service.d/override.conf");
         fs::create_dir(drop_in.parent().unwrap()).unwrap();
         fs::write(&drop_in, "[Service]\nNice=0\n").unwrap();
         fs::write(&unit, "[Service]\nExecStart=/opt/thermidor run\n").unwrap();
+
         remove(&root).unwrap();
         let left: Vec<PathBuf> = tree(&root).into_keys().collect();
         assert_eq!(left, [drop_in, unit.with_extension("service.old")]);
@@ -500,10 +544,10 @@ mod tests {
 
     #[test]
     fn without_systemd_or_root_the_refusal_names_a_way() {
-        assert_eq!(changeable(true, true), Ok(()));
-        let refused = changeable(true, false).unwrap_err();
+        assert_eq!(ensure_changeable(true, true), Ok(()));
+        let refused = ensure_changeable(true, false).unwrap_err();
         assert!(refused.to_string().contains("systemd") && refused.hint.unwrap().contains("thermidor guard"));
-        let refused = changeable(false, true).unwrap_err();
+        let refused = ensure_changeable(false, true).unwrap_err();
         assert!(refused.to_string().contains("root") && refused.hint.unwrap().contains("sudo "));
     }
 }

@@ -14,7 +14,7 @@ use thermidor_machine::upgrade::record::ProgramLocations;
 use thermidor_machine::upgrade::staging::{self, Arrival};
 use thermidor_raft::Identity;
 
-const STAGED: &str =
+const STAGED_MESSAGE: &str =
     "The new version is staged. The home switches to it when every member that is on has it.";
 
 #[derive(Debug, Args)]
@@ -46,12 +46,12 @@ pub(super) fn stage_package(daemon: &Locations, args: &StageArgs, commit: &str) 
         return staging::reject(&daemon.paths, arrival, "its program does not start".into()).map_err(refused);
     }
     if staging::stage(&daemon.paths, arrival).map_err(refused)? {
-        eprintln!("{STAGED}");
+        eprintln!("{STAGED_MESSAGE}");
     }
     Ok(())
 }
 
-/// The installed program, if `new` must be staged and not put in its place.
+/// Returns the installed program, if `new` must be staged and not put in its place.
 pub(super) fn program_to_switch_from(
     daemon: &Locations,
     new: &Path,
@@ -96,7 +96,7 @@ pub(super) fn stage_program(
         replaced_package: None,
     };
     let is_new = staging::stage(&daemon.paths, arrival).map_err(refused)?;
-    eprintln!("{}", if is_new { STAGED } else { "This program is installed already." });
+    eprintln!("{}", if is_new { STAGED_MESSAGE } else { "This program is installed already." });
     Ok(())
 }
 

@@ -14,11 +14,12 @@ use thermidor_services::docker::{Engine, EngineConfig, EngineError};
 use thermidor_volume::control::{ControlError, VolumeControl};
 
 /// How long a service may take to stop. Its lease lasts a minute without the daemon.
-const GRACE: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The daemon must have ended: it would start them again. What can't be ended is named in a warning.
+/// Ends this radiator's services, and warns of what can't be ended. The daemon must have stopped, or it would start
+/// them again.
 pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
     let paths = &daemon.paths;
     if !Identity::exists(&paths.data) {
@@ -29,6 +30,7 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
             CommandError::new("the daemon still runs").with_hint("run `systemctl stop thermidor` first")
         );
     }
+
     let home = Identity::load(&paths.data)?.own.home.to_string();
     let socket = daemon.engine.clone();
     let volumes = volumes_in(&paths.data.join("volumes")).map_err(refused)?;
@@ -42,6 +44,7 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
         {
             eprintln!("warning: can't remove this home's containers and networks; `docker ps --all` and `docker network ls` list them: {e}");
         }
+
         // A clean detach writes out what no program has fsynced.
         for volume in &volumes {
             match VolumeControl::new(&paths.run, volume.clone()).detach(false).await {
@@ -50,6 +53,7 @@ pub(super) fn services(daemon: &Locations) -> Result<(), CommandError> {
             }
         }
     });
+
     for volume in &volumes {
         if let Err(e) = end_volume(paths, volume) {
             eprintln!("warning: the volume {volume} stays mounted until the next reboot: {e:#}");
@@ -71,7 +75,7 @@ async fn prevent_pauses(run_dir: std::path::PathBuf) {
 async fn remove_containers(config: EngineConfig, run_dir: &std::path::Path) -> Result<(), EngineError> {
     let engine = Engine::new(config)?;
     end_containers(&engine).await?;
-    // Only now: a container that could not be stopped keeps its rules.
+    // The rules go only now, so that a container that could not be stopped keeps them.
     if let Err(e) = remove_rules(run_dir).await {
         eprintln!("warning: the firewall rules of the services stay until the next reboot: {e}");
     }
@@ -83,13 +87,14 @@ pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
     let services: Vec<_> = engine.list().await?.into_iter().map(|container| container.service).collect();
     let remove = |service| async move {
         // A slow engine may not have noticed yet that the guard has ended the container.
-        match engine.stop(service, GRACE).await {
-            Err(e) if e.is_temporary() => engine.stop(service, GRACE).await?,
+        match engine.stop(service, STOP_TIMEOUT).await {
+            Err(e) if e.is_temporary() => engine.stop(service, STOP_TIMEOUT).await?,
             stopped => stopped?,
         }
         engine.remove_unless_it_has_data(service).await
     };
     futures::future::try_join_all(services.iter().map(remove)).await?;
+
     engine.tend_network_holders(|_| false, || false).await?;
     engine.remove_work().await
 }

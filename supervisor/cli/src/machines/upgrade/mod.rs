@@ -24,10 +24,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRIES: u32 = 3;
 
 /// How long apt may take on a member, with the wait for another apt.
-const INSTALL_MAX: Duration = Duration::from_secs(20 * 60);
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// What the command waits beyond `--timeout`: the members give up by themselves, and then say why.
-const RESULT_MAX: Duration = Duration::from_secs(90);
+/// How long the command waits beyond `--timeout`: the members give up by themselves, and then report why.
+const RESULT_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Args)]
 pub struct UpgradeArgs {
@@ -58,9 +58,10 @@ struct UpgradedMember<'a> {
 type UpgradeSteps<'a> = Vec<(UpgradedMember<'a>, UpgradeAction<'a>)>;
 
 pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
-    let patience = Duration::from_secs(duration_s(&args.timeout)?);
+    let timeout = Duration::from_secs(duration_s(&args.timeout)?);
     let packages = read_packages(&args.packages)?;
     let home: HomeStatus = client::ask(paths, request::Status)?;
+
     let steps = survey(paths, &home, &packages, args.force)?;
     steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
     let left_out = left_out(&home, &steps, args.force)?;
@@ -79,15 +80,16 @@ pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     if steps.iter().any(|(_, action)| matches!(action, UpgradeAction::Stage { .. })) {
         confirm(args)?;
     }
-    // One after another, so that a package which does not work reaches only the first.
+    // The members get the package one after another, so that a package which does not work reaches only the first.
     for (member, action) in &steps {
         if let UpgradeAction::Stage { package, .. } = action {
-            member.stage(package, patience, &left_out)?;
+            member.stage(package, timeout, &left_out)?;
         }
     }
 
     let switching = steps.iter().filter(|(_, action)| action.switches()).map(|(member, _)| member);
-    follow(paths, &switching.collect::<Vec<_>>(), patience)?;
+    follow(paths, &switching.collect::<Vec<_>>(), timeout)?;
+
     let behind = steps.iter().filter(|(_, action)| action.stays_behind());
     let behind: Vec<&str> = behind.map(|(member, _)| member.name.as_str()).collect();
     let but = if behind.is_empty() { String::new() } else { format!(" but {}", behind.join(", ")) };
@@ -110,18 +112,19 @@ fn survey<'a>(
             .with_hint("`thermidor status` shows which members are missing"));
     }
 
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for line in home.radiators.iter().filter(|line| line.address.is_some()) {
         let member = UpgradedMember { paths, name: line.name.parse().map_err(refused)? };
-        let answer = with_retries(|| member.ask(Inspect));
-        answers.push((line, member, answer));
+        let response = with_retries(|| member.ask(Inspect));
+        responses.push((line, member, response));
     }
-    let mut switches = answers.iter().filter_map(|(_, _, answer)| answer.as_ref().ok()?.progress());
+
+    let mut switches = responses.iter().filter_map(|(_, _, response)| response.as_ref().ok()?.progress());
     let waiting = switches.find(|progress| packages.is_empty() && !progress.phase.is_over());
 
     let mut steps = Vec::new();
-    for (line, member, answer) in answers {
-        let action = match answer {
+    for (line, member, response) in responses {
+        let action = match response {
             Ok(software) => match (plan::action(&software, packages, force), &waiting) {
                 (UpgradeAction::UpToDate, Some(waiting)) => plan::beside_staged(&software, &waiting.release),
                 (action, _) => action,
@@ -134,18 +137,18 @@ fn survey<'a>(
     Ok(steps)
 }
 
-/// For a request that can be repeated. A busy member may miss one, which must not end the upgrade halfway.
+/// Retries a request that can be repeated. A busy member may miss one, which must not end the upgrade halfway.
 fn with_retries<T>(mut ask: impl FnMut() -> Result<T, CommandError>) -> Result<T, CommandError> {
     for _ in 0..RETRIES {
         match ask() {
             Err(e) if e.text == NO_ANSWER => std::thread::sleep(CHECK_INTERVAL),
-            answer => return answer,
+            response => return response,
         }
     }
     ask()
 }
 
-/// The members without which the home switches. That takes `--force`.
+/// Returns the members without which the home switches. Leaving any out takes `--force`.
 fn left_out(
     home: &HomeStatus,
     steps: &UpgradeSteps<'_>,
@@ -177,6 +180,7 @@ fn read_packages(files: &[PathBuf]) -> Result<Vec<PackageFile>, CommandError> {
         })
     };
     let packages = files.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+
     if let Some([one, other]) = packages.windows(2).find(|pair| pair[0].version != pair[1].version) {
         let first = one.path.display();
         let second = other.path.display();
@@ -213,9 +217,9 @@ fn confirm(args: &UpgradeArgs) -> Result<(), CommandError> {
 }
 
 /// Shows the members' phases until all have a result. Daemons restart meanwhile, this machine's too.
-fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], patience: Duration) -> Result<(), CommandError> {
+fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], timeout: Duration) -> Result<(), CommandError> {
     let mut known = BTreeMap::new();
-    let mut changed = Instant::now();
+    let mut last_change = Instant::now();
     loop {
         for member in members {
             let Some(progress) = member.ask(Inspect).ok().as_ref().and_then(plan::progress) else { continue };
@@ -223,15 +227,15 @@ fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], patience: Duration) ->
             let line = plan::describe(name, &progress);
             if known.insert(name, progress).is_none_or(|before| plan::describe(name, &before) != line) {
                 eprintln!("  {line}");
-                changed = Instant::now();
+                last_change = Instant::now();
             }
         }
 
         match plan::outcome(members.len(), &known) {
             Outcome::Done => return Ok(()),
-            Outcome::Failed(why) => return Err(failed(paths, why)),
-            Outcome::Building => changed = Instant::now(),
-            Outcome::Open if changed.elapsed() > patience + stretched_less(RESULT_MAX) => {
+            Outcome::Failed(reason) => return Err(failed(paths, reason)),
+            Outcome::Building => last_change = Instant::now(),
+            Outcome::Open if last_change.elapsed() > timeout + stretched_less(RESULT_TIMEOUT) => {
                 return Err(CommandError::new("the upgrade makes no progress").with_hint(
                     "the members go on by themselves; `thermidor status` shows what they wait for",
                 ));
@@ -242,8 +246,8 @@ fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], patience: Duration) ->
     }
 }
 
-fn failed(paths: &Paths, why: String) -> CommandError {
-    CommandError::new(why).with_hint(format!(
+fn failed(paths: &Paths, reason: String) -> CommandError {
+    CommandError::new(reason).with_hint(format!(
         "the home runs its previous version. On that member, `journalctl -u 'thermidor*'` and {} show more. \
          `apt install --reinstall ./FILE.deb` tries again, on each member where it has failed",
         record::log(paths).display()
@@ -258,12 +262,14 @@ impl UpgradedMember<'_> {
     fn stage(
         &self,
         package: &PackageFile,
-        patience: Duration,
+        timeout: Duration,
         left_out: &BTreeSet<String>,
     ) -> Result<(), CommandError> {
         let name = &self.name;
-        let stopped =
-            |why: String| failed(self.paths, format!("version {} failed on {name} ({why})", package.version));
+        let stopped = |reason: String| {
+            failed(self.paths, format!("version {} failed on {name} ({reason})", package.version))
+        };
+
         eprintln!("  sending the package to {name}");
         let mut offset = 0;
         while offset < package.bytes {
@@ -277,15 +283,18 @@ impl UpgradedMember<'_> {
 
         let hash = package.hash.clone();
         let left_out = left_out.clone();
-        self.ask(Install { hash, patience_s: patience.as_secs(), left_out })
+        self.ask(Install { hash, patience_s: timeout.as_secs(), left_out })
             .map_err(|e| stopped(e.to_string()))?;
         let software = self.wait_for_apt().ok_or_else(|| stopped("apt does not end".into()))?;
-        plan::failure(&software).map_or(Ok(()), |why| Err(stopped(why)))
+        match plan::failure(&software) {
+            Some(reason) => Err(stopped(reason)),
+            None => Ok(()),
+        }
     }
 
     fn wait_for_apt(&self) -> Option<Software> {
         let began = Instant::now();
-        while began.elapsed() < INSTALL_MAX {
+        while began.elapsed() < INSTALL_TIMEOUT {
             match self.ask(Inspect) {
                 Ok(software) if !software.is_installing() => return Some(software),
                 _ => std::thread::sleep(stretched_less(CHECK_INTERVAL)),
@@ -302,8 +311,8 @@ mod tests {
     #[test]
     fn a_lost_request_is_repeated_and_a_refused_one_is_not() {
         let after = |error: &str| {
-            let mut answers = [Err(CommandError::new(error)), Ok(())].into_iter();
-            with_retries(|| answers.next().unwrap())
+            let mut responses = [Err(CommandError::new(error)), Ok(())].into_iter();
+            with_retries(|| responses.next().unwrap())
         };
         assert_eq!(after(NO_ANSWER), Ok(()));
         assert!(after("its disk is full").is_err());

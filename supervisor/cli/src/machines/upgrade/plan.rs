@@ -12,16 +12,16 @@ pub enum UpgradeAction<'a> {
         package: &'a PackageFile,
         previous: String,
     },
-    /// It has staged this version, or has tried it.
+    /// The member has staged this version, or has tried it.
     Follow(Progress),
     /// apt has installed the version that the others have staged, and its switcher is about to say so.
     Staging,
-    /// The others have staged a version that it does not have.
+    /// The others have staged a version that the member does not have.
     Lacking,
     UpToDate,
-    /// The others upgrade it when it returns.
+    /// The member is off, and the others upgrade it when it returns.
     Off,
-    /// The home does not switch without it unless it is forced to, and it can't get the package for this reason.
+    /// The member can't get the package, for this reason. The home switches without it only if it is forced to.
     Block(String),
 }
 
@@ -35,10 +35,10 @@ pub enum Outcome {
     Failed(String),
 }
 
-/// What to do with a member that does not say what it has.
-pub fn without_answer<'a>(member: &RadiatorLine, why: String) -> UpgradeAction<'a> {
-    if why != NO_ANSWER {
-        return UpgradeAction::Block(why);
+/// Decides what to do with a member that does not report what it has.
+pub fn without_answer<'a>(member: &RadiatorLine, reason: String) -> UpgradeAction<'a> {
+    if reason != NO_ANSWER {
+        return UpgradeAction::Block(reason);
     }
     if member.votes && member.state != RadiatorState::PoweredOff {
         return UpgradeAction::Block("it votes, and does not answer".into());
@@ -46,12 +46,13 @@ pub fn without_answer<'a>(member: &RadiatorLine, why: String) -> UpgradeAction<'
     UpgradeAction::Off
 }
 
-/// A member's last switch, unless apt is about to begin the next one.
+/// Returns a member's last switch, unless apt is about to begin the next one.
 pub fn progress(software: &Software) -> Option<Progress> {
-    software.progress().filter(|_| !software.is_installing())
+    let progress = software.progress()?;
+    if software.is_installing() { None } else { Some(progress) }
 }
 
-/// Why the package that a member has just installed has failed there.
+/// Returns the reason if the package that a member has just installed has failed there.
 pub fn failure(software: &Software) -> Option<String> {
     match software.installation.as_ref().map(|installation| &installation.stage) {
         Some(InstallationStage::RolledBack { why } | InstallationStage::Failed { why, .. }) => {
@@ -61,12 +62,13 @@ pub fn failure(software: &Software) -> Option<String> {
     }
 }
 
-/// What to do with a member. All packages have the same version.
+/// Decides what to do with a member. All packages have the same version.
 pub fn action<'a>(software: &Software, packages: &'a [PackageFile], force: bool) -> UpgradeAction<'a> {
     let switch = software.progress().filter(|it| it.phase != Phase::Done);
     let Some(version) = packages.first().map(|package| &package.version) else {
         return switch.map_or(UpgradeAction::UpToDate, UpgradeAction::Follow);
     };
+
     let pending = switch.clone().filter(|it| !it.phase.is_over());
     let Some(installed) = &software.package else {
         let advice = "its Thermidor does not come from the package: run the new program's `thermidor system install` there";
@@ -89,6 +91,7 @@ pub fn action<'a>(software: &Software, packages: &'a [PackageFile], force: bool)
     if running == *version && installed.version == *version && installed.complete && pending.is_none() {
         return UpgradeAction::UpToDate;
     }
+
     match packages.iter().find(|package| package.architecture == installed.architecture) {
         _ if installed.held => UpgradeAction::Block("`apt-mark hold` keeps its version".into()),
         None => UpgradeAction::Block(format!(
@@ -99,7 +102,8 @@ pub fn action<'a>(software: &Software, packages: &'a [PackageFile], force: bool)
     }
 }
 
-/// What a command without packages does with a member that has staged nothing, while others have staged `release`.
+/// Decides what a command without packages does with a member that has staged nothing, while others have staged
+/// `release`.
 pub fn beside_staged<'a>(software: &Software, release: &Release) -> UpgradeAction<'a> {
     let installed = software.package.as_ref().map(|package| &package.version);
     if software.running.as_ref().is_some_and(|running| running.matches(release)) {
@@ -117,13 +121,14 @@ pub fn has_majority(members: &[RadiatorLine], left_out: &BTreeSet<String>) -> bo
     2 * voters().filter(|voter| !left_out.contains(&voter.name)).count() > voters().count()
 }
 
-/// `known` has the last progress of those of the members that have told it.
+/// Sums up the switch of so many `members`. `known` has the last progress of each member that has reported one.
 pub fn outcome(members: usize, known: &BTreeMap<&str, Progress>) -> Outcome {
     let any = |is_it: fn(&Phase) -> bool| known.values().any(|progress| is_it(&progress.phase));
     let failure = known.iter().find_map(|(name, progress)| match &progress.phase {
         Phase::Failed { why } => Some(format!("version {} failed on {name} ({why})", progress.release)),
         _ => None,
     });
+
     match failure {
         // A member that goes back ends only when the old version has a quorum again, which settles it for all.
         Some(why) => Outcome::Failed(why),
@@ -194,29 +199,29 @@ mod tests {
         let both = [package("arm64"), package("amd64")];
         let stage = UpgradeAction::Stage { package: &both[1], previous: "1".into() };
         assert_eq!(action(&software("1", None), &both, false), stage);
-        let words = |software| action(&software, &both[..1], false).describe();
+        let description = |software| action(&software, &both[..1], false).describe();
         assert_eq!(
-            words(software("1", None)),
+            description(software("1", None)),
             "left out: it needs the package for amd64: give that file too"
         );
-        assert_eq!(words(software("2", None)), "up to date");
-        assert!(words(Software::default()).contains("`thermidor system install`"));
+        assert_eq!(description(software("2", None)), "up to date");
+        assert!(description(Software::default()).contains("`thermidor system install`"));
         let mut held = software("1", None);
         held.package.as_mut().unwrap().held = true;
-        assert_eq!(words(held), "left out: `apt-mark hold` keeps its version");
+        assert_eq!(description(held), "left out: `apt-mark hold` keeps its version");
     }
 
     #[test]
     fn a_staged_version_is_followed_and_a_failed_one_is_staged_again() {
         let packages = [package("amd64")];
-        let words = |running, staged, phase, force| {
+        let description = |running, staged, phase, force| {
             action(&software(running, Some(in_phase(staged, phase))), &packages, force).describe()
         };
-        assert_eq!(words("1", "2", Phase::Ready, false), "has 2 already, and is ready");
-        assert_eq!(words("1", "2", Phase::Ready, true), "1 -> 2");
-        assert_eq!(words("1", "2", Phase::Failed { why: "x".into() }, false), "1 -> 2");
-        assert_eq!(words("2", "2", Phase::Done, false), "up to date");
-        assert_eq!(words("2", "3", Phase::Ready, false), "2 -> 2", "this withdraws the staged one");
+        assert_eq!(description("1", "2", Phase::Ready, false), "has 2 already, and is ready");
+        assert_eq!(description("1", "2", Phase::Ready, true), "1 -> 2");
+        assert_eq!(description("1", "2", Phase::Failed { why: "x".into() }, false), "1 -> 2");
+        assert_eq!(description("2", "2", Phase::Done, false), "up to date");
+        assert_eq!(description("2", "3", Phase::Ready, false), "2 -> 2", "this withdraws the staged one");
     }
 
     #[test]
@@ -236,7 +241,8 @@ mod tests {
     #[test]
     fn the_only_voter_is_never_left_out() {
         let mut members = HomeStatus::of(&serving_home(2, 1), None).radiators;
-        (members[0].votes, members[1].votes) = (true, false);
+        members[0].votes = true;
+        members[1].votes = false;
         let without = |index: usize| has_majority(&members, &[members[index].name.clone()].into());
         assert!(!without(0) && without(1));
     }

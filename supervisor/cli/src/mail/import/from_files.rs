@@ -18,10 +18,11 @@ use thermidor_mail_import::files::{
 use thermidor_mail_import::{ImportError, MailboxAccess, OwnMailbox};
 use thermidor_model::mail::imports::ImportCounts;
 
-const SHOW_EVERY: Duration = Duration::from_secs(5);
-/// A move or a failover is waited for: so many attempts that store nothing, with this pause between.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The import gives up after so many attempts that store nothing, which gives a move or a failover time to end.
 const ATTEMPTS_MAX: u32 = 20;
-const PAUSE: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) fn import(
     imports: &AccountImports<'_>,
@@ -32,9 +33,11 @@ pub(super) fn import(
 ) -> Result<(), CommandError> {
     let files = survey(from).map_err(|e| CommandError::new(e.to_string()))?;
     let _lock = lock(from)?;
-    let ask = |again: bool| imports.ask(Access { account: imports.account.clone(), again });
-    // A wrong account is refused at once. An access would run out while a large export is counted.
+    let request_access = |again: bool| imports.ask(Access { account: imports.account.clone(), again });
+    // This refuses a wrong account at once. The access is requested later, or it would run out while a large export is
+    // counted.
     imports.ask(Address { account: imports.account.clone() })?;
+
     eprintln!("Counting the messages in {}", from.display());
     let files = files
         .with_label_rules(labels)
@@ -47,32 +50,36 @@ pub(super) fn import(
     }
     let total = count_messages(&files);
     let runtime = runtime()?;
-    let mut access: Result<MailboxAccess, ImportError> = Ok(ask(again)?);
+    let mut access: Result<MailboxAccess, ImportError> = Ok(request_access(again)?);
     eprintln!("0 of {total} messages");
+
     let mut copied = 0;
     let mut copied_bytes = 0;
     let mut attempts = 0;
     let mut has_encrypted = false;
     let (mut counts, deleted) = loop {
         let mut counts = ImportCounts::default();
-        let tried = access.and_then(|access| {
+        let result = access.and_then(|access| {
             runtime.block_on(attempt(&files, total, &access, &mut counts, &mut has_encrypted))
         });
-        let error = match tried {
+        let error = match result {
             Ok(deleted) => break (counts, deleted),
             Err(error) => error,
         };
-        (copied, copied_bytes) = (copied + counts.copied, copied_bytes + counts.copied_bytes);
+
+        copied += counts.copied;
+        copied_bytes += counts.copied_bytes;
         attempts = if counts.copied > 0 { 1 } else { attempts + 1 };
         if attempts == ATTEMPTS_MAX || !matches!(error, ImportError::Broken(_)) {
             return Err(CommandError::new(format!("the import stops after {copied} messages: {error}"))
                 .with_hint("the same command goes on from there, and doubles nothing"));
         }
         eprintln!("{error}; trying again");
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_DELAY);
         // The last access may have run out, and a refused login would end the import.
-        access = ask(false).map_err(|e| ImportError::Broken(e.to_string()));
+        access = request_access(false).map_err(|e| ImportError::Broken(e.to_string()));
     };
+
     counts.known = counts.known.saturating_sub(copied);
     counts.copied += copied;
     print_line(&format!("{} ({})", counts.totals(), bytes(counts.copied_bytes + copied_bytes)));
@@ -105,7 +112,7 @@ fn confirm_unknown_language(yes: bool) -> Result<(), CommandError> {
     ensure_confirmed("Import it without that?", Some("run it again with `--label`, or with `--yes`"))
 }
 
-/// Two commands that read the same mail at once would both store it.
+/// Locks the files to import, because two commands that read the same mail at once would both store it.
 fn lock(from: &Path) -> Result<File, CommandError> {
     let file =
         File::open(from).map_err(|e| CommandError::new(format!("can't read {}: {e}", from.display())))?;
@@ -128,15 +135,16 @@ async fn attempt(
     has_encrypted: &mut bool,
 ) -> Result<u64, ImportError> {
     let mut own = OwnMailbox::open(access).await?;
-    let mut shown = Instant::now();
+    let mut last_shown = Instant::now();
+
     let report = |report: FileReport<'_>| match report {
         FileReport::LeftBehind(what) => eprintln!("left behind: {what}"),
         FileReport::Encrypted => *has_encrypted = true,
         FileReport::Note(what) => eprintln!("note: {what}"),
-        FileReport::Progress(so_far) if shown.elapsed() >= SHOW_EVERY => {
+        FileReport::Progress(so_far) if last_shown.elapsed() >= PROGRESS_INTERVAL => {
             let dealt_with = so_far.dealt_with();
             eprintln!("{dealt_with} of {} messages: {}", total.max(dealt_with), so_far.totals());
-            shown = Instant::now();
+            last_shown = Instant::now();
         }
         FileReport::Progress(_) => {}
     };

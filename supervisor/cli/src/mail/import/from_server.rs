@@ -17,11 +17,14 @@ use thermidor_model::fingerprint::Fingerprint;
 use thermidor_model::mail::imports::{DAYS_AFTER_MX, ImportSource};
 use thermidor_tls::{CertificateCheck, ServerTrust};
 
-const ASK_EVERY: Duration = Duration::from_millis(500);
-/// How often the radiator may not show the import yet, before it counts as replaced.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How many polls may miss the import before it counts as replaced.
 const MISSES_MAX: u32 = 20;
+
 const ROOT_BYTES_MAX: usize = 32 << 10;
-/// How long the look at a server's certificate may take.
+
+/// How long fetching a server's certificate may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl AccountImports<'_> {
@@ -44,6 +47,7 @@ impl AccountImports<'_> {
         if user.is_empty() || user.len() > 256 || user.contains(char::is_control) {
             return Err(CommandError::new("`--user` must be one line of 1 to 256 characters"));
         }
+
         let root_pem = root.map(read_root).transpose()?;
         let mut source = ImportSource { host, port, user, root_pem, certificate };
         if certificate.is_none() {
@@ -59,7 +63,7 @@ impl AccountImports<'_> {
         Ok(id)
     }
 
-    /// The server's certificate, if no authority vouches for it and a person does.
+    /// Returns the server's certificate, if no authority vouches for it and a person does.
     fn certificate_to_pin(&self, source: &ImportSource) -> Result<Option<Fingerprint>, CommandError> {
         let ImportSource { host, port, root_pem, .. } = source;
         let check = CertificateCheck::new(
@@ -120,7 +124,7 @@ impl AccountImports<'_> {
                     };
                 }
             }
-            std::thread::sleep(ASK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Err(CommandError::new("another import of the same mailbox has replaced this one"))
     }
@@ -151,19 +155,21 @@ impl AccountImports<'_> {
     }
 }
 
-/// Only the certificates of the file go to the home, not a key that is in it too.
+/// Reads the certificates of a PEM file. Only they go to the home, not a key that is in the file too.
 fn read_root(path: &Path) -> Result<String, CommandError> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
-    let refuse = |why: String| {
-        CommandError::new(format!("can't use {}: {why}", path.display()))
+    let refuse = |reason: String| {
+        CommandError::new(format!("can't use {}: {reason}", path.display()))
             .with_hint("`--root` takes the certificate of the authority, in PEM")
     };
+
     let text = text_file::read(path).map_err(|e| refuse(e.to_string()))?;
     let mut pem = String::new();
     for (inner, _) in text.split(BEGIN).skip(1).filter_map(|rest| rest.split_once(END)) {
         pem.extend([BEGIN, inner, END, "\n"]);
     }
+
     match pem.len() {
         0 => Err(refuse("there is no certificate in it".into())),
         1..=ROOT_BYTES_MAX => client_config(&pem).map(|_| pem).map_err(|e| refuse(e.to_string())),
@@ -198,6 +204,7 @@ fn describe(view: &ImportView) -> String {
         (ImportPhase::Paused, _) => format!("paused: {reason}"),
         (ImportPhase::Ended, _) => format!("ended: {reason}"),
     };
+
     let mut lines = vec![format!("{} at {}: {state}", view.user, view.host), progress(view)];
     lines.extend(view.named.iter().map(|what| format!("left behind: {what}")));
     if view.left_behind > view.named.len() as u64 {

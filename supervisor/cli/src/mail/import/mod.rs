@@ -17,8 +17,9 @@ use thermidor_model::ServiceName;
 use thermidor_model::fingerprint::Fingerprint;
 
 const IMAP_PORT: u16 = 993;
-/// A name that ends so is that of a missing file, not of a server.
-const FILE_ENDS: [&str; 8] = [".mbox", ".mbx", ".eml", ".zip", ".tgz", ".gz", ".tar", ".pst"];
+
+/// A name with one of these endings is that of a missing file, not of a server.
+const FILE_EXTENSIONS: [&str; 8] = [".mbox", ".mbx", ".eml", ".zip", ".tgz", ".gz", ".tar", ".pst"];
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("action").required(true).args(["from", "status", "stop"])))]
@@ -94,6 +95,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
         (None, false, true) => return imports.stop(),
         (None, ..) => return imports.show(format.unwrap_or(Format::Table)),
     };
+
     if Path::new(&from).exists() {
         if user.is_some() || root.is_some() || certificate.is_some() || no_wait {
             let text = format!(
@@ -104,7 +106,8 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
         }
         return from_files::import(&imports, Path::new(&from), again, label, yes);
     }
-    let (host, port) = server(&from).ok_or_else(|| {
+
+    let (host, port) = parse_server(&from).ok_or_else(|| {
         CommandError::new(format!(
             "{from} is neither a file or folder on this machine nor the name of a server"
         ))
@@ -120,7 +123,7 @@ pub fn import(paths: &Paths, service: ServiceName, args: MailImportArgs) -> Resu
     if no_wait { Ok(()) } else { imports.wait(id) }
 }
 
-fn server(text: &str) -> Option<(String, u16)> {
+fn parse_server(text: &str) -> Option<(String, u16)> {
     let text = text.strip_prefix("imaps://").map_or(text, |rest| rest.trim_end_matches('/'));
     if let Ok(address) = text.parse::<SocketAddr>() {
         return Some((address.ip().to_string(), address.port()));
@@ -128,6 +131,7 @@ fn server(text: &str) -> Option<(String, u16)> {
     if let Ok(ip) = text.parse::<IpAddr>() {
         return Some((ip.to_string(), IMAP_PORT));
     }
+
     let (host, port) = match text.split_once(':') {
         Some((host, port)) => (host, Some(port.parse::<u16>().ok().filter(|port| *port > 0)?)),
         None => (text, None),
@@ -135,9 +139,10 @@ fn server(text: &str) -> Option<(String, u16)> {
     let host = host.trim_end_matches('.').to_ascii_lowercase();
     let is_label =
         |label: &str| !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    let is_file = port.is_none() && (!host.contains('.') || FILE_ENDS.iter().any(|end| host.ends_with(end)));
-    (host.len() <= 253 && host.split('.').all(is_label) && !is_file)
-        .then(|| (host, port.unwrap_or(IMAP_PORT)))
+    let is_file =
+        port.is_none() && (!host.contains('.') || FILE_EXTENSIONS.iter().any(|end| host.ends_with(end)));
+    let is_host = host.len() <= 253 && host.split('.').all(is_label) && !is_file;
+    is_host.then(|| (host, port.unwrap_or(IMAP_PORT)))
 }
 
 #[cfg(test)]
@@ -146,14 +151,14 @@ mod tests {
 
     #[test]
     fn a_server_is_told_from_a_missing_file() {
-        assert_eq!(server("IMAP.example.net"), Some(("imap.example.net".into(), 993)));
-        assert_eq!(server("imaps://imap.example.net:143/"), Some(("imap.example.net".into(), 143)));
-        assert_eq!(server("[2001:db8::1]:1993"), Some(("2001:db8::1".into(), 1993)));
-        assert_eq!(server("nas:993"), Some(("nas".into(), 993)));
+        assert_eq!(parse_server("IMAP.example.net"), Some(("imap.example.net".into(), 993)));
+        assert_eq!(parse_server("imaps://imap.example.net:143/"), Some(("imap.example.net".into(), 143)));
+        assert_eq!(parse_server("[2001:db8::1]:1993"), Some(("2001:db8::1".into(), 1993)));
+        assert_eq!(parse_server("nas:993"), Some(("nas".into(), 993)));
         for other in
             ["Inbox", "old.mbox", "takeout.zip", "./a.b", "marie@example.net", "example.net:imap", ""]
         {
-            assert_eq!(server(other), None, "{other}");
+            assert_eq!(parse_server(other), None, "{other}");
         }
     }
 }

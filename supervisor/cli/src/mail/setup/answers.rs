@@ -74,7 +74,7 @@ fn usage(text: String) -> CommandError {
     usage_error(format!("{text}; nothing was changed"))
 }
 
-/// What a flag says; without it a person is asked, who may leave it empty.
+/// Returns the flag's value. Without one, and if `asks` is set, it asks a person, who may leave the answer empty.
 fn optional(
     question: &str,
     flag: &str,
@@ -91,11 +91,12 @@ fn optional(
 
 fn provider_of(given: &str) -> Result<Option<&'static Provider>, CommandError> {
     let given = given.to_ascii_lowercase();
-    if let Some(why) = dns_providers::withdrawal(&given) {
+    if let Some(reason) = dns_providers::withdrawal(&given) {
         return Err(CommandError::new(format!(
-            "{why}: move the domain's DNS to another provider, or answer `{MANUAL}`"
+            "{reason}: move the domain's DNS to another provider, or answer `{MANUAL}`"
         )));
     }
+
     let found = dns_providers::provider(&given);
     if found.is_some() || given == MANUAL {
         return Ok(found);
@@ -117,6 +118,7 @@ impl DnsFlags {
             return Err(usage(format!("--address {address} is not an address of the internet")).with_hint(
 "give the public address that the router's own page shows, or leave `--address` out: the home finds it"));
         }
+
         let is_asked = self.dns.is_none() && can_ask();
         if is_asked {
             eprintln!("The home can write the DNS records at {}.", provider_names());
@@ -124,6 +126,7 @@ impl DnsFlags {
         let question = "Your DNS provider, or `manual` to write them yourself";
         let provider = answer(COMMAND, question, "--dns", self.dns.as_deref(), provider_of)?;
         let set = self.keys_of(provider)?;
+
         let mut pairs = Vec::new();
         let mut secrets = Vec::new();
         if let Some(Provider { name, keys }) = provider {
@@ -150,13 +153,16 @@ impl DnsFlags {
                 pairs.extend(value.map(|value| format!("{}: {}", key.name, quoted(&value))));
             }
         }
-        pairs.extend((!self.address.is_empty()).then(|| format!("addresses: {}", listed(&self.address))));
+
+        if !self.address.is_empty() {
+            pairs.push(format!("addresses: {}", listed(&self.address)));
+        }
         pairs.extend(self.resolver.iter().map(|resolver| format!("resolver: {}", quoted(resolver))));
         let value = if pairs.is_empty() { MANUAL.to_owned() } else { format!("{{ {} }}", pairs.join(", ")) };
         Ok(AnsweredKey { key: NewKey { key: "dns".into(), value, comment: "checked every night" }, secrets })
     }
 
-    /// No error repeats a value: it may be a token.
+    /// Parses `--dns-set`. No error repeats a value, because it may be a token.
     fn keys_of(&self, provider: Option<&Provider>) -> Result<BTreeMap<&str, &str>, CommandError> {
         let keys = provider.map(|provider| provider.keys).unwrap_or_default();
         let mut set = BTreeMap::new();
@@ -191,11 +197,12 @@ impl DnsFlags {
 }
 
 impl RelayFlags {
+    #[deprecated = "names_one=>is_relay_given"]
     pub fn names_one(&self) -> bool {
         self.relay.is_some()
     }
 
-    /// `is_needed`: the checks say that this line can't send.
+    /// Returns the key `relay`, if a flag or a person names one. `is_needed` means that this line can't send.
     pub fn answered(&self, is_needed: bool, home_file: &Path) -> Result<Option<AnsweredKey>, CommandError> {
         let asks = self.relay.is_none() && is_needed && !self.no_relay && can_ask();
         if asks {
@@ -205,6 +212,7 @@ impl RelayFlags {
         } else if self.relay.is_none() {
             return Ok(None);
         }
+
         let question = "The relay, such as smtp.example.net:587 (Enter for none)";
         let address = answer(COMMAND, question, "--relay", self.relay.as_deref(), |text| match text {
             "" if asks => Ok(None),
@@ -213,6 +221,7 @@ impl RelayFlags {
             }),
         })?;
         let Some((host, port)) = address else { return Ok(None) };
+
         let mut pairs = vec![format!("host: \"{host}:{port}\"")];
         let mut secrets = Vec::new();
         if let Some(user) =
@@ -221,36 +230,38 @@ impl RelayFlags {
             pairs.push(format!("user: {}, password: \"secret:{RELAY_SECRET}\"", quoted(&user)));
             secrets.push(FirstLogin { user: format!("password at {host}"), secret: RELAY_SECRET.into() });
         }
+
         let question = "Its term for SPF records, such as include:spf.example.net (Enter for none)";
         let spf = optional(question, "--relay-spf", self.relay_spf.as_deref(), asks)?;
         pairs.extend(spf.map(|spf| format!("spf: {}", quoted(&spf))));
-        pairs.extend(match self.relay_for.as_slice() {
-            [] => None,
-            [one] => Some(format!("for: {}", quoted(one))),
-            domains => Some(format!("for: {}", listed(domains))),
-        });
+        match self.relay_for.as_slice() {
+            [] => {}
+            [one] => pairs.push(format!("for: {}", quoted(one))),
+            domains => pairs.push(format!("for: {}", listed(domains))),
+        }
         if let Some(root) = &self.relay_root {
             pairs.push(format!("root: {}", quoted(&seen_from(home_file, root)?.to_string_lossy())));
         }
+
         let value = format!("{{ {} }}", pairs.join(", "));
         Ok(Some(AnsweredKey { key: NewKey { key: "relay".into(), value, comment: "" }, secrets }))
     }
 }
 
-/// The path of a flag begins in the working folder, one in home.yaml beside that file.
+/// Converts a flag's path, which is relative to the working folder, into one that is right in home.yaml.
 fn seen_from(home_file: &Path, root: &Path) -> Result<PathBuf, CommandError> {
-    let whole = |path: &Path| {
+    let absolute_path = |path: &Path| {
         std::path::absolute(path).map_err(|e| usage(format!("can't find {}: {e}", path.display())))
     };
-    let home_file = whole(home_file)?;
-    let root = whole(root)?;
+    let home_file = absolute_path(home_file)?;
+    let root = absolute_path(root)?;
     if !root.is_file() {
         return Err(usage(format!("--relay-root: there is no file {}", root.display())));
     }
     Ok(home_file.parent().and_then(|folder| root.strip_prefix(folder).ok()).unwrap_or(&root).to_path_buf())
 }
 
-/// A secret that another party has given out, so it can't be drawn.
+/// Gets a secret that another party has given out, and which therefore can't be generated.
 pub fn foreign_secret(login: &FirstLogin, state: &State) -> Result<Password, CommandError> {
     let FirstLogin { user: what, secret } = login;
     if state.secrets.contains_key(secret) {

@@ -16,8 +16,9 @@ use thermidor_model::{ProblemCode, State};
 use thermidor_yaml::NewKey;
 
 const FLAG: &str = "--gateway";
-const ANSWER_MAX: Duration = Duration::from_secs(45);
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+const OFFER_TIMEOUT: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub struct GatewayFlag {
@@ -27,7 +28,7 @@ pub struct GatewayFlag {
 }
 
 impl GatewayFlag {
-    /// The text of a home.yaml with `gateway:`, if the flag or a person on a terminal names one.
+    /// Returns the text of home.yaml with `gateway:` added, if the flag or a person on a terminal names a gateway.
     pub fn add_to(
         &self,
         file: &Path,
@@ -41,8 +42,9 @@ impl GatewayFlag {
             }
             return Ok(None);
         }
-        let friends =
-            Vec::from_iter(state.friends.iter().filter(|(_, it)| it.lends()).map(|(name, _)| name.as_str()));
+
+        let friends: Vec<&str> =
+            state.friends.iter().filter(|(_, it)| it.lends()).map(|(name, _)| name.as_str()).collect();
         if self.gateway.is_none() {
             if !findings.iter().any(|finding| finding.needs_gateway) {
                 return Ok(None);
@@ -55,6 +57,7 @@ impl GatewayFlag {
                 return Ok(None);
             }
         }
+
         let question =
             format!("The friend that is this home's gateway: {} (Enter for none)", friends.join(", "));
         let chosen = answer(COMMAND, &question, FLAG, self.gateway.as_deref(), |given| match given {
@@ -64,28 +67,31 @@ impl GatewayFlag {
                 "`{given}` is not a confirmed friend with an address, as `thermidor friend ls` lists them"
             )),
         })?;
+
         let Some(value) = chosen else { return Ok(None) };
         let key = NewKey { key: "gateway".into(), value, comment: "passes connections on to this home" };
         with_top_key(file, text, key).map(Some)
     }
 }
 
-/// Waits until the home knows what its gateway does for it: the records depend on that. `None`: it has none.
+/// Waits until the home knows what its gateway does for it, because the records depend on that. Returns `None` if the
+/// home has no gateway.
 pub fn wait_for_offer(paths: &Paths) -> Result<Option<MailGateway>, CommandError> {
     let began = Instant::now();
     loop {
         let state: State = client::ask(paths, request::State)?;
         match state.mail_gateway() {
-            Some(MailGateway { name, receives: None, .. }) if began.elapsed() > ANSWER_MAX => {
+            Some(MailGateway { name, receives: None, .. }) if began.elapsed() > OFFER_TIMEOUT => {
                 let home: HomeStatus = client::ask(paths, request::Status)?;
                 let problem = home.problems.into_iter().find(|problem| problem.code == ProblemCode::Gateway);
-                let why =
+                let reason =
                     problem.map_or_else(|| format!("the gateway {name} has not answered"), |it| it.text);
-                return Err(CommandError::new(format!("the DNS does not lead to this home yet: {why}")).with_hint(format!(
+                let error = CommandError::new(format!("the DNS does not lead to this home yet: {reason}"));
+                return Err(error.with_hint(format!(
                     "run `thermidor add gateway` at {name}, or correct `gateway:` in home.yaml; then run this command again"
                 )));
             }
-            Some(MailGateway { receives: None, .. }) => std::thread::sleep(LOOK_EVERY),
+            Some(MailGateway { receives: None, .. }) => std::thread::sleep(POLL_INTERVAL),
             known => return Ok(known),
         }
     }

@@ -82,7 +82,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
     eprintln!("Checking the line and the domain. Nothing is changed yet.");
     let findings = dns::check_before(paths, &service, settings_of(&spec, &service)?.clone())?;
     let with_gateway = args.gateway.add_to(&args.file, &draft.settings.text, (&spec, &state), &findings)?;
-    // These findings are about the home's own line, which mail then leaves alone.
+    // The findings are about the home's own line, which mail does not use if it has a gateway.
     let findings = if with_gateway.is_some() { Vec::new() } else { findings };
     draft.settings.text = with_gateway.unwrap_or(draft.settings.text);
     let relay = if draft.settings.has("relay") {
@@ -100,6 +100,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
         return proposal.ensure_not_refused();
     }
     proposal.ensure_not_refused()?;
+
     if *text != home_file.text || !proposal.difference.is_empty() {
         add::print_preflight(paths, &home, spec.services.get(&service));
         let mut secrets = Vec::new();
@@ -113,6 +114,7 @@ pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(),
         let secrets: Vec<_> = secrets.iter().map(|(login, password)| (*login, password)).collect();
         home_file.declare(paths, proposal, &secrets)?;
     }
+
     if args.no_wait {
         eprintln!("`thermidor status` shows the progress. Run this command again for the DNS records.");
         return Ok(());
@@ -132,14 +134,14 @@ fn settings_of<'s>(spec: &'s HomeSpec, service: &ServiceName) -> Result<&'s Mail
     }
 }
 
-/// Those of home.yaml, then those that were made by command.
+/// Returns the accounts of home.yaml, then those that were made by command.
 fn account_names<'a>(settings: &'a MailSpec, service: &ServiceName, state: &'a State) -> Vec<&'a String> {
     let by_command = state.mail_accounts.get(service).into_iter().flat_map(|accounts| accounts.keys());
     settings.accounts.keys().chain(by_command).collect()
 }
 
-/// The key that gives a new account `postmaster` and `abuse`, as far as they are nobody's. Without it their mail would
-/// move to each new account that is first by name.
+/// Returns the key that gives a new account the aliases `postmaster` and `abuse`, as far as they are nobody's.
+/// Without it their mail would move to each new account that is first by name.
 fn duty_aliases(account: &str, mail: Option<&MailSpec>, service: &ServiceName, state: &State) -> String {
     let mut taken = vec![account];
     for (name, made) in state.mail_accounts.get(service).into_iter().flatten() {
@@ -149,11 +151,12 @@ fn duty_aliases(account: &str, mail: Option<&MailSpec>, service: &ServiceName, s
     let by_command = state.mail.get(service).into_iter().flat_map(|records| records.people.aliases.keys());
     let declared = mail.into_iter().flat_map(|mail| mail.features.aliases.keys());
     taken.extend(by_command.chain(declared).filter_map(|alias| alias.split('@').next()));
+
     let free: Vec<&str> = ["postmaster", "abuse"].into_iter().filter(|duty| !taken.contains(duty)).collect();
     if free.is_empty() { String::new() } else { format!(", aliases: [ {} ]", free.join(", ")) }
 }
 
-/// Whether a relay is the way out of a finding. It is none for a domain on a block list.
+/// Whether a finding is a problem that a relay would solve. A relay does not help a domain on a block list.
 fn hinders_sending(finding: &CheckFinding) -> bool {
     let is_about_the_line = match finding.key.strip_prefix("block-list/") {
         Some(list) => !list.contains('/'),
@@ -163,7 +166,7 @@ fn hinders_sending(finding: &CheckFinding) -> bool {
     is_about_the_line && finding.verdict == CheckVerdict::Problem
 }
 
-/// What `--dry-run` shows of the file. Lines are only added, or get keys in braces.
+/// Returns what `--dry-run` shows of the file. Lines are only added, or get keys in braces.
 fn new_lines(args: &SetupArgs, home_file: &HomeFile<'_>, text: &str) -> String {
     let name = args.file.display();
     if home_file.is_new {
@@ -175,7 +178,7 @@ fn new_lines(args: &SetupArgs, home_file: &HomeFile<'_>, text: &str) -> String {
 }
 
 impl<'a> MailDraft<'a> {
-    /// With the service, the domain and an account.
+    /// Begins a draft that has the service, the domain and an account.
     fn of(
         text: &str,
         service: &'a ServiceName,
@@ -192,6 +195,7 @@ impl<'a> MailDraft<'a> {
             draft.complete(settings_of(&old, service)?, service, args, state)?;
             return Ok(draft);
         }
+
         if state.spec().is_some_and(|spec| spec.services.contains_key(service)) {
             let name = file.display();
             return Err(CommandError::new(format!(
@@ -205,6 +209,7 @@ impl<'a> MailDraft<'a> {
             ))
             .with_hint(format!("add `--service {other}`")));
         }
+
         let account = first_account(COMMAND, args.account.as_deref(), domain)?;
         let mut new = Recipe::Mail.new_service(
             service.as_str(),
@@ -217,6 +222,7 @@ impl<'a> MailDraft<'a> {
             state,
             home,
         )?;
+
         let plain = account_line(&account, "");
         let duties = duty_aliases(&account, None, service, state);
         for line in new.entries.iter_mut().flat_map(|entry| &mut entry.lines).filter(|line| **line == plain) {
@@ -246,6 +252,7 @@ impl<'a> MailDraft<'a> {
             }
             keys.push(NewKey { key: "domains".into(), value: format!("[ {domain} ]"), comment: "" });
         }
+
         let known = account_names(mail, service, state);
         let takes_first = known.is_empty() && !self.settings.has("accounts");
         if takes_first || args.account.is_some() {
@@ -267,12 +274,13 @@ impl<'a> MailDraft<'a> {
         self.settings.add(keys).map(drop)
     }
 
-    /// All that is known before the checks.
+    /// Adds all settings that are known before the checks.
     fn add_features(&mut self, args: &SetupArgs) -> Result<HomeSpec, CommandError> {
         let hostname =
             args.hostname.clone().map(|value| NewKey { key: "hostname".into(), value, comment: "" });
         let switches =
             MailSwitch::value_variants().iter().map(|switch| switch.key(!args.without.contains(switch)));
+
         let flags = [
             ("hostname", hostname.is_some()),
             ("dns", args.dns != DnsFlags::default()),
@@ -282,6 +290,7 @@ impl<'a> MailDraft<'a> {
         for key in flagged.chain(args.without.iter().map(|switch| switch.key(false).key)) {
             self.settings.warn_if_kept(&key);
         }
+
         let dns = (!self.settings.has("dns")).then(|| args.dns.answered()).transpose()?;
         let relay = if self.settings.has("relay") { None } else { args.relay.answered(false, &args.file)? };
         self.add_answers(hostname.into_iter().chain(switches).collect(), dns.into_iter().chain(relay))
@@ -299,7 +308,7 @@ impl<'a> MailDraft<'a> {
         self.settings.add(keys)
     }
 
-    /// An account called `dns` or `relay` must not share its password with a provider.
+    /// Names the new secrets. An account called `dns` or `relay` must not share its password with a provider.
     fn new_secrets(&self) -> Result<Vec<&str>, CommandError> {
         let mut names: Vec<&str> = Vec::new();
         for FirstLogin { secret, .. } in self.first.iter().chain(&self.foreign) {
@@ -359,9 +368,11 @@ mod tests {
                 && !features.calendars
                 && features.relays.len() == 1
         );
+
         for again in [line, "example.org"] {
             assert_eq!(drafted(&text, "post", again).unwrap(), (text.clone(), mail.clone(), String::new()));
         }
+
         let (text, mail, _) = drafted(&text, "post", "example.net").unwrap();
         assert_eq!(Vec::from_iter(mail.all_domains()), ["example.org", "example.net"]);
         let hint = |service, line| drafted(&text, service, line).unwrap_err().hint.unwrap();

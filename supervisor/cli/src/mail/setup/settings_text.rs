@@ -29,7 +29,7 @@ pub enum MailSwitch {
 }
 
 impl MailSwitch {
-    /// One that is off is written too, so that a later run leaves it off.
+    /// Returns the switch's key for home.yaml. A switch that is off is written too, so that a later run leaves it off.
     pub fn key(self, is_on: bool) -> NewKey {
         let (key, comment) = match self {
             Self::Certificate => ("certificate", "acme: by Let's Encrypt; home: by this home"),
@@ -66,7 +66,7 @@ impl<'a> SettingsText<'a> {
             .contains(key)
     }
 
-    /// For a key that a flag speaks of.
+    /// Warns if the file already has a key that a flag would set.
     pub fn warn_if_kept(&self, key: &str) {
         if self.has(key) {
             warn_of_kept_key(self.file, key);
@@ -77,10 +77,11 @@ impl<'a> SettingsText<'a> {
     pub fn add(&mut self, mut keys: Vec<NewKey>) -> Result<HomeSpec, CommandError> {
         keys.retain(|new| !self.has(&new.key));
         let service = self.service;
-        let lines = Vec::from_iter(keys.iter().map(NewKey::line)).join("\n");
+        let lines = keys.iter().map(NewKey::line).collect::<Vec<_>>().join("\n");
         let hint = format!("add these lines to the `settings:` of {service}, and run this again:\n\n{lines}");
         self.text = thermidor_yaml::with_keys(&self.text, &["services", service.as_str(), "settings"], &keys)
             .ok_or_else(|| unsafe_form(self.file, hint))?;
+
         let (spec, _) = apply::validate(self.file, &self.text).map_err(|refused| {
             refused.with_hint(
                 "these are errors of the file with the new lines. Check your answers; `--without certificate,pages,calendars` \
@@ -113,6 +114,7 @@ mod tests {
             };
             (settings.text, mail.features)
         };
+
         let (text, features) = run(format!("{head}{tail}"), Some(MailSwitch::Certificate));
         assert!(text.starts_with(head) && text.ends_with(tail), "{text}");
         assert!(

@@ -15,12 +15,12 @@ use thermidor_model::spec::{HomeSpec, MailSpec};
 use thermidor_model::{ServiceName, State};
 
 /// A small machine may have to build the image first.
-const START_MAX: Duration = Duration::from_secs(45 * 60);
+const START_TIMEOUT: Duration = Duration::from_secs(45 * 60);
 
 /// A small machine needs a while for an RSA key.
-const KEYS_MAX: Duration = Duration::from_secs(300);
+const KEYS_TIMEOUT: Duration = Duration::from_secs(300);
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A mail service that is declared.
 pub struct StartedMail<'a> {
@@ -28,12 +28,12 @@ pub struct StartedMail<'a> {
     pub service: &'a ServiceName,
     pub spec: &'a HomeSpec,
     pub settings: &'a MailSpec,
-    /// The one that examples name.
+    /// The account that examples name.
     pub account: &'a str,
 }
 
 impl StartedMail<'_> {
-    /// What the checks find is no failure: new records take a while to be seen.
+    /// Finishes the setup. What the checks find is no failure, because new records take a while to be seen.
     pub fn finish(&self) -> Result<(), CommandError> {
         self.wait_for_answer()?;
         self.wait_for_keys()?;
@@ -41,6 +41,7 @@ impl StartedMail<'_> {
         let home: HomeStatus = client::ask(self.paths, request::Status)?;
         let to =
             startup_wait::address(&home, self.service).map_or_else(|| "the home".into(), |ip| ip.to_string());
+
         eprintln!(
             "\nThe DNS records. Take mail from an old provider only once port 25 leads to the home and every address \
              has its account: mail to any other is returned.\n"
@@ -51,6 +52,7 @@ impl StartedMail<'_> {
             eprintln!("\nChecking again. A new record may take some minutes to be seen.");
             dns::check_again(self.paths, self.service)
         });
+
         eprintln!("\n{}", self.next_steps(&to, writes, gateway.is_some()));
         done
     }
@@ -59,21 +61,22 @@ impl StartedMail<'_> {
         let Self { paths, service, .. } = *self;
         let endpoint = &Endpoint::Submission;
         let user = &format!("{}@{}", self.account, self.settings.domain);
-        StartupWait { paths, service, endpoint, user, password: None, limit: START_MAX }.wait()
+        StartupWait { paths, service, endpoint, user, password: None, limit: START_TIMEOUT }.wait()
     }
 
     fn wait_for_keys(&self) -> Result<(), CommandError> {
         if !self.settings.features.dkim {
             return Ok(());
         }
+
         let began = Instant::now();
-        while began.elapsed() < KEYS_MAX {
+        while began.elapsed() < KEYS_TIMEOUT {
             let state: State = client::ask(self.paths, request::State)?;
             if state.mail.get(self.service).is_some_and(|records| !records.dkim.published().is_empty()) {
                 print_step("has its DKIM keys");
                 return Ok(());
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Err(CommandError::new(format!(
             "{} runs, but has no DKIM keys yet, so no record was written",
@@ -82,7 +85,7 @@ impl StartedMail<'_> {
         .with_hint("`journalctl -u thermidor` on its radiator shows why; then run this command again"))
     }
 
-    /// `to` is where the router forwards to.
+    /// Lists what a person still has to do. `to` is where the router should forward to.
     fn next_steps(&self, to: &str, writes: bool, has_gateway: bool) -> String {
         let Self { service, spec, settings, account, .. } = *self;
         let features = &settings.features;
@@ -92,32 +95,43 @@ impl StartedMail<'_> {
         let mut ports: Vec<u16> = declared.map(|port| port.published).collect();
         ports.sort_unstable();
         let ports = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
+
         let mail = match service.as_str() {
             "mail" => "thermidor mail".to_owned(),
             other => format!("thermidor mail --service {other}"),
         };
-        let mut steps = Vec::from_iter(
-            (!has_gateway).then(|| if spec.router_forwards { format!("See with `thermidor status` whether the router refuses to forward any of the TCP ports {ports}.") } else { format!("On the router, forward the TCP ports {ports} to {to}.") }),
-        );
-        steps.extend((lacks_floating_address(spec) && !has_gateway).then(|| {
-            format!("{to} is one radiator, and mail can't be reached while that is off. Give the home an address that \
-                     fails over, and forward the ports to that: {mail} setup {} --floating-address auto", settings.domain)
-        }));
-        steps.extend((!writes).then(|| "Enter the missing records at your DNS provider.".to_owned()));
+
+        let mut steps = Vec::new();
+        if !has_gateway {
+            steps.push(if spec.router_forwards {
+                format!("See with `thermidor status` whether the router refuses to forward any of the TCP ports {ports}.")
+            } else {
+                format!("On the router, forward the TCP ports {ports} to {to}.")
+            });
+        }
+        if lacks_floating_address(spec) && !has_gateway {
+            steps.push(format!(
+                "{to} is one radiator, and mail can't be reached while that is off. Give the home an address that \
+                 fails over, and forward the ports to that: {mail} setup {} --floating-address auto",
+                settings.domain
+            ));
+        }
+        if !writes {
+            steps.push("Enter the missing records at your DNS provider.".to_owned());
+        }
         steps.extend([
             format!("Give everybody an account: {mail} account add NAME"),
             format!("Bring the old mail along: {mail} import {account} --from imap.example.net"),
             format!("Set up phones and mail programs: {mail} profile {account}"),
             format!("See what is still missing: {mail} check"),
         ]);
-        steps.extend(
-            writes.then(|| format!("If an old provider still gets the mail: {mail} dns --write --turn-mx")),
-        );
-        steps.extend(
-            spec.notify
-                .is_none()
-                .then(|| "Add `notify:` to home.yaml, so that you hear of problems.".to_owned()),
-        );
+        if writes {
+            steps.push(format!("If an old provider still gets the mail: {mail} dns --write --turn-mx"));
+        }
+        if spec.notify.is_none() {
+            steps.push("Add `notify:` to home.yaml, so that you hear of problems.".to_owned());
+        }
+
         let numbered = steps.iter().zip(1..).map(|(step, number)| format!("\n  {number}. {step}"));
         format!("What to do next:{}", numbered.collect::<Vec<_>>().concat())
     }

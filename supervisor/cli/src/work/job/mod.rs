@@ -1,4 +1,4 @@
-//! `thermidor job`
+//! `thermidor job` and its subcommands.
 
 mod results;
 mod server;
@@ -7,7 +7,6 @@ mod submit;
 use crate::console::output::{Format, Output, print_line, print_list, table};
 use crate::console::question::confirmed;
 use crate::heat::energy::used;
-
 use clap::Subcommand;
 use server::JobsServer;
 use std::io::Read;
@@ -56,55 +55,64 @@ pub fn main(paths: &Paths, verb: JobCommand) -> Result<(), CommandError> {
     let server = JobsServer::of(paths)?;
     match verb {
         JobCommand::Run(args) => submit::main(paths, &server, args),
-        JobCommand::Ls(output) => {
-            let lines: Vec<JobLine> = server.ask(&JobsRequest::List)?.0;
-            match output.format {
-                Format::Table if lines.is_empty() => {
-                    eprintln!("There are no jobs. `thermidor job run` starts one.")
-                }
-                Format::Table => print_line(&list_text(&lines)),
-                format => print_list(lines, format)?,
-            }
-            Ok(())
-        }
-        JobCommand::Logs { job, task } => {
-            let is_one = task.is_some();
-            let mut has_any = false;
-            server.each_file(&JobsRequest::Logs { job, task }, |task, log| {
-                has_any = true;
-                let mut bytes = Vec::new();
-                log.take(1 << 20).read_to_end(&mut bytes)?;
-                let name = if is_one { String::new() } else { format!("{task} | ") };
-                String::from_utf8_lossy(&bytes).lines().for_each(|line| print_line(&format!("{name}{line}")));
-                Ok(())
-            })?;
-            if !has_any {
-                eprintln!("No task that has ended has printed anything.");
-            }
-            Ok(())
-        }
+        JobCommand::Ls(output) => list(&server, output.format),
+        JobCommand::Logs { job, task } => print_logs(&server, job, task),
         JobCommand::Get { job, folder } => results::get(&server, job, &folder),
-        JobCommand::Rm { job, yes } => {
-            let done = server.line(job)?.done;
-            let question = format!("Delete job {job} with its results ({done})?");
-            if done > 0 && !yes && !confirmed(&question)? {
-                return Err(CommandError::new(format!("job {job} has results; nothing was changed"))
-                    .with_hint("`--yes` deletes them"));
-            }
-            server.ask::<()>(&JobsRequest::Remove { job })?;
-            eprintln!("Deleted job {job}.");
-            Ok(())
-        }
+        JobCommand::Rm { job, yes } => remove(&server, job, yes),
     }
+}
+
+fn list(server: &JobsServer, format: Format) -> Result<(), CommandError> {
+    let lines: Vec<JobLine> = server.ask(&JobsRequest::List)?.0;
+    match format {
+        Format::Table if lines.is_empty() => eprintln!("There are no jobs. `thermidor job run` starts one."),
+        Format::Table => print_line(&list_text(&lines)),
+        format => print_list(lines, format)?,
+    }
+    Ok(())
+}
+
+fn print_logs(server: &JobsServer, job: u64, task: Option<String>) -> Result<(), CommandError> {
+    let is_one_task = task.is_some();
+    let mut has_any = false;
+    server.each_file(&JobsRequest::Logs { job, task }, |task, log| {
+        has_any = true;
+        let mut bytes = Vec::new();
+        log.take(1 << 20).read_to_end(&mut bytes)?;
+        let name = if is_one_task { String::new() } else { format!("{task} | ") };
+        String::from_utf8_lossy(&bytes).lines().for_each(|line| print_line(&format!("{name}{line}")));
+        Ok(())
+    })?;
+
+    if !has_any {
+        eprintln!("No task that has ended has printed anything.");
+    }
+    Ok(())
+}
+
+fn remove(server: &JobsServer, job: u64, yes: bool) -> Result<(), CommandError> {
+    let done = server.line(job)?.done;
+    let question = format!("Delete job {job} with its results ({done})?");
+    if done > 0 && !yes && !confirmed(&question)? {
+        return Err(CommandError::new(format!("job {job} has results; nothing was changed"))
+            .with_hint("`--yes` deletes them"));
+    }
+
+    server.ask::<()>(&JobsRequest::Remove { job })?;
+    eprintln!("Deleted job {job}.");
+    Ok(())
 }
 
 fn list_text(lines: &[JobLine]) -> String {
     let row = |line: &JobLine| {
-        let state = match () {
-            () if line.done >= line.tasks => "done".to_owned(),
-            () if line.done + line.failed >= line.tasks => "failed".to_owned(),
-            () if line.waits_for.is_empty() => format!("running on {}", listed(&line.on)),
-            () => format!("waiting for {}", line.waits_for),
+        let state = if line.done >= line.tasks {
+            "done".to_owned()
+        } else if line.done + line.failed >= line.tasks {
+            "failed".to_owned()
+        } else if line.waits_for.is_empty() {
+            format!("running on {}", listed(&line.on))
+        } else {
+            format!("waiting for {}", line.waits_for)
         };
         let failed = if line.failed > 0 { format!(", {} failed", line.failed) } else { String::new() };
         [
@@ -115,6 +123,7 @@ fn list_text(lines: &[JobLine]) -> String {
             state,
         ]
     };
+
     let failures = lines.iter().filter(|line| line.failed > 0);
     let failures = failures
         .map(|line| format!("\n! job {0}, {1}. See `thermidor job logs {0}`", line.number, line.failure));

@@ -1,7 +1,6 @@
 //! `thermidor job get`. A result may be a friend's, so only plain files and folders are taken from it.
 
 use super::server::JobsServer;
-
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -14,8 +13,9 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
     let line = server.line(job)?;
     let is_there = |task: &str| folder.join(task).symlink_metadata().is_ok();
     let (mut record, mut except) = open_record(folder, &line.id)
-        .map_err(|why| CommandError::new(format!("can't use {}: {why}", folder.display())))?;
+        .map_err(|error| CommandError::new(format!("can't use {}: {error}", folder.display())))?;
     except.retain(|task| is_there(task));
+
     let mut copied = 0_u64;
     let mut broken = 0;
     let mut empty = 0_u64;
@@ -28,20 +28,21 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
             )));
         }
         record.write_all(format!("\n{}", serde_json::to_string(task)?).as_bytes())?;
-        match take(folder, task, archive) {
+        match unpack_result(folder, task, archive) {
             Ok(()) => {
                 copied += 1;
                 empty += u64::from(fs::read_dir(folder.join(task))?.next().is_none());
             }
             // The other results are worth having.
-            Err(why) if why.kind() == io::ErrorKind::InvalidData => {
-                eprintln!("! task {task}: {why}");
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                eprintln!("! task {task}: {error}");
                 broken += 1;
             }
-            Err(why) => return Err(why),
+            Err(error) => return Err(error),
         }
         Ok(())
     })?;
+
     let skipped = match line.done.saturating_sub(copied + broken) {
         0 => String::new(),
         count => format!("; {count} had been copied before"),
@@ -50,6 +51,7 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
     if empty > 0 {
         eprintln!("warning: {empty} of them wrote nothing to `out/`");
     }
+
     match (line.failed + broken, line.tasks.saturating_sub(line.done + line.failed)) {
         (0, 0) => Ok(()),
         (0, left) => Err(CommandError::new(format!("job {job} has not ended; tasks left: {left}"))
@@ -59,12 +61,13 @@ pub fn get(server: &JobsServer, job: u64, folder: &Path) -> Result<(), CommandEr
     }
 }
 
-/// The file that lists the tasks of this job that were copied to the folder, and their names.
+/// Opens the file that lists the tasks of this job that were copied to the folder. Returns it with their names.
 fn open_record(folder: &Path, id: &str) -> io::Result<(File, Vec<String>)> {
     if folder.is_file() {
         return Err(io::Error::other("it is not a folder"));
     }
     fs::create_dir_all(folder)?;
+
     let path = folder.join(format!(".thermidor-job-{id:.8}"));
     let mut text = String::new();
     let no_link = rustix::fs::OFlags::NOFOLLOW.bits().cast_signed();
@@ -74,37 +77,39 @@ fn open_record(folder: &Path, id: &str) -> io::Result<(File, Vec<String>)> {
     Ok((file, text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()))
 }
 
-fn invalid(why: impl ToString) -> io::Error {
+fn invalid(error: impl ToString) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("its result is not a usable archive: {}", why.to_string()),
+        format!("its result is not a usable archive: {}", error.to_string()),
     )
 }
 
-fn below(folder: &Path, name: &Path) -> io::Result<PathBuf> {
+fn path_below(folder: &Path, name: &Path) -> io::Result<PathBuf> {
     if !name.components().all(|it| matches!(it, Component::Normal(_) | Component::CurDir)) {
         return Err(invalid(format!("{} leads out of it", name.display())));
     }
     Ok(folder.join(name.components().filter(|it| *it != Component::CurDir).collect::<PathBuf>()))
 }
 
-/// A task's subfolder is whole and on the disk, or is not there.
-fn take(folder: &Path, task: &str, archive: impl Read) -> io::Result<()> {
+/// Unpacks a task's result into its subfolder, which is then either whole and on the disk, or not there.
+fn unpack_result(folder: &Path, task: &str, archive: impl Read) -> io::Result<()> {
     if Path::new(task).file_name() != Some(task.as_ref()) {
         return Err(invalid("its name is a path"));
     }
-    // Nobody else may enter it, so nobody can put a link in the way.
+
+    // Nobody else may enter the temporary folder, so nobody can put a link in the way.
     let part = tempfile::Builder::new()
         .prefix(".thermidor-")
         .permissions(fs::Permissions::from_mode(0o700))
         .tempdir_in(folder)?;
     each_entry(archive, |mut entry| {
         let name = entry.path().map_err(invalid)?.into_owned();
-        let path = below(part.path(), &name)?;
+        let path = path_below(part.path(), &name)?;
         match entry.header().entry_type() {
             EntryType::Directory => fs::create_dir_all(&path)?,
             EntryType::Link => {
-                let first = below(part.path(), &entry.link_name().map_err(invalid)?.unwrap_or_default())?;
+                let first =
+                    path_below(part.path(), &entry.link_name().map_err(invalid)?.unwrap_or_default())?;
                 fs::hard_link(first, path).map_err(invalid)?;
             }
             EntryType::Regular => {
@@ -128,6 +133,7 @@ fn take(folder: &Path, task: &str, archive: impl Read) -> io::Result<()> {
         }
         Ok(())
     })?;
+
     fs::set_permissions(part.path(), fs::Permissions::from_mode(0o755))?;
     fs::rename(part.path(), folder.join(task))?;
     File::open(folder)?.sync_all()
@@ -156,13 +162,14 @@ mod tests {
     fn a_result_stays_in_its_folder_and_gives_no_rights() {
         let folder = tempfile::tempdir().unwrap();
         let through_link = archive(&[("./up", EntryType::Symlink), ("./up/é b", EntryType::Regular)]);
-        take(folder.path(), "1", &through_link[..]).unwrap();
+        unpack_result(folder.path(), "1", &through_link[..]).unwrap();
         assert_eq!(fs::metadata(folder.path().join("1/up/é b")).unwrap().permissions().mode() & 0o7022, 0);
         for (task, name) in [("2", "../x"), ("3", "/x"), ("../4", "x")] {
-            let refused = take(folder.path(), task, &archive(&[(name, EntryType::Regular)])[..]).unwrap_err();
+            let refused =
+                unpack_result(folder.path(), task, &archive(&[(name, EntryType::Regular)])[..]).unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
         }
-        assert!(take(folder.path(), "5", &archive(&[("x", EntryType::Link)])[..]).is_err());
+        assert!(unpack_result(folder.path(), "5", &archive(&[("x", EntryType::Link)])[..]).is_err());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 }

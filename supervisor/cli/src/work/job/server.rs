@@ -9,29 +9,31 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_services::recipe::jobs::GREETING;
 
-const GREETING_MAX: Duration = Duration::from_secs(30);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The server syncs a whole job before it answers.
-const SILENCE_MAX: Duration = Duration::from_secs(900);
+const IO_TIMEOUT: Duration = Duration::from_secs(900);
 
 pub struct JobsServer(JobsAccess);
 
+#[deprecated = "ServerLine=>JobsConnection"]
 pub type ServerLine = BufReader<TcpStream>;
 
-fn unreachable(why: impl std::fmt::Display) -> CommandError {
-    CommandError::new(format!("the service that keeps the jobs does not answer: {why}"))
+fn unreachable(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new(format!("the service that keeps the jobs does not answer: {error}"))
         .with_hint("`thermidor status` shows how it is; then run the command again")
 }
 
-fn read_line(line: &mut ServerLine) -> io::Result<String> {
+fn read_line(connection: &mut ServerLine) -> io::Result<String> {
     let mut text = String::new();
-    line.read_line(&mut text)?;
+    connection.read_line(&mut text)?;
     if text.ends_with('\n') { Ok(text) } else { Err(io::Error::other("the connection was closed")) }
 }
 
-pub fn reply<T: DeserializeOwned>(line: &mut ServerLine) -> Result<T, CommandError> {
-    match serde_json::from_str(&read_line(line).map_err(unreachable)?).map_err(unreachable)? {
+pub fn reply<T: DeserializeOwned>(connection: &mut ServerLine) -> Result<T, CommandError> {
+    match serde_json::from_str(&read_line(connection).map_err(unreachable)?).map_err(unreachable)? {
         JobsReply::Ok(value) => Ok(value),
-        JobsReply::Error(why) => Err(CommandError::new(why)),
+        JobsReply::Error(error) => Err(CommandError::new(error)),
     }
 }
 
@@ -45,21 +47,24 @@ impl JobsServer {
         client::ask(paths, request::Jobs).map(Self)
     }
 
-    /// The reply, and the connection for what follows it.
+    /// Sends a request. Returns the reply, and the connection for what follows it.
     pub fn ask<T: DeserializeOwned>(&self, request: &JobsRequest) -> Result<(T, ServerLine), CommandError> {
         let open = || {
-            let mut line = BufReader::new(TcpStream::connect_timeout(&self.0.address, GREETING_MAX)?);
-            line.get_ref().set_read_timeout(Some(GREETING_MAX))?;
-            if read_line(&mut line)? != GREETING {
+            let mut connection =
+                BufReader::new(TcpStream::connect_timeout(&self.0.address, GREETING_TIMEOUT)?);
+            connection.get_ref().set_read_timeout(Some(GREETING_TIMEOUT))?;
+            if read_line(&mut connection)? != GREETING {
                 return Err(io::Error::other(format!("another program answers at {}", self.0.address)));
             }
-            line.get_ref().set_read_timeout(Some(SILENCE_MAX))?;
-            line.get_ref().set_write_timeout(Some(SILENCE_MAX))?;
-            line.get_mut().write_all(self.0.opening(None, request)?.as_bytes())?;
-            Ok(line)
+
+            connection.get_ref().set_read_timeout(Some(IO_TIMEOUT))?;
+            connection.get_ref().set_write_timeout(Some(IO_TIMEOUT))?;
+            connection.get_mut().write_all(self.0.opening(None, request)?.as_bytes())?;
+            Ok(connection)
         };
-        let mut line = open().map_err(unreachable)?;
-        Ok((reply(&mut line)?, line))
+
+        let mut connection = open().map_err(unreachable)?;
+        Ok((reply(&mut connection)?, connection))
     }
 
     pub fn line(&self, job: u64) -> Result<JobLine, CommandError> {
@@ -76,16 +81,17 @@ impl JobsServer {
         request: &JobsRequest,
         mut take: impl FnMut(&str, &mut dyn Read) -> io::Result<()>,
     ) -> Result<(), CommandError> {
-        let ((), mut line) = self.ask(request)?;
-        while let Some(TaskFile { task, bytes }) = reply(&mut line)? {
-            let mut file = WholeFile((&mut line).take(bytes));
-            take(&task, &mut file).map_err(|why| CommandError::new(format!("task {task}: {why}")))?;
+        let ((), mut connection) = self.ask(request)?;
+        while let Some(TaskFile { task, bytes }) = reply(&mut connection)? {
+            let mut file = WholeFile((&mut connection).take(bytes));
+            take(&task, &mut file).map_err(|error| CommandError::new(format!("task {task}: {error}")))?;
             io::copy(&mut file, &mut io::sink()).map_err(unreachable)?;
         }
         Ok(())
     }
 }
 
+/// A file in the connection's stream. Reading fails if the connection ends before the file does.
 struct WholeFile<'a>(io::Take<&'a mut ServerLine>);
 
 impl Read for WholeFile<'_> {

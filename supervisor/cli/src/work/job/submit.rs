@@ -6,6 +6,7 @@ use crate::change::add::vault::has_vault;
 use clap::Args;
 use std::fs;
 use std::io::{self, BufWriter, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use thermidor_api::format::listed;
@@ -16,7 +17,7 @@ use thermidor_model::State;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::size_bytes;
 
-const PIECE_MAX: usize = 1 << 20;
+const CHUNK_MAX: usize = 1 << 20;
 
 #[derive(Debug, Args)]
 pub struct NewJobArgs {
@@ -72,14 +73,14 @@ fn size(text: &str) -> Result<u64, String> {
 }
 
 fn unreadable(path: &Path) -> impl Fn(io::Error) -> CommandError {
-    move |why| CommandError::new(format!("can't read {}: {why}; no job was made", path.display()))
+    move |error| CommandError::new(format!("can't read {}: {error}; no job was made", path.display()))
 }
 
-/// Links are followed, as they are for the archive.
+/// Estimates the size of a file or folder. Links are followed, as they are for the archive.
 fn bytes_below(path: &Path) -> Result<u64, CommandError> {
-    let about = fs::metadata(path).map_err(unreadable(path))?;
-    if about.is_file() {
-        return Ok(about.len() + 4096);
+    let metadata = fs::metadata(path).map_err(unreadable(path))?;
+    if metadata.is_file() {
+        return Ok(metadata.len() + 4096);
     }
     let entries = fs::read_dir(path).map_err(unreadable(path))?;
     entries.map(|entry| bytes_below(&entry.map_err(unreadable(path))?.path())).sum()
@@ -93,12 +94,15 @@ fn names_in(folder: &Path) -> Result<Vec<String>, CommandError> {
             CommandError::new(format!("the name of {} is not UTF-8", folder.join(name).display()))
                 .with_hint("rename it")
         })?;
-        names.extend((!name.starts_with('.')).then_some(name));
+        if !name.starts_with('.') {
+            names.push(name);
+        }
         if names.len() > TASKS_MAX {
             let text = format!("{} has more than {TASKS_MAX} entries", folder.display());
             return Err(CommandError::new(text).with_hint("put them into subfolders: each is one task"));
         }
     }
+
     names.sort();
     if names.is_empty() {
         Err(CommandError::new(format!("{} is empty, so the job has no task", folder.display())))
@@ -110,23 +114,27 @@ fn names_in(folder: &Path) -> Result<Vec<String>, CommandError> {
 /// A container of the image, which is removed when this is dropped.
 struct ImageSample(String);
 
-/// What the engine's client prints. Its errors go to the terminal.
-fn engine(words: &[&str]) -> Result<Option<String>, CommandError> {
+/// Runs the engine's client, and returns its output, or `None` if it fails. Its errors go to the terminal.
+fn run_engine(arguments: &[&str]) -> Result<Option<String>, CommandError> {
     let mut command = engine_client();
-    let said =
-        command.args(words).stderr(Stdio::inherit()).output().map_err(|why| no_client(&command, &why))?;
-    Ok(said.status.success().then(|| String::from_utf8_lossy(&said.stdout).trim().to_owned()))
+    let output = command
+        .args(arguments)
+        .stderr(Stdio::inherit())
+        .output()
+        .map_err(|error| no_client(&command, &error))?;
+    Ok(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned()))
 }
 
 impl ImageSample {
     fn of(image: &str) -> Result<Self, CommandError> {
-        let made = engine(&["create", "--network=none", "--entrypoint=/bin/sh", "--", image, "-c", ":"])?;
+        let made = run_engine(&["create", "--network=none", "--entrypoint=/bin/sh", "--", image, "-c", ":"])?;
         let sample = Self(made.ok_or_else(|| {
             CommandError::new(format!("can't get the image {image}; no job was made")).with_hint(
                 "check its name, or build it or log in to its registry with Docker on this radiator",
             )
         })?);
-        engine(&["start", "--attach", &sample.0])?.ok_or_else(|| {
+
+        run_engine(&["start", "--attach", &sample.0])?.ok_or_else(|| {
             CommandError::new(format!("the image {image} has no `/bin/sh` that runs here; no job was made"))
                 .with_hint("use a variant of it with a shell, such as one on Debian or Alpine")
         })?;
@@ -134,9 +142,10 @@ impl ImageSample {
     }
 
     fn environment(&self) -> Result<Vec<String>, CommandError> {
-        let said = engine(&["inspect", "--format={{json .Config.Env}}", &self.0])?.unwrap_or_default();
-        let all: Option<Vec<String>> = serde_json::from_str(&said)
-            .map_err(|why| CommandError::new(format!("can't inspect the image: {why}")))?;
+        let output = run_engine(&["inspect", "--format={{json .Config.Env}}", &self.0])?.unwrap_or_default();
+        let all: Option<Vec<String>> = serde_json::from_str(&output)
+            .map_err(|error| CommandError::new(format!("can't inspect the image: {error}")))?;
+
         let is_name = |name: &str| {
             name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')
                 && !name.starts_with(|it: char| it.is_ascii_digit())
@@ -162,23 +171,23 @@ impl ImageSample {
 
 impl Drop for ImageSample {
     fn drop(&mut self) {
-        if !matches!(engine(&["rm", "--force", "--volumes", &self.0]), Ok(Some(_))) {
+        if !matches!(run_engine(&["rm", "--force", "--volumes", &self.0]), Ok(Some(_))) {
             eprintln!("warning: the container {} is left over", self.0);
         }
     }
 }
 
-/// Writes each piece after its length.
-struct Pieces<W>(W);
+/// Writes each chunk after its length.
+struct ChunkWriter<W>(W);
 
-impl<W: Write> Write for Pieces<W> {
+impl<W: Write> Write for ChunkWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = &bytes[..bytes.len().min(PIECE_MAX)];
-        if !piece.is_empty() {
-            self.0.write_all(&(piece.len() as u32).to_be_bytes())?;
-            self.0.write_all(piece)?;
+        let chunk = &bytes[..bytes.len().min(CHUNK_MAX)];
+        if !chunk.is_empty() {
+            self.0.write_all(&(chunk.len() as u32).to_be_bytes())?;
+            self.0.write_all(chunk)?;
         }
-        Ok(piece.len())
+        Ok(chunk.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -186,11 +195,11 @@ impl<W: Write> Write for Pieces<W> {
     }
 }
 
-/// A file that has failed lacks its end, so the server keeps nothing.
+/// Sends one file in chunks. If `write` fails, the file lacks its end, so the server keeps nothing.
 fn send(mut to: impl Write, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
-    let mut pieces = BufWriter::with_capacity(PIECE_MAX, Pieces(&mut to));
-    write(&mut pieces)?;
-    pieces.into_inner()?;
+    let mut chunks = BufWriter::with_capacity(CHUNK_MAX, ChunkWriter(&mut to));
+    write(&mut chunks)?;
+    chunks.into_inner()?;
     to.write_all(&[0; 4])
 }
 
@@ -204,7 +213,7 @@ fn pack(path: &Path, name: &Path, to: &mut dyn Write) -> io::Result<()> {
     };
     packed
         .and_then(|()| archive.finish())
-        .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))
+        .map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 
 fn ensure_reachable(state: &State, friends: &[HomeName]) -> Result<(), CommandError> {
@@ -229,23 +238,14 @@ pub fn main(paths: &Paths, server: &JobsServer, args: NewJobArgs) -> Result<(), 
     };
     let own: Vec<PathBuf> =
         args.each.iter().flat_map(|folder| tasks.iter().map(|name| folder.join(name))).collect();
-    if let Some(shared) = args.shared.as_ref().filter(|_| args.each.is_some()) {
-        let is_shared = |name: &&String| {
-            if shared.is_dir() {
-                shared.join(name).exists()
-            } else {
-                shared.file_name() == Some(name.as_ref())
-            }
-        };
-        if let Some(name) = tasks.iter().find(is_shared) {
-            return Err(CommandError::new(format!(
-                "`--in` and `--each` would both be `in/{name}`; no job was made"
-            ))
-            .with_hint("rename one of them"));
-        }
+    if args.each.is_some()
+        && let Some(shared) = &args.shared
+    {
+        ensure_distinct_inputs(shared, &tasks)?;
     }
     let largest = own.iter().try_fold(0, |most, path| bytes_below(path).map(|bytes| bytes.max(most)))?;
     let input_bytes = largest + args.shared.as_deref().map_or(Ok(0), bytes_below)?;
+
     let sample = ImageSample::of(&args.image)?;
     let spec = JobSpec {
         image: args.image,
@@ -261,18 +261,12 @@ pub fn main(paths: &Paths, server: &JobsServer, args: NewJobArgs) -> Result<(), 
         at: args.at.clone(),
         anyway: args.anyway,
     };
-    let ((), mut line) = server.ask(&JobsRequest::Submit { spec })?;
-    let base = |path: &Path| PathBuf::from(path.file_name().unwrap_or_default());
-    let mut sent = send(line.get_ref(), |to| sample.export(to));
-    if let Some(path) = &args.shared {
-        let name = if path.is_dir() { ".".into() } else { base(path) };
-        sent = sent.and_then(|()| send(line.get_ref(), |to| pack(path, &name, to)));
-    }
-    sent.and_then(|()| {
-        own.iter().try_for_each(|path| send(line.get_ref(), |to| pack(path, &base(path), to)))
-    })
-    .map_err(|why| CommandError::new(format!("can't send the job: {why}; no job was made")))?;
-    let job: u64 = reply(&mut line)?;
+
+    let ((), mut connection) = server.ask(&JobsRequest::Submit { spec })?;
+    send_files(connection.get_ref(), &sample, args.shared.as_deref(), &own)
+        .map_err(|error| CommandError::new(format!("can't send the job: {error}; no job was made")))?;
+
+    let job: u64 = reply(&mut connection)?;
     println!("{job}");
     let when = if args.anyway { "at once" } else { "where heat is wanted" };
     let friends = if args.at.is_empty() {
@@ -283,6 +277,36 @@ pub fn main(paths: &Paths, server: &JobsServer, args: NewJobArgs) -> Result<(), 
     let count = if tasks.len() == 1 { "one task".to_owned() } else { format!("{} tasks", tasks.len()) };
     eprintln!("Job {job} has {count}, and runs {when}{friends}. `thermidor job ls` shows its progress.");
     Ok(())
+}
+
+/// Refuses a task whose own input would have the same name in `in/` as a shared one.
+fn ensure_distinct_inputs(shared: &Path, tasks: &[String]) -> Result<(), CommandError> {
+    let is_shared = |name: &&String| {
+        if shared.is_dir() { shared.join(name).exists() } else { shared.file_name() == Some(name.as_ref()) }
+    };
+    if let Some(name) = tasks.iter().find(is_shared) {
+        return Err(CommandError::new(format!(
+            "`--in` and `--each` would both be `in/{name}`; no job was made"
+        ))
+        .with_hint("rename one of them"));
+    }
+    Ok(())
+}
+
+/// Sends the image's files, then the shared input, then each task's own input.
+fn send_files(
+    stream: &TcpStream,
+    sample: &ImageSample,
+    shared: Option<&Path>,
+    own: &[PathBuf],
+) -> io::Result<()> {
+    let base = |path: &Path| PathBuf::from(path.file_name().unwrap_or_default());
+    send(stream, |to| sample.export(to))?;
+    if let Some(path) = shared {
+        let name = if path.is_dir() { ".".into() } else { base(path) };
+        send(stream, |to| pack(path, &name, to))?;
+    }
+    own.iter().try_for_each(|path| send(stream, |to| pack(path, &base(path), to)))
 }
 
 #[cfg(test)]
