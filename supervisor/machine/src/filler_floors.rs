@@ -1,5 +1,5 @@
-//! The quotas to which containers are throttled when the daemon dies. The watch does that. For the case that it dies or
-//! hangs too, the guard and the next daemon find them in a file.
+//! The quotas to which containers are throttled when the daemon dies. The daemon's watch throttles them. In case the
+//! watch dies or hangs too, the guard and the next daemon find the quotas in a file.
 
 use anyhow::Context as _;
 use rustix::io::Errno;
@@ -15,15 +15,17 @@ use thermidor_host::paths::Paths;
 /// A control group, and the cores to which it is limited. With [`ENDS`] its processes are also told to end.
 pub type Floor = (PathBuf, f64);
 
+/// The number of cores of a floor whose processes get SIGTERM.
 pub const ENDS: f64 = 0.0;
 
 const FILE: &str = "filler-floors.json";
 
-/// How long filler goes on without a word from the daemon.
+/// How long filler goes on without a sign of life from the daemon.
+#[deprecated = "SILENCE_MAX=>SILENCE_TIMEOUT"]
 pub const SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// How often the guard looks at the file.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often the guard checks the file.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Throttles each group, whichever fails. Returns the failures.
 pub fn throttle(floors: Vec<Floor>) -> Vec<String> {
@@ -31,10 +33,14 @@ pub fn throttle(floors: Vec<Floor>) -> Vec<String> {
         let ending = if cores == ENDS { processes(&folder) } else { Ok(Vec::new()) };
         let throttled = CpuGroup::at(folder).throttle(cores);
         for pid in ending? {
-            kill_process(pid, Signal::TERM).or_else(|e| if e == Errno::SRCH { Ok(()) } else { Err(e) })?;
+            match kill_process(pid, Signal::TERM) {
+                Ok(()) | Err(Errno::SRCH) => {}
+                Err(e) => return Err(e.into()),
+            }
         }
         throttled
     };
+
     floors
         .into_iter()
         .filter_map(|floor| throttle(floor).err())
@@ -53,22 +59,24 @@ pub fn throttle_left_over(run_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Tells the guard when the daemon has stopped touching the file. It compares the file's time only with its earlier one,
-/// so setting the clock changes nothing.
+/// Tells the guard when the daemon has stopped touching the file. It compares the file's time only with its earlier
+/// one, so setting the clock changes nothing.
 #[derive(Default)]
 pub struct FloorsWatch {
-    looked: Option<Instant>,
-    /// The file's time, and since when it is known; `None` once that was reported.
+    polled_at: Option<Instant>,
+    /// The file's modification time, and when that time was first seen. The latter is `None` once the silence has
+    /// been reported.
     touched: Option<(SystemTime, Option<Instant>)>,
 }
 
 impl FloorsWatch {
-    /// True once for each silence of the daemon. It costs nothing to ask often.
+    /// Returns `true` once for each silence of the daemon. It is cheap to call often.
     pub fn is_abandoned(&mut self, run_dir: &Path, now: Instant) -> bool {
-        if self.looked.is_some_and(|looked| now.duration_since(looked) < LOOK_EVERY) {
+        if self.polled_at.is_some_and(|polled_at| now.duration_since(polled_at) < POLL_INTERVAL) {
             return false;
         }
-        self.looked = Some(now);
+
+        self.polled_at = Some(now);
         let time = std::fs::metadata(run_dir.join(FILE)).and_then(|file| file.modified()).ok();
         match &mut self.touched {
             Some((known, since)) if Some(*known) == time => {
@@ -82,7 +90,8 @@ impl FloorsWatch {
     }
 }
 
-/// It exists while there are floors, is written when they change, and is touched in each round.
+/// The daemon's side of the file, which exists while there are floors. The file is written when they change, and
+/// touched in each round.
 pub struct FloorsFile {
     path: PathBuf,
     written: Option<Vec<Floor>>,
@@ -98,12 +107,14 @@ impl FloorsFile {
         if self.written.as_deref() == Some(floors) && (floors.is_empty() || touch().is_ok()) {
             return Ok(());
         }
-        let kept = if floors.is_empty() {
+
+        let result = if floors.is_empty() {
             durable_file::remove_if_there(&self.path).map(drop)
         } else {
             durable_file::write_volatile(&self.path, &serde_json::to_vec(floors)?)
         };
-        kept.with_context(|| format!("can't write {}", self.path.display()))?;
+        result.with_context(|| format!("can't write {}", self.path.display()))?;
+
         self.written = Some(floors.to_vec());
         Ok(())
     }
@@ -124,6 +135,7 @@ mod tests {
             throttle_left_over(&paths.run).unwrap();
             fs::read_to_string(group.join("cpu.max")).unwrap()
         };
+
         FloorsFile::new(&paths).keep(&[(group.join("gone"), 0.1), (group.to_owned(), 0.1)]).unwrap();
         assert_eq!(quota_after_start(), "10000 100000");
         FloorsFile::new(&paths).keep(&[]).unwrap();
@@ -137,6 +149,7 @@ mod tests {
         let mut watch = FloorsWatch::default();
         let began = Instant::now();
         let mut noticed = Vec::new();
+
         for second in 0..200 {
             if (30..60).contains(&second) || second == 120 {
                 file.keep(&[(dir.path().to_owned(), 0.1)]).unwrap();

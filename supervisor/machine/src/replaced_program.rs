@@ -28,13 +28,16 @@ pub fn write_pid_file(paths: &Paths, verb: &str) -> io::Result<()> {
 /// The process that runs `thermidor VERB` on this radiator.
 pub fn running_process(paths: &Paths, verb: &str) -> Option<Pid> {
     let pid = fs::read_to_string(pid_file(paths, verb)).ok()?;
-    // The number may belong to another process by now.
+    // The pid may belong to another process by now.
     let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let is_it = line.split(|byte| *byte == 0).any(|word| word == verb.as_bytes());
-    Pid::from_raw(pid.parse().ok()?).filter(|_| is_it)
+    let runs_verb = line.split(|byte| *byte == 0).any(|argument| argument == verb.as_bytes());
+    if !runs_verb {
+        return None;
+    }
+    Pid::from_raw(pid.parse().ok()?)
 }
 
-/// Has this process end in an orderly way.
+/// Sends SIGTERM to this process, so that it ends in an orderly way.
 pub fn terminate() {
     if let Err(e) = kill_process(getpid(), Signal::TERM) {
         tracing::error!("can't send SIGTERM to this process: {e}");
@@ -56,6 +59,7 @@ mod tests {
             // Not `fs::copy`: a child of another test would inherit the open file, which then can't be executed.
             assert!(Command::new("cp").arg("/bin/sleep").arg(file).status().unwrap().success());
         }
+
         let mut running = Command::new(&program).arg("60").spawn().unwrap();
         let pid = running.id().to_string();
         for verb in ["60", "guard"] {
@@ -64,11 +68,13 @@ mod tests {
         while fs::read(format!("/proc/{pid}/cmdline")).unwrap().is_empty() {
             std::thread::yield_now();
         }
+
         assert!(!runs_replaced_program(&pid));
         fs::rename(new, program).unwrap();
         assert!(runs_replaced_program(&pid));
         assert_eq!(running_process(&paths, "60"), Some(Pid::from_child(&running)));
         assert_eq!(running_process(&paths, "guard"), None, "another process has its number");
+
         running.kill().unwrap();
         running.wait().unwrap();
     }

@@ -8,11 +8,11 @@ use thermidor_api::{Ask, CommandError, Reply};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 
-/// Longer than the daemon waits for a command.
-const ANSWER_MAX: Duration = Duration::from_secs(40);
+/// This is longer than the daemon waits for a command.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The whole process waits meanwhile.
-const BLOCKING_MAX: Duration = Duration::from_secs(2);
+/// The timeout of a blocking call. It is short because the whole process waits meanwhile.
+const BLOCKING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The daemon's socket, and in whose name it is called.
 #[derive(Clone)]
@@ -22,17 +22,18 @@ pub struct Daemon {
     is_secure: bool,
 }
 
-/// What the daemon answers to a call that has several lines.
-pub struct Followed(Lines<BufReader<UnixStream>>);
+/// The daemon's replies to a call that has several lines.
+pub struct ReplyStream(Lines<BufReader<UnixStream>>);
 
-/// To a client it is the same as a home without a majority: it may try again.
-fn unreachable(why: impl std::fmt::Display) -> CommandError {
-    CommandError::no_quorum(format!("this radiator's daemon does not answer: {why}"))
+/// Returns the error for a daemon that does not answer. To a client that is the same as a home without a majority: it
+/// may try again.
+fn unreachable(error: impl std::fmt::Display) -> CommandError {
+    CommandError::no_quorum(format!("this radiator's daemon does not answer: {error}"))
 }
 
-fn decoded<A: Ask>(reply: Reply) -> Result<Option<A::Answer>, CommandError> {
+fn decode<A: Ask>(reply: Reply) -> Result<Option<A::Answer>, CommandError> {
     match reply {
-        Reply::Ok(answer) => answer.decode::<A>().map(Some).map_err(unreachable),
+        Reply::Ok(response) => response.decode::<A>().map(Some).map_err(unreachable),
         Reply::Line(_) | Reply::Warning(_) => Ok(None),
         Reply::Refused(refused) => Err(refused),
     }
@@ -49,44 +50,46 @@ impl Daemon {
 
     fn line(&self, ask: PageRequest) -> Result<Vec<u8>, CommandError> {
         let call = PageCall { token: self.token.clone(), is_secure: self.is_secure, ask };
-        let mut line = serde_json::to_vec(&call).map_err(|why| CommandError::new(why.to_string()))?;
+        let mut line = serde_json::to_vec(&call).map_err(|error| CommandError::new(error.to_string()))?;
         line.push(b'\n');
         Ok(line)
     }
 
-    pub async fn follow(&self, ask: impl Ask<Table = PageRequest>) -> Result<Followed, CommandError> {
+    pub async fn follow(&self, ask: impl Ask<Table = PageRequest>) -> Result<ReplyStream, CommandError> {
         let line = self.line(ask.into_table())?;
         let mut stream = UnixStream::connect(&self.socket).await.map_err(unreachable)?;
         stream.write_all(&line).await.map_err(unreachable)?;
-        Ok(Followed(BufReader::new(stream).lines()))
+        Ok(ReplyStream(BufReader::new(stream).lines()))
     }
 
     pub async fn ask<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
-        let answered = async {
+        let exchange = async {
             let mut replies = self.follow(ask).await?;
             loop {
                 let reply =
                     replies.reply().await?.ok_or_else(|| unreachable("it has closed the connection"))?;
-                if let Some(answer) = decoded::<A>(reply)? {
-                    return Ok(answer);
+                if let Some(response) = decode::<A>(reply)? {
+                    return Ok(response);
                 }
             }
         };
-        tokio::time::timeout(ANSWER_MAX, answered).await.map_err(unreachable)?
+        tokio::time::timeout(REQUEST_TIMEOUT, exchange).await.map_err(unreachable)?
     }
 
-    /// For rustls, which can't wait.
+    /// Makes a call without `await`, for rustls, whose signer is synchronous.
     pub fn ask_blocking<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
         let call = self.line(ask.into_table())?;
         let mut line = String::new();
+
         let mut exchange = || {
             let mut stream = std::os::unix::net::UnixStream::connect(&self.socket)?;
-            stream.set_read_timeout(Some(BLOCKING_MAX))?;
+            stream.set_read_timeout(Some(BLOCKING_TIMEOUT))?;
             stream.write_all(&call)?;
             std::io::BufReader::new(stream).read_line(&mut line)
         };
         exchange().map_err(unreachable)?;
-        decoded::<A>(serde_json::from_str(&line).map_err(unreachable)?)?
+
+        decode::<A>(serde_json::from_str(&line).map_err(unreachable)?)?
             .ok_or_else(|| unreachable("it has only sent a line"))
     }
 }
@@ -100,13 +103,14 @@ fn text_of(reply: Option<Reply>) -> Result<Option<String>, CommandError> {
     }
 }
 
-impl Followed {
+impl ReplyStream {
     async fn reply(&mut self) -> Result<Option<Reply>, CommandError> {
         let line = self.0.next_line().await.map_err(unreachable)?;
         line.map(|line| serde_json::from_str(&line).map_err(unreachable)).transpose()
     }
 
-    /// `None` at the end. Programs take each line for one of the log, so warnings are left out.
+    /// Returns the next line, or `None` at the end. Warnings are left out, because programs take every line for a line
+    /// of the log.
     pub async fn line(&mut self) -> Result<Option<String>, CommandError> {
         loop {
             match self.reply().await? {
@@ -116,14 +120,16 @@ impl Followed {
         }
     }
 
-    /// The same with the warnings, for a person.
+    /// Returns the next line or warning, for a person to read.
     pub async fn line_or_warning(&mut self) -> Result<Option<String>, CommandError> {
         text_of(self.reply().await?)
     }
 
     pub async fn all(mut self) -> Result<Vec<String>, CommandError> {
         let mut lines = Vec::new();
-        while let Some(line) = tokio::time::timeout(ANSWER_MAX, self.line()).await.map_err(unreachable)?? {
+        while let Some(line) =
+            tokio::time::timeout(REQUEST_TIMEOUT, self.line()).await.map_err(unreachable)??
+        {
             lines.push(line);
         }
         Ok(lines)

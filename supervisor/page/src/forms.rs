@@ -14,25 +14,22 @@ use thermidor_api::page::deed::{Deed, DeedReport};
 use thermidor_api::page::{Act, HomeYaml, Invite, Mailboxes, OwnMailbox, Right, View, WhoAmI, YamlDraft};
 use thermidor_model::ServiceName;
 
-/// The script sends this header, and shows the answer within the screen.
+/// The script sends this header if it will show the response within the screen.
 const IN_PLACE: &str = "x-in-place";
 
-/// The screen that a form was on.
-fn back(visit: &Visit) -> String {
+/// Returns the address of the screen that a form was on.
+fn referring_screen(visit: &Visit) -> String {
     let from = header(&visit.head, REFERER).and_then(|url| url.parse::<Uri>().ok());
     let screen = from.filter(|uri| crate::load::screen_at(uri).is_ok());
     screen.and_then(|uri| Some(uri.path_and_query()?.to_string())).unwrap_or_else(|| "/".to_owned())
 }
 
 pub async fn language(Extension(visit): Visited) -> Response {
-    (
-        [(SET_COOKIE, language_header(Language::preferred(&visit.field("language"))))],
-        Redirect::to(&back(&visit)),
-    )
-        .into_response()
+    let cookie = language_header(Language::preferred(&visit.field("language")));
+    ([(SET_COOKIE, cookie)], Redirect::to(&referring_screen(&visit))).into_response()
 }
 
-/// The field that a deed's refusal is about, unless the refusal names another.
+/// Returns the field that an action's refusal is about, unless the refusal names another.
 fn main_field(deed: &Deed) -> Option<&'static str> {
     Some(match deed {
         Deed::AddMailAccount { .. } => "account",
@@ -44,7 +41,7 @@ fn main_field(deed: &Deed) -> Option<&'static str> {
     })
 }
 
-/// The report has no error.
+/// Has the daemon carry out an action. If the report holds an error, that is returned instead.
 pub async fn carry_out(visit: &Visit, deed: Deed) -> Result<DeedReport, FormError> {
     let field = main_field(&deed).map(str::to_owned);
     let mut report = visit.daemon.ask(Act { deed }).await?;
@@ -55,67 +52,70 @@ pub async fn carry_out(visit: &Visit, deed: Deed) -> Result<DeedReport, FormErro
 }
 
 pub async fn act(Extension(visit): Visited) -> Response {
-    let done = async {
+    let response = async {
         let view = visit.daemon.ask(View).await?;
         let locale = visit.locale();
         let deed = input::deed_of(&visit.body)?;
         view.viewer.ensure(deed.needs())?;
         let is_of_family = deed.needs() == Right::Heat;
 
-        let said = match input::checked(deed, &view, &locale)? {
+        let message = match input::checked(deed, &view, &locale)? {
             Some(deed) => outcome::of_deed(&carry_out(&visit, deed).await?, is_of_family, &view.viewer),
             None => maud::html! {},
         };
+
         Ok(if visit.head.headers.contains_key(IN_PLACE) {
-            html(StatusCode::OK, said)
+            html(StatusCode::OK, message)
         } else if is_of_family {
-            Redirect::to(&back(&visit)).into_response()
+            Redirect::to(&referring_screen(&visit)).into_response()
         } else {
-            html(StatusCode::OK, outcome::page(said, &back(&visit), &visit.site(), &locale))
+            html(StatusCode::OK, outcome::page(message, &referring_screen(&visit), &visit.site(), &locale))
         })
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }
 
 pub async fn show_editor(Extension(visit): Visited) -> Response {
-    let shown = async {
+    let response = async {
         let draft = visit.daemon.ask(HomeYaml).await?;
         let view = visit.daemon.ask(View).await?;
         Ok(html(StatusCode::OK, editor::page(&view, &draft, None, &visit.locale())))
     };
-    or_failure(&visit, shown).await
+    or_failure(&visit, response).await
 }
 
 pub async fn edit(Extension(visit): Visited) -> Response {
-    let done = async {
+    let response = async {
         let view = visit.daemon.ask(View).await?;
         view.viewer.ensure(Right::Manage)?;
         let draft = YamlDraft {
             revision: visit.field("revision").parse().map_err(incomplete)?,
             text: visit.field("text"),
         };
+
         // Only the text whose plan was shown is applied; any other gets its plan first.
         let apply = visit.field("apply") == editor::fingerprint(&draft);
         let report =
             carry_out(&visit, Deed::Edit { revision: draft.revision, text: draft.text.clone(), apply })
                 .await?;
+
         Ok(html(StatusCode::OK, editor::page(&view, &draft, Some((&report, apply)), &visit.locale())))
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }
 
 pub async fn invite(Extension(visit): Visited) -> Response {
-    let done = async {
+    let response = async {
         let person = visit.field("person").trim().to_owned();
-        let made = visit.daemon.ask(Invite { person: person.clone() }).await?;
-        let said = outcome::of_invitation(&person, &made, &visit.locale());
-        Ok(html(StatusCode::OK, outcome::page(said, "/system", &visit.site(), &visit.locale())))
+        let invitation = visit.daemon.ask(Invite { person: person.clone() }).await?;
+        let message = outcome::of_invitation(&person, &invitation, &visit.locale());
+        Ok(html(StatusCode::OK, outcome::page(message, "/system", &visit.site(), &visit.locale())))
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }
 
 pub async fn mailbox(Extension(visit): Visited) -> Response {
-    let done = async {
+    let response = async {
         visit.daemon.ask(WhoAmI).await?.ensure(Right::Mail)?;
         let service = visit.field("service").parse().map_err(incomplete)?;
         let login = visit.field("login");
@@ -128,7 +128,8 @@ pub async fn mailbox(Extension(visit): Visited) -> Response {
         let locale = visit.locale();
         let form =
             MailboxForm { service, client: visit.client, login, password: visit.field("password"), change };
-        let said = match visit.daemon.ask(OwnMailbox { form }).await? {
+
+        let message = match visit.daemon.ask(OwnMailbox { form }).await? {
             MailboxOutcome::Changed => outcome::of_new_password(&locale),
             MailboxOutcome::AppPassword(password) => outcome::of_app_password(&password, &locale),
             MailboxOutcome::Wrong => return Err(FormError::input("password", Word::WrongPassword)),
@@ -138,9 +139,9 @@ pub async fn mailbox(Extension(visit): Visited) -> Response {
             MailboxOutcome::Unfit(_) => return Err(unfit),
             MailboxOutcome::Failed => return Err(FormError::input("", Word::TryLater)),
         };
-        Ok(html(StatusCode::OK, outcome::page(said, "/mail", &visit.site(), &locale)))
+        Ok(html(StatusCode::OK, outcome::page(message, "/mail", &visit.site(), &locale)))
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }
 
 async fn mailbox_change(

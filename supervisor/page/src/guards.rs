@@ -1,7 +1,7 @@
 //! What every request must pass before a route sees it: where it comes from, whom it asks, how often and how much.
 
 use crate::once::FormId;
-use crate::rates::CHANGE_COUNTS;
+use crate::rates::CHANGE_COST;
 use crate::replies::{self, refusal};
 use crate::visit::{Shared, Visit, bearer, header};
 use axum::Router;
@@ -21,15 +21,15 @@ use tower_service::Service;
 
 const BODY_MAX: usize = 16 << 10;
 
-/// For an admin's home.yaml of 1 MiB, in which a form may write three bytes for one.
+/// The limit for a form with an admin's home.yaml of 1 MiB. Form encoding may write three bytes for one.
 const YAML_FORM_MAX: usize = (3 << 20) + BODY_MAX;
 
-const BODY_TAKES_MAX: Duration = Duration::from_secs(20);
+const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone, Copy)]
 pub struct Peer {
     pub client: IpAddr,
-    /// The address that it has connected to.
+    /// The address that the client has connected to.
     pub local: IpAddr,
     pub is_secure: bool,
 }
@@ -37,11 +37,12 @@ pub struct Peer {
 /// A status, a code and a sentence.
 type Rejection = (StatusCode, &'static str, String);
 
-pub async fn answer(shared: Arc<Shared>, router: Router, peer: Peer, request: Request<Incoming>) -> Response {
+pub async fn handle(shared: Arc<Shared>, router: Router, peer: Peer, request: Request<Incoming>) -> Response {
     let (head, body) = request.into_parts();
-    let takes_gzip = header(&head, ACCEPT_ENCODING).is_some_and(|all| all.contains("gzip"));
+    let accepts_gzip = header(&head, ACCEPT_ENCODING).is_some_and(|all| all.contains("gzip"));
     let port = shared.site.borrow().port;
     let mut visit = Visit::new(shared, head.clone(), peer.client, peer.is_secure);
+
     let response = match admit(&mut visit, peer, body).await {
         Ok(()) => route(router, visit).await,
         Err((status, code, text)) => {
@@ -53,15 +54,15 @@ pub async fn answer(shared: Arc<Shared>, router: Router, peer: Peer, request: Re
             response
         }
     };
-    replies::finished(response, takes_gzip, port).await
+    replies::finalize(response, accepts_gzip, port).await
 }
 
 /// Passes a request to its route, unless it repeats one that was answered.
 async fn route(mut router: Router, visit: Visit) -> Response {
     let visit = Arc::new(visit);
-    let answers = &visit.shared.answers;
+    let responses = &visit.shared.responses;
     if let Some(id) = FormId::of_reload(&visit)
-        && let Some(success) = answers.success_of(&id).await
+        && let Some(success) = responses.success_of(&id).await
         && visit.daemon.ask(WhoAmI).await.is_ok()
     {
         return success;
@@ -73,22 +74,25 @@ async fn route(mut router: Router, visit: Visit) -> Response {
         let Ok(response) = router.call(request).await;
         response
     };
+
     let Some(id) = FormId::of_change(&visit) else { return routed.await };
     let address = format!("{} {}\n", visit.head.method, visit.head.uri);
     let content = blake3::Hasher::new().update(address.as_bytes()).update(&visit.body).finalize();
-    answers.once(id, content, routed).await
+    responses.once(id, content, routed).await
 }
 
 async fn admit(visit: &mut Visit, peer: Peer, body: Incoming) -> Result<(), Rejection> {
     check(&visit.site(), peer, &visit.head)?;
-    let count = if is_change(&visit.head) { CHANGE_COUNTS } else { 1 };
-    if !visit.shared.rates.lock().admits(peer.client, count, Instant::now()) {
+    let cost = if is_change(&visit.head) { CHANGE_COST } else { 1 };
+    if !visit.shared.rates.lock().admits(peer.client, cost, Instant::now()) {
         return Err((
             StatusCode::TOO_MANY_REQUESTS,
             "too-often",
             "too many requests came from your address".into(),
         ));
     }
+
+    // Only an admin who saves home.yaml may send a large body.
     let is_yaml = visit.head.uri.path() == "/edit"
         && is_change(&visit.head)
         && visit.daemon.ask(WhoAmI).await.is_ok_and(|viewer| viewer.has(Right::Manage));
@@ -98,9 +102,10 @@ async fn admit(visit: &mut Visit, peer: Peer, body: Incoming) -> Result<(), Reje
     if body.size_hint().lower() > limit as u64 {
         return Err(too_large());
     }
-    visit.body = match tokio::time::timeout(BODY_TAKES_MAX, Limited::new(body, limit).collect()).await {
+
+    visit.body = match tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, limit).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
-        Ok(Err(why)) if why.is::<LengthLimitError>() => return Err(too_large()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => return Err(too_large()),
         _ => return Err((StatusCode::BAD_REQUEST, "usage", "the request has not arrived whole".into())),
     };
     Ok(())
@@ -115,6 +120,7 @@ fn check(site: &SiteFacts, peer: Peer, head: &Parts) -> Result<(), Rejection> {
         let text = format!("this page answers only in its home's network, and sees you as {}", peer.client);
         return Err((StatusCode::FORBIDDEN, "outside", text));
     }
+
     let host = header(head, HOST).unwrap_or_default().to_ascii_lowercase();
     if !is_own_host(site, peer, &host) {
         let text = format!(
@@ -122,6 +128,7 @@ fn check(site: &SiteFacts, peer: Peer, head: &Parts) -> Result<(), Rejection> {
         );
         return Err((StatusCode::MISDIRECTED_REQUEST, "unknown-host", text));
     }
+
     // Apps share the page's addresses, and their scripts must not make a browser exchange its cookies.
     let own = format!("{}://{host}", if peer.is_secure { "https" } else { "http" });
     let is_from_here = match head.headers.get(ORIGIN) {
@@ -139,11 +146,12 @@ pub fn is_in_lan(site: &SiteFacts, client: IpAddr) -> bool {
     thermidor_model::lan::is_in_lan(client, &site.lan_prefixes)
 }
 
-/// Against DNS rebinding: a stranger's name may lead here too.
+/// Whether `host` names this home. This defends against DNS rebinding, by which a stranger's name may lead here too.
 fn is_own_host(site: &SiteFacts, peer: Peer, host: &str) -> bool {
-    let Some(authority) = host.parse::<Authority>().ok().filter(|_| !host.contains('@')) else {
+    let Ok(authority) = host.parse::<Authority>() else { return false };
+    if host.contains('@') {
         return false;
-    };
+    }
     let name = authority.host().trim_end_matches('.');
     match name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
         Ok(ip) => ip.is_loopback() || ip == peer.local || site.addresses.contains(&ip),
@@ -167,6 +175,7 @@ mod tests {
         let request = headers
             .iter()
             .fold(Request::builder().method(method), |it, (name, value)| it.header(*name, *value));
+
         check(&site, peer, &request.body(()).unwrap().into_parts().0)
             .map_or_else(|(status, ..)| status.as_u16(), |()| 200)
     }

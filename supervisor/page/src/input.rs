@@ -13,12 +13,12 @@ use thermidor_model::{Problem, ProblemCode};
 /// The most characters in the name of a device with an app password.
 pub const DEVICE_NAME_MAX: usize = 40;
 
-/// A tap does not keep an end that is nearer than this, ms.
+/// A tap does not keep a target's end if that is nearer than this.
 const END_MIN_MS: u64 = 120_000;
 
-/// For a request that no form of the page sends.
-pub fn incomplete(why: impl std::fmt::Display) -> CommandError {
-    Problem::new(ProblemCode::Usage, format!("the form is not filled in as it should be: {why}")).into()
+/// Returns the error for a request that no form of the page sends.
+pub fn incomplete(reason: impl std::fmt::Display) -> CommandError {
+    Problem::new(ProblemCode::Usage, format!("the form is not filled in as it should be: {reason}")).into()
 }
 
 pub fn number(field: &str, typed: &str) -> Result<f64, FormError> {
@@ -26,11 +26,12 @@ pub fn number(field: &str, typed: &str) -> Result<f64, FormError> {
     number.ok_or_else(|| FormError::input(field, Word::NoNumber))
 }
 
-/// The field `deed` has a deed as JSON. The other fields replace those of its values that have their names.
+/// Reads a form's action. The field `deed` holds it as JSON, and each other field replaces its value of the same name.
 pub fn deed_of(form: &[u8]) -> Result<Deed, FormError> {
     let mut fields = fields(form);
     let mut deed: Value =
         serde_json::from_str(&fields.remove("deed").unwrap_or_default()).map_err(incomplete)?;
+
     for (name, typed) in fields {
         let Some(value) = deed.get_mut(&name) else { continue };
         let typed = if name == "password" { &typed } else { typed.trim() };
@@ -44,7 +45,7 @@ pub fn deed_of(form: &[u8]) -> Result<Deed, FormError> {
     Ok(serde_json::from_value(deed).map_err(incomplete)?)
 }
 
-/// The deed as its form means it; `None` if the home is so already.
+/// Checks an action, and completes it as its form means it. Returns `None` if it would change nothing.
 pub fn checked(mut deed: Deed, view: &HomeView, locale: &Locale) -> Result<Option<Deed>, FormError> {
     match &mut deed {
         Deed::Target { radiator, until, .. } => {
@@ -52,6 +53,7 @@ pub fn checked(mut deed: Deed, view: &HomeView, locale: &Locale) -> Result<Optio
             if let Some(word) = line.and_then(|line| why_no_target(view, line)) {
                 return Err(FormError::input("celsius", word));
             }
+
             // A tap changes the temperature, and not the duration that somebody has chosen.
             let end_ms =
                 line.and_then(|line| line.target_until_ms).filter(|ms| *ms >= view.now_ms + END_MIN_MS);
@@ -70,6 +72,7 @@ pub fn checked(mut deed: Deed, view: &HomeView, locale: &Locale) -> Result<Optio
             if !day.parse::<jiff::civil::Date>().is_ok_and(|day| day > today) {
                 return Err(FormError::input("until", Word::ChooseLaterDay));
             }
+
             let latest = today.saturating_add(jiff::Span::new().years(2));
             if day.parse::<jiff::civil::Date>().is_ok_and(|day| day > latest) {
                 return Err(FormError::input("until", Word::ChooseEarlierDay));
@@ -94,7 +97,8 @@ pub fn check_password(field: &str, password: &str) -> Result<(), FormError> {
     Ok(())
 }
 
-/// `taken` are the names of the account's app passwords, as far as the viewer may know them.
+/// Checks the name for a new app password. `taken` are the names of the account's app passwords, as far as the viewer
+/// may know them.
 pub fn check_device_name(name: &str, taken: &[String]) -> Result<(), FormError> {
     let word = if name.is_empty() {
         Word::FillThisIn
@@ -125,14 +129,19 @@ mod tests {
     const MODE: &str = r#"deed={"do":"set-mode","mode":"holiday","until":null}"#;
     const ACCOUNT: &str = r#"deed={"do":"add-mail-account","service":"mail","account":"","password":""}"#;
 
-    /// The command of a form at the start of 1970, or the field and the word of its refusal.
-    fn sent(form: &str, fields: &str, change: fn(&mut HomeStatus)) -> Result<Option<String>, (String, Word)> {
+    /// Submits a form at the start of 1970. Returns its command, or the field and the word of its refusal.
+    fn submit(
+        form: &str,
+        fields: &str,
+        change: fn(&mut HomeStatus),
+    ) -> Result<Option<String>, (String, Word)> {
         let state = thermidor_model::testing::home_of(1);
         let mut status = HomeStatus::of(&state, None);
         change(&mut status);
         let viewer = Viewer { person: "marie".into(), role: PageRole::Family, is_secure: false };
         let view = HomeView::of(&state, status, viewer, "salon".into(), 0);
         let locale = Locale { language: Language::French, zone: jiff::tz::TimeZone::UTC };
+
         match deed_of(format!("{form}&{fields}").as_bytes()).and_then(|deed| checked(deed, &view, &locale)) {
             Ok(deed) => Ok(deed.map(|deed| deed.command())),
             Err(FormError::Input { field, word, .. }) => Err((field, word)),
@@ -146,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_forms_fields_fill_its_deed_in() {
-        let command = |fields| sent(TARGET, fields, |_| {}).unwrap().unwrap();
+        let command = |fields| submit(TARGET, fields, |_| {}).unwrap().unwrap();
         assert_eq!(command("celsius=20,5&until=2h"), "thermidor target salon 20.5 --until 2h");
         assert_eq!(command("until=&other=1"), "thermidor target salon 20");
         assert!(deed_of(format!("{TARGET}&radiator=--help").as_bytes()).is_err());
@@ -159,9 +168,9 @@ mod tests {
 
     #[test]
     fn a_tap_keeps_the_end_that_was_chosen() {
-        let tap = sent(TARGET, "", |status| status.radiators[0].target_until_ms = Some(8 * 3_600_000));
+        let tap = submit(TARGET, "", |status| status.radiators[0].target_until_ms = Some(8 * 3_600_000));
         assert!(tap.unwrap().unwrap().contains("1970-01-01 08:00"));
-        assert_eq!(sent(MODE, "", on_holiday), Ok(None));
+        assert_eq!(submit(MODE, "", on_holiday), Ok(None));
     }
 
     #[test]
@@ -174,8 +183,8 @@ mod tests {
             (ACCOUNT, "account=++", "account", Word::FillThisIn),
             (ACCOUNT, "account=lea&password=short", "password", Word::PasswordTooShort),
         ] {
-            assert_eq!(sent(form, fields, |_| {}), Err((field.to_owned(), word)));
+            assert_eq!(submit(form, fields, |_| {}), Err((field.to_owned(), word)));
         }
-        assert_eq!(sent(TARGET, "", on_holiday), Err(("celsius".to_owned(), Word::ModeComesFirst)));
+        assert_eq!(submit(TARGET, "", on_holiday), Err(("celsius".to_owned(), Word::ModeComesFirst)));
     }
 }

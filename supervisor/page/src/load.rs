@@ -13,10 +13,10 @@ use thermidor_api::{CommandError, request};
 use thermidor_model::{Problem, ProblemCode};
 
 /// How long an open page keeps its extras, unless the home's state changes.
-pub const EXTRAS_KEPT: Duration = Duration::from_secs(30);
+pub const EXTRAS_TTL: Duration = Duration::from_secs(30);
 
-/// A screen shows without what takes longer.
-const OPTIONAL_MAX: Duration = Duration::from_secs(3);
+/// A screen is shown without the optional data that take longer than this.
+const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn unknown(text: String) -> CommandError {
     Problem::new(ProblemCode::UnknownName, text).into()
@@ -43,6 +43,7 @@ pub fn ensure_shown(screen: &Screen, view: &HomeView) -> Result<(), CommandError
 
 pub async fn extras(visit: &Visit, screen: &Screen, view: &HomeView) -> Result<Extras, CommandError> {
     ensure_shown(screen, view)?;
+
     let daemon = &visit.daemon;
     let mut extras = Extras::default();
     match screen {
@@ -57,7 +58,11 @@ pub async fn extras(visit: &Visit, screen: &Screen, view: &HomeView) -> Result<E
         }
         Screen::Mail => {
             extras.mailboxes = daemon.ask(Mailboxes).await?;
-            for mailbox in extras.mailboxes.iter().filter(|_| view.viewer.has(Right::Manage)) {
+            if !view.viewer.has(Right::Manage) {
+                return Ok(extras);
+            }
+
+            for mailbox in &extras.mailboxes {
                 let service = || mailbox.service.clone();
                 let aliases =
                     optional(daemon.ask(Relayed(request::Mail { service: service(), ask: people::Aliases })));
@@ -70,12 +75,14 @@ pub async fn extras(visit: &Visit, screen: &Screen, view: &HomeView) -> Result<E
             let energy = optional(daemon.ask(Relayed(request::Energy { month: None })));
             let (energy, logins, events) =
                 tokio::join!(energy, daemon.ask(Relayed(request::PageLogins)), events(visit));
-            (extras.energy, extras.logins, extras.events) = (Some(energy), logins?, events?);
+            extras.energy = Some(energy);
+            extras.logins = logins?;
+            extras.events = events?;
         }
         Screen::Apps | Screen::App(_) if view.status.quorum => {
             match optional(daemon.ask(Relayed(request::Usage))).await {
                 Ok(usage) => extras.usage = usage,
-                Err(why) => tracing::debug!("the page does not know what the apps use: {why}"),
+                Err(error) => tracing::debug!("the page does not know what the apps use: {error}"),
             }
         }
         Screen::Apps | Screen::App(_) | Screen::Backups | Screen::Me => {}
@@ -83,28 +90,29 @@ pub async fn extras(visit: &Visit, screen: &Screen, view: &HomeView) -> Result<E
     Ok(extras)
 }
 
-/// The screen shows the error in its place.
-async fn optional<T>(asked: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {
-    let answer = tokio::time::timeout(OPTIONAL_MAX, asked).await;
-    answer.unwrap_or_else(|_| Err(CommandError::new("no answer came in time")))
+/// Limits the wait for data that a screen can do without. The screen shows the error in their place.
+async fn optional<T>(query: impl Future<Output = Result<T, CommandError>>) -> Result<T, CommandError> {
+    let result = tokio::time::timeout(OPTIONAL_TIMEOUT, query).await;
+    result.unwrap_or_else(|_| Err(CommandError::new("no answer came in time")))
 }
 
 pub async fn events(visit: &Visit) -> Result<Vec<EventLine>, CommandError> {
     let lines = visit.daemon.follow(Relayed(request::Events { follow: false })).await?.all().await?;
     lines
         .iter()
-        .map(|line| serde_json::from_str(line).map_err(|why| CommandError::new(why.to_string())))
+        .map(|line| serde_json::from_str(line).map_err(|error| CommandError::new(error.to_string())))
         .collect()
 }
 
-/// Home does without its curves if they can't be read. A room's screen then shows why.
+/// Returns the curves of the last day. The screen Home does without them if they can't be read, and a room's screen
+/// then shows why.
 async fn last_day(visit: &Visit) -> Arc<DayCurves> {
-    let mut kept = visit.shared.last_day.lock().await;
-    if kept.as_ref().is_none_or(|(at, _)| at.elapsed() >= EXTRAS_KEPT) {
+    let mut cached = visit.shared.last_day.lock().await;
+    if cached.as_ref().is_none_or(|(at, _)| at.elapsed() >= EXTRAS_TTL) {
         match optional(visit.daemon.ask(LastDay)).await {
-            Ok(curves) => *kept = Some((Instant::now(), Arc::new(curves))),
-            Err(why) => tracing::debug!("the page has no new curves: {why}"),
+            Ok(curves) => *cached = Some((Instant::now(), Arc::new(curves))),
+            Err(error) => tracing::debug!("the page has no new curves: {error}"),
         }
     }
-    kept.as_ref().map(|(_, curves)| curves.clone()).unwrap_or_default()
+    cached.as_ref().map(|(_, curves)| curves.clone()).unwrap_or_default()
 }

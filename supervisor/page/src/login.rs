@@ -1,10 +1,10 @@
 //! How a browser gets its login, and gets it back.
 //!
-//! Apps share the page's addresses, and a browser sends a cookie to every port of a host. So no cookie opens anything here.
-//! The script keeps the token in `localStorage`, which belongs to one port, and sends it as a bearer token.
+//! Apps share the page's addresses, and a browser sends a cookie to every port of a host. So no cookie opens anything
+//! here. The script keeps the token in `localStorage`, which belongs to one port, and sends it as a bearer token.
 //!
-//! Safari empties that storage after a week without a tap. A spare copy is therefore in a cookie for a secret path, which the
-//! daemon tells to no address that an app may have.
+//! Safari empties that storage after a week without a tap. A spare copy is therefore in a cookie for a secret path,
+//! which the daemon reveals to no address that an app may have.
 
 use crate::replies::{failure, html, json_error, or_failure};
 use crate::screens::entry;
@@ -27,7 +27,7 @@ fn spare_name(is_secure: bool) -> &'static str {
     if is_secure { "__Secure-thermidor-spare" } else { "thermidor-spare" }
 }
 
-/// The cookie for all paths, in which a browser may still have its login.
+/// Returns the name of the cookie for all paths, in which a browser may still have its login.
 fn exposed_name(is_secure: bool) -> &'static str {
     if is_secure { "__Host-thermidor" } else { "thermidor" }
 }
@@ -39,11 +39,12 @@ fn set_cookie(name: &str, token: &str, path: &str, is_secure: bool) -> String {
     format!("{name}={token}; Path={path}; Max-Age={age_s}; HttpOnly; SameSite=Strict{secure}")
 }
 
-fn handed_over(token: String) -> Response {
+fn token_response(token: String) -> Response {
     (StatusCode::NO_CONTENT, [(TOKEN_HEADER, token)]).into_response()
 }
 
-/// `None`: the client may be an app. A proxy hides who its client is.
+/// Returns the secret path of the spare cookie, or `None` if the client may be an app. That includes any client behind
+/// a proxy, which hides who it is.
 async fn spare_path(visit: &Visit) -> Result<Option<String>, CommandError> {
     let is_proxied = ["forwarded", "x-forwarded-for", "x-real-ip"]
         .iter()
@@ -64,7 +65,7 @@ pub async fn spare_cookie(visit: &Visit) -> Result<Option<String>, CommandError>
 
 async fn refused_link(visit: &Visit, error: CommandError) -> Response {
     match error.refusal.as_deref() {
-        Some(Refusal::Page(why)) if **why == PageRefusal::NoLink => {
+        Some(Refusal::Page(refusal)) if **refusal == PageRefusal::NoLink => {
             html(StatusCode::GONE, entry::dead_link(&visit.site(), &visit.locale()))
         }
         _ => failure(visit, &error.into()).await,
@@ -82,12 +83,12 @@ pub async fn show_link(Extension(visit): Visited, Path(secret): Path<String>) ->
 pub async fn use_link(Extension(visit): Visited, Path(secret): Path<String>) -> Response {
     let device = device_name(header(&visit.head, USER_AGENT).unwrap_or_default());
     match visit.daemon.ask(UseLink { secret, device }).await {
-        Ok(token) => handed_over(token),
+        Ok(token) => token_response(token),
         Err(error) => refused_link(&visit, error).await,
     }
 }
 
-/// The script asks here if it has no token.
+/// Gives a browser its login back. The script calls this if it has no token.
 pub async fn recall(Extension(visit): Visited) -> Response {
     exchange_or_redirect(&visit).await.unwrap_or_else(|error| json_error(&error))
 }
@@ -100,30 +101,34 @@ async fn exchange_or_redirect(visit: &Visit) -> Result<Response, CommandError> {
 
     let token = visit.daemon.ask(ExchangeCookie { cookie: exposed.to_owned(), client: visit.client }).await?;
     let deleted = AppendHeaders([(SET_COOKIE, set_cookie(name, "", "/", visit.is_secure))]);
-    Ok((deleted, token.map_or_else(to_spare, handed_over)).into_response())
+    Ok((deleted, token.map_or_else(to_spare, token_response)).into_response())
 }
 
 /// The browser sends the spare copy only to this path.
 pub async fn use_spare(Extension(visit): Visited) -> Response {
-    let found = async {
+    let response = async {
         let is_its_path = spare_path(&visit).await?.is_some_and(|path| path == visit.head.uri.path());
+        if !is_its_path {
+            return Err(no_login());
+        }
+
         let spare = cookie(&visit.head, spare_name(visit.is_secure));
-        let token = spare.filter(|_| is_its_path).ok_or_else(no_login)?.to_owned();
+        let token = spare.ok_or_else(no_login)?.to_owned();
         visit.daemon.for_visitor(Some(token.clone()), visit.is_secure).ask(WhoAmI).await?;
-        Ok::<_, CommandError>(handed_over(token))
+        Ok::<_, CommandError>(token_response(token))
     };
-    found.await.unwrap_or_else(|error| json_error(&error))
+    response.await.unwrap_or_else(|error| json_error(&error))
 }
 
 pub async fn log_out(Extension(visit): Visited) -> Response {
-    let done = async {
+    let response = async {
         visit.daemon.ask(LogOut).await?;
         Ok(Redirect::to("/").into_response())
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }
 
-/// Browsers name those that they descend from too, so the order counts.
+/// Names a device after its `User-Agent`. Browsers also name the browsers that they descend from, so the order counts.
 fn device_name(agent: &str) -> String {
     let first = |names: &[(&str, &'static str)]| {
         names.iter().find(|(sign, _)| agent.contains(sign)).map(|(_, name)| *name)
@@ -144,11 +149,10 @@ fn device_name(agent: &str) -> String {
         ("Mac", "Mac"),
         ("Linux", "Linux"),
     ]);
-    format!(
-        "{}{}",
-        browser.unwrap_or("a program"),
-        system.map(|system| format!(" on {system}")).unwrap_or_default()
-    )
+
+    let browser = browser.unwrap_or("a program");
+    let on_system = system.map(|system| format!(" on {system}")).unwrap_or_default();
+    format!("{browser}{on_system}")
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use thermidor_api::status::RadiatorLine;
 use thermidor_api::verdict::{Condition, Verdict, is_unreachable};
 use thermidor_model::heat::HeatReport;
 
+/// A sample's labels, and its value if that is known.
 type Sample<'s> = (Vec<(&'static str, &'s str)>, Option<f64>);
 
 #[derive(Default)]
@@ -19,10 +20,15 @@ impl Exposition {
         for (labels, value) in samples {
             let Some(value) = value.filter(|value| value.is_finite()) else { continue };
             let escaped = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-            let labels =
-                Vec::from_iter(labels.iter().map(|(key, text)| format!("{key}=\"{}\"", escaped(text))));
+            let labels: Vec<_> =
+                labels.iter().map(|(key, text)| format!("{key}=\"{}\"", escaped(text))).collect();
             let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
-            self.0.extend(head.take().into_iter().chain([format!("thermidor_{name}{labels} {value}\n")]));
+
+            // A metric without samples gets no head.
+            if let Some(head) = head.take() {
+                self.0.push_str(&head);
+            }
+            self.0.push_str(&format!("thermidor_{name}{labels} {value}\n"));
         }
     }
 }
@@ -45,17 +51,19 @@ pub fn text(view: &HomeView) -> String {
         "Whether a problem needs a person.",
         [(vec![], Some(flag(verdict.needs_a_person())))],
     );
+
     let mut problems = BTreeMap::<_, f64>::new();
-    verdict
-        .problems
-        .iter()
-        .for_each(|it| *problems.entry((it.code.to_string(), it.severity.to_string())).or_default() += 1.0);
+    for problem in &verdict.problems {
+        *problems.entry((problem.code.to_string(), problem.severity.to_string())).or_default() += 1.0;
+    }
     let counted = problems
         .iter()
         .map(|((code, severity), count)| (vec![("code", &**code), ("severity", &**severity)], Some(*count)));
     out.add("problems", "The number of open problems of a kind.", counted);
+
     radiators(view, &mut out);
     services(view, &mut out);
+
     let backups = || {
         view.backups
             .iter()
@@ -69,6 +77,7 @@ pub fn text(view: &HomeView) -> String {
     );
     let tested = backups().map(|(labels, line)| (labels, seconds(line.drilled_ms)));
     out.add("restore_test_last_success_timestamp_seconds", "When a test restore last succeeded.", tested);
+
     let ends = view
         .certificates_end_ms
         .iter()
@@ -82,10 +91,11 @@ fn radiators(view: &HomeView, out: &mut Exposition) {
     let mut add = |name, help, value: &dyn Fn(&RadiatorLine) -> Option<f64>| {
         out.add(name, help, lines.iter().map(|line| (vec![("radiator", &*line.name)], value(line))));
     };
+
     add("radiator_up", "Whether a member answers; absent while it has no power on purpose.", &|line| {
         let is_known = view.status.quorum || line.name == view.here || is_unreachable(line);
-        let is_meant = !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected);
-        (is_known && is_meant).then(|| flag(!is_unreachable(line)))
+        let should_be_on = !matches!(line.state, RadiatorState::PoweredOff | RadiatorState::Expected);
+        (is_known && should_be_on).then(|| flag(!is_unreachable(line)))
     });
     add("temperature_celsius", "The temperature of a room or tank.", &|line| line.temperature_c);
     add("target_celsius", "The target in force.", &|line| line.target_c);
@@ -100,6 +110,7 @@ fn radiators(view: &HomeView, out: &mut Exposition) {
         line.disk_free_bytes.map(|it| it as f64)
     });
     add("disk_size_bytes", "The size of that disk.", &|line| line.disk_size_bytes.map(|it| it as f64));
+
     let by_class = lines.iter().filter(|line| line.heats != RadiatorUse::Witness).flat_map(|line| {
         let of = |class, watts: fn(&HeatReport) -> Option<f64>| {
             (vec![("radiator", &*line.name), ("class", class)], line.heat.as_ref().and_then(watts))
@@ -121,8 +132,8 @@ fn services(view: &HomeView, out: &mut Exposition) {
     let home = &view.status;
     let up = home.services.iter().map(|line| {
         let health = Health::from(Condition::of(home, line));
-        let is_told = !matches!(health, Health::Unknown | Health::Stopped);
-        (vec![("service", &*line.name)], is_told.then(|| flag(health == Health::Running)))
+        let is_known = !matches!(health, Health::Unknown | Health::Stopped);
+        (vec![("service", &*line.name)], is_known.then(|| flag(health == Health::Running)))
     });
     out.add("service_up", "Whether a service answers; absent while it is stopped on purpose.", up);
     let starts = home.services.iter().map(|line| (vec![("service", &*line.name)], Some(line.epoch as f64)));
@@ -131,6 +142,7 @@ fn services(view: &HomeView, out: &mut Exposition) {
         "How often a service got a radiator: by a start, a move or a failover.",
         starts,
     );
+
     let is_replicated =
         |state: &VolumeState| !matches!(state, VolumeState::Shared | VolumeState::OnOneRadiatorOnly);
     let volumes = || {
@@ -139,27 +151,19 @@ fn services(view: &HomeView, out: &mut Exposition) {
             .filter(|it| home.quorum && is_replicated(&it.state))
             .map(|it| (vec![("volume", &*it.name)], it))
     };
+
     let is_away = |name: &str| home.radiators.iter().any(|line| line.name == name && is_unreachable(line));
     let in_sync = volumes().map(|(labels, volume)| {
-        (
-            labels,
-            Some(volume.replicas.iter().filter(|it| it.in_sync && !is_away(&it.radiator)).count() as f64),
-        )
+        let count = volume.replicas.iter().filter(|it| it.in_sync && !is_away(&it.radiator)).count();
+        (labels, Some(count as f64))
     });
     out.add("volume_replicas_in_sync", "The copies of a volume that are current and within reach.", in_sync);
     let wanted = volumes().map(|(labels, volume)| (labels, Some(f64::from(volume.replicas_wanted))));
     out.add("volume_replicas_wanted", "The copies that home.yaml asks for.", wanted);
+
     let used = volumes().map(|(labels, volume)| {
-        (
-            labels,
-            volume
-                .replicas
-                .iter()
-                .map(|it| it.used_bytes)
-                .max()
-                .filter(|bytes| *bytes > 0)
-                .map(|bytes| bytes as f64),
-        )
+        let most_bytes = volume.replicas.iter().map(|it| it.used_bytes).max();
+        (labels, most_bytes.filter(|bytes| *bytes > 0).map(|bytes| bytes as f64))
     });
     out.add("volume_used_bytes", "The space that a volume takes on a radiator's disk.", used);
     out.add(

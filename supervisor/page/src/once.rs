@@ -1,7 +1,9 @@
-//! A change that is sent twice is made once. The script gives each form that it sends an id, and the answer is kept under it.
+//! A change that is sent twice is made once. The script gives each form that it sends an id, and the response is kept
+//! under that id.
 //!
-//! A repetition waits for the first request and gets the same answer. So does a reload, which names the id as `?done=ID`.
-//! A refusal is not kept, because its cause may end. It has changed nothing, or tells its reader to check that first.
+//! A repetition waits for the first request and gets the same response. So does a reload, which names the id as
+//! `?done=ID`. A refusal is not kept, because its cause may end. It has changed nothing, or tells its reader to check
+//! that first.
 
 use crate::visit::{Visit, bearer, header};
 use axum::body::Bytes;
@@ -17,15 +19,15 @@ use std::time::{Duration, Instant};
 
 const ID_HEADER: &str = "idempotency-key";
 
-/// The id is all that protects the answer to a login, so it must be too long to guess.
+/// The id is all that protects the response to a login, so it must be too long to guess.
 const ID_MIN_CHARS: usize = 32;
 
-/// Answers may have passwords, so they don't stay long.
+/// How long a response is kept. Responses may hold passwords, so they don't stay long.
 const RETENTION: Duration = Duration::from_secs(600);
 
-const ANSWERS_MAX: usize = 128;
+const RESPONSES_MAX: usize = 128;
 
-/// Says whose form it is, and which.
+/// Identifies a form and its sender.
 #[derive(Clone, PartialEq)]
 pub struct FormId(blake3::Hash);
 
@@ -39,7 +41,8 @@ impl FormId {
         if visit.head.method.is_safe() {
             return None;
         }
-        // The first answer to a link gives the device the token that its second request then has.
+
+        // The first response to a link gives the device the token that its second request then has.
         let is_login = visit.head.uri.path().starts_with("/link/");
         let token = if is_login { "" } else { bearer(&visit.head)? };
         Some(Self::new(token, visit.is_secure, id))
@@ -55,17 +58,17 @@ impl FormId {
 }
 
 #[derive(Clone)]
-struct Answer {
+struct CachedResponse {
     head: Parts,
     body: Bytes,
 }
 
-impl Answer {
+impl CachedResponse {
     async fn of(response: Response) -> Self {
         let (mut head, body) = response.into_parts();
-        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_else(|why| {
+        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_else(|error| {
             head.status = StatusCode::INTERNAL_SERVER_ERROR;
-            why.to_string().into()
+            error.to_string().into()
         });
         Self { head, body }
     }
@@ -81,17 +84,17 @@ impl Answer {
 
 struct Entry {
     id: FormId,
-    /// Of the address and the fields. The same id with others is another change.
+    /// The hash of the address and the fields. The same id with other content is another change.
     content: blake3::Hash,
     began: Instant,
-    answer: Shared<BoxFuture<'static, Answer>>,
+    cached: Shared<BoxFuture<'static, CachedResponse>>,
 }
 
-/// The oldest first. Cheap to clone.
+/// The responses to recent changes, the oldest first. It is cheap to clone.
 #[derive(Clone, Default)]
-pub struct Answers(Arc<Mutex<VecDeque<Entry>>>);
+pub struct ResponseCache(Arc<Mutex<VecDeque<Entry>>>);
 
-impl Answers {
+impl ResponseCache {
     /// Awaits `change` only if it was not made yet. It then runs to its end, also if the client has gone.
     pub async fn once(
         &self,
@@ -99,32 +102,34 @@ impl Answers {
         content: blake3::Hash,
         change: impl Future<Output = Response> + Send + 'static,
     ) -> Response {
-        let answer = {
+        let cached = {
             let mut entries = self.0.lock();
             entries.retain(|entry| {
-                entry.began.elapsed() < RETENTION && !entry.answer.peek().is_some_and(Answer::is_refusal)
+                entry.began.elapsed() < RETENTION
+                    && !entry.cached.peek().is_some_and(CachedResponse::is_refusal)
             });
+
             match entries.iter().find(|entry| entry.id == id && entry.content == content) {
-                Some(entry) => entry.answer.clone(),
+                Some(entry) => entry.cached.clone(),
                 None => {
-                    let answer = spawned(change);
-                    if entries.len() >= ANSWERS_MAX {
+                    let cached = spawn_change(change);
+                    if entries.len() >= RESPONSES_MAX {
                         entries.pop_front();
                     }
-                    entries.push_back(Entry { id, content, began: Instant::now(), answer: answer.clone() });
+                    entries.push_back(Entry { id, content, began: Instant::now(), cached: cached.clone() });
                     self.forget_later();
-                    answer
+                    cached
                 }
             }
         };
-        answer.await.into_response()
+        cached.await.into_response()
     }
 
-    /// What a form has done; `None` if it was refused, or is not known here.
+    /// Returns the response to a form, or `None` if the form was refused or is not known here.
     pub async fn success_of(&self, id: &FormId) -> Option<Response> {
-        let answer = self.0.lock().iter().rfind(|entry| entry.id == *id)?.answer.clone();
-        let answer = answer.await;
-        (!answer.is_refusal()).then(|| answer.into_response())
+        let cached = self.0.lock().iter().rfind(|entry| entry.id == *id)?.cached.clone();
+        let cached = cached.await;
+        (!cached.is_refusal()).then(|| cached.into_response())
     }
 
     fn forget_later(&self) {
@@ -136,18 +141,21 @@ impl Answers {
     }
 }
 
-fn spawned(change: impl Future<Output = Response> + Send + 'static) -> Shared<BoxFuture<'static, Answer>> {
+fn spawn_change(
+    change: impl Future<Output = Response> + Send + 'static,
+) -> Shared<BoxFuture<'static, CachedResponse>> {
     let task = tokio::spawn(change);
-    let answer = async move {
+    let cached = async move {
         let response = task
             .await
-            .unwrap_or_else(|why| (StatusCode::INTERNAL_SERVER_ERROR, why.to_string()).into_response());
-        Answer::of(response).await
+            .unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response());
+        CachedResponse::of(response).await
     };
-    let answer = answer.boxed().shared();
+
+    let cached = cached.boxed().shared();
     // Without a waiting client, nobody would find out that it is a refusal.
-    tokio::spawn(answer.clone());
-    answer
+    tokio::spawn(cached.clone());
+    cached
 }
 
 #[cfg(test)]
@@ -157,7 +165,7 @@ mod tests {
 
     /// Returns the number of the run that has answered.
     async fn send(
-        answers: &Answers,
+        responses: &ResponseCache,
         runs: &Arc<AtomicU32>,
         token: &str,
         fields: &str,
@@ -167,30 +175,30 @@ mod tests {
         let change =
             async move { (status, runs.fetch_add(1, Ordering::Relaxed).to_string()).into_response() };
         let response =
-            answers.once(FormId::new(token, true, "id"), blake3::hash(fields.as_bytes()), change).await;
-        Answer::of(response).await.body
+            responses.once(FormId::new(token, true, "id"), blake3::hash(fields.as_bytes()), change).await;
+        CachedResponse::of(response).await.body
     }
 
     #[tokio::test]
     async fn a_change_is_made_once_for_each_sender_and_content() {
-        let answers = Answers::default();
+        let responses = ResponseCache::default();
         let runs = Arc::default();
-        let send = |token, fields| send(&answers, &runs, token, fields, StatusCode::OK);
+        let send = |token, fields| send(&responses, &runs, token, fields, StatusCode::OK);
 
         assert_eq!(tokio::join!(send("marie", "a"), send("marie", "a")), ("0".into(), "0".into()));
         assert_eq!(send("marie", "a").await, "0");
         assert_eq!(send("paul", "a").await, "1");
         assert_eq!(send("marie", "b").await, "2");
-        assert!(answers.success_of(&FormId::new("marie", true, "id")).await.is_some());
-        assert!(answers.success_of(&FormId::new("marie", false, "id")).await.is_none());
+        assert!(responses.success_of(&FormId::new("marie", true, "id")).await.is_some());
+        assert!(responses.success_of(&FormId::new("marie", false, "id")).await.is_none());
     }
 
     #[tokio::test]
     async fn a_refused_change_is_tried_again() {
-        let answers = Answers::default();
+        let responses = ResponseCache::default();
         let runs = Arc::default();
-        assert_eq!(send(&answers, &runs, "marie", "a", StatusCode::CONFLICT).await, "0");
-        assert!(answers.success_of(&FormId::new("marie", true, "id")).await.is_none());
-        assert_eq!(send(&answers, &runs, "marie", "a", StatusCode::OK).await, "1");
+        assert_eq!(send(&responses, &runs, "marie", "a", StatusCode::CONFLICT).await, "0");
+        assert!(responses.success_of(&FormId::new("marie", true, "id")).await.is_none());
+        assert_eq!(send(&responses, &runs, "marie", "a", StatusCode::OK).await, "1");
     }
 }

@@ -1,4 +1,4 @@
-//! The forms that an answer takes, and the headers that all have.
+//! The forms that a response takes, and the headers that all responses have.
 
 use crate::screens::refusal::FormError;
 use crate::screens::{Word, entry};
@@ -20,10 +20,11 @@ use thermidor_api::page::{Glance, Right, WhoAmI};
 use thermidor_model::ProblemCode;
 use tokio::sync::mpsc;
 
-/// No script, style or frame of anybody else, and none inline.
+/// The content security policy. It allows no script, style or frame of anybody else, and none inline.
 const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
-const WORTH_PACKING: u64 = 600;
+/// A shorter body is not compressed.
+const GZIP_MIN_BYTES: u64 = 600;
 
 /// Why a request has failed.
 #[derive(Debug, Serialize, schemars::JsonSchema)]
@@ -46,11 +47,11 @@ pub fn html(status: StatusCode, page: Html) -> Response {
 pub fn json(status: StatusCode, value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {
         Ok(bytes) => typed(status, "application/json", bytes),
-        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, why.to_string()).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
 
-/// JSON for a program, and a sentence for a person.
+/// Returns a refusal as JSON for a program, and as a sentence for a person.
 pub fn refusal(path: &str, status: StatusCode, code: &str, text: &str) -> Response {
     if path.starts_with("/api/") || path == "/metrics" {
         json(status, &ApiError { code: code.into(), text: text.into(), hint: None })
@@ -78,12 +79,12 @@ pub fn json_error(error: &CommandError) -> Response {
     )
 }
 
-/// An answer that goes on for as long as `write` does, which ends when the client has gone.
+/// Returns a response that goes on for as long as `write` does. `write` is dropped when the client has gone.
 pub fn streamed<F>(kind: &'static str, write: impl FnOnce(mpsc::Sender<String>) -> F) -> Response
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (sender, mut pieces) = mpsc::channel(16);
+    let (sender, mut chunks) = mpsc::channel(16);
     let writing = write(sender.clone());
     tokio::spawn(async move {
         tokio::select! {
@@ -91,21 +92,24 @@ where
             () = sender.closed() => {}
         }
     });
-    let pieces =
-        futures::stream::poll_fn(move |task| pieces.poll_recv(task).map(|it| it.map(Ok::<_, Infallible>)));
-    let mut response = typed(StatusCode::OK, kind, Body::from_stream(pieces));
-    // For nginx, which would collect them.
+
+    let chunks =
+        futures::stream::poll_fn(move |task| chunks.poll_recv(task).map(|it| it.map(Ok::<_, Infallible>)));
+    let mut response = typed(StatusCode::OK, kind, Body::from_stream(chunks));
+    // Without this header, nginx would buffer the chunks.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     response
 }
 
-/// A server-sent event. JSON has no line end that could begin another.
+/// Formats a server-sent event. JSON has no line end that could begin another event.
 pub fn event(name: &str, data: &serde_json::Value) -> String {
     format!("event: {name}\ndata: {data}\n\n")
 }
 
-pub async fn finished(response: Response, takes_gzip: bool, port: u16) -> Response {
+/// Adds the headers that every response has, and compresses the body if that is worthwhile.
+pub async fn finalize(response: Response, accepts_gzip: bool, port: u16) -> Response {
     let (mut head, body) = response.into_parts();
+
     // A page that has lost contact asks each radiator whether it answers.
     let policy = HeaderValue::try_from(format!("{POLICY}; connect-src 'self' http://*:{port}/ping"));
     head.headers.insert("content-security-policy", policy.unwrap_or(HeaderValue::from_static(POLICY)));
@@ -121,23 +125,25 @@ pub async fn finished(response: Response, takes_gzip: bool, port: u16) -> Respon
     if head.status == StatusCode::UNAUTHORIZED {
         head.headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     }
-    if !takes_gzip || body.size_hint().exact().is_none_or(|length| length < WORTH_PACKING) {
+
+    if !accepts_gzip || body.size_hint().exact().is_none_or(|length| length < GZIP_MIN_BYTES) {
         return Response::from_parts(head, body);
     }
+
     let plain = axum::body::to_bytes(body, usize::MAX).await.map_err(std::io::Error::other);
-    let mut packer = GzEncoder::new(Vec::new(), Compression::default());
-    match plain.and_then(|plain| packer.write_all(&plain)).and_then(|()| packer.finish()) {
-        Ok(packed) => {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    match plain.and_then(|plain| encoder.write_all(&plain)).and_then(|()| encoder.finish()) {
+        Ok(compressed) => {
             head.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             head.headers.append(VARY, HeaderValue::from_static("accept-encoding"));
             head.headers.remove(CONTENT_LENGTH);
-            Response::from_parts(head, packed.into())
+            Response::from_parts(head, compressed.into())
         }
-        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, why.to_string()).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
 
-/// A page that says why there is no other. If a form was sent, the script shows only the refusal, within that form.
+/// Returns the page that explains an error. If a form was sent, the script shows only the refusal, within that form.
 pub async fn failure(visit: &Visit, error: &FormError) -> Response {
     let site = visit.site();
     let locale = visit.locale();
@@ -148,6 +154,7 @@ pub async fn failure(visit: &Visit, error: &FormError) -> Response {
         FormError::Input { .. } => StatusCode::BAD_REQUEST,
         FormError::Home { error, .. } => status_of(error),
     };
+
     if status == StatusCode::UNAUTHORIZED
         && let Ok(glance) = visit.daemon.ask(Glance).await
     {
@@ -161,9 +168,9 @@ pub async fn failure(visit: &Visit, error: &FormError) -> Response {
 
 pub async fn or_failure(
     visit: &Visit,
-    answer: impl Future<Output = Result<Response, FormError>>,
+    result: impl Future<Output = Result<Response, FormError>>,
 ) -> Response {
-    match answer.await {
+    match result.await {
         Ok(response) => response,
         Err(error) => failure(visit, &error).await,
     }

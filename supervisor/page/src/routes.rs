@@ -1,4 +1,4 @@
-//! Which path leads where, and the answers that change nothing.
+//! Which path leads where, and the responses that change nothing.
 
 use crate::replies::{html, or_failure, refusal, typed};
 use crate::screens::{self, Screen, entry};
@@ -33,14 +33,16 @@ pub fn router() -> Router {
         .route("/mailbox", post(forms::mailbox))
         .route("/language", post(forms::language))
         .route("/logout", post(login::log_out));
+
     for path in Screen::PATHS {
         router = router.route(path, get(screen));
     }
     for (path, kind, text) in screens::ASSETS {
-        // Their addresses change with their contents.
-        let kept = [(CACHE_CONTROL, HeaderValue::from_static("max-age=31536000, immutable"))];
-        router = router.route(path, get(async move || (kept, typed(StatusCode::OK, kind, text))));
+        // An asset's address changes with its content.
+        let caching = [(CACHE_CONTROL, HeaderValue::from_static("max-age=31536000, immutable"))];
+        router = router.route(path, get(async move || (caching, typed(StatusCode::OK, kind, text))));
     }
+
     let wrong_method = async |uri: Uri| {
         refusal(uri.path(), StatusCode::METHOD_NOT_ALLOWED, "usage", "this address takes another method")
     };
@@ -55,7 +57,7 @@ async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
         return shell(&visit);
     }
 
-    let shown = async {
+    let response = async {
         let screen = load::screen_at(&visit.head.uri)?;
         let view = visit.daemon.ask(View).await?;
         let extras = load::extras(&visit, &screen, &view).await?;
@@ -63,14 +65,15 @@ async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
         let spare = login::spare_cookie(&visit).await?.map(|cookie| (SET_COOKIE, cookie));
         Ok((AppendHeaders(spare), html(StatusCode::OK, page)).into_response())
     };
-    or_failure(&visit, shown).await
+    or_failure(&visit, response).await
 }
 
-/// The browser keeps this, so that its script can say which computers are off while none answers at this address.
+/// Returns the empty page that the browser caches, so that its script can say which computers are off while none
+/// answers at this address.
 fn shell(visit: &Visit) -> Response {
-    let kept =
+    let caching =
         [(CACHE_CONTROL, format!("private, max-age={}", LOGIN_MS / 1000)), (VARY, "accept".to_owned())];
-    (kept, html(StatusCode::OK, entry::shell(&visit.site(), &visit.locale()))).into_response()
+    (caching, html(StatusCode::OK, entry::shell(&visit.site(), &visit.locale()))).into_response()
 }
 
 /// The page of another radiator may learn that this one answers.

@@ -32,15 +32,15 @@ fn present<'v>(view: &'v HomeView, name: &str) -> Result<&'v ComfortSpec, Comman
 }
 
 pub async fn show(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
-    let shown = async {
+    let response = async {
         let view = visit.daemon.ask(View).await?;
         Ok(html(StatusCode::OK, schedule::page(&view, &name, present(&view, &name)?, &visit.locale())))
     };
-    or_failure(&visit, shown).await
+    or_failure(&visit, response).await
 }
 
 pub async fn save(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
-    let done = async {
+    let response = async {
         let view = visit.daemon.ask(View).await?;
         let present = present(&view, &name)?;
         let target_c = number("celsius", &visit.field("celsius"))?;
@@ -52,16 +52,17 @@ pub async fn save(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<Stri
         let radiator = name.parse().map_err(incomplete)?;
         let deed = Deed::SetSchedule { radiator, comfort, revision: visit.field("revision") };
         let report =
-            carry_out(&visit, deed).await.map_err(|error| at_its_period(error, &periods, present))?;
+            carry_out(&visit, deed).await.map_err(|error| point_at_period(error, &periods, present))?;
         if !report.has_ended {
             return Err(FormError::input("", Word::NotSent));
         }
         Ok(Redirect::to(&format!("/rooms/{name}")).into_response())
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }
 
-/// A period whose temperature was cleared is left out, and so is the new one if nobody has touched it.
+/// Reads the periods of a form. A period whose temperature was cleared is left out, and so is the new one if nobody has
+/// touched it.
 fn periods_of(form: &[u8]) -> Result<Periods, FormError> {
     let fields = fields(form);
     let field = |name: &str| fields.get(name).map_or("", |typed| typed.trim());
@@ -71,10 +72,13 @@ fn periods_of(form: &[u8]) -> Result<Periods, FormError> {
 
     let mut periods = Vec::new();
     for row in 0..SPANS_MAX {
-        let [from, until, celsius] = ["from", "until", "celsius"].map(|name| format!("{name}.{row}"));
+        let from = format!("from.{row}");
+        let until = format!("until.{row}");
+        let celsius = format!("celsius.{row}");
         let hours = span_minutes(&format!("{}-{}", field(&from), field(&until)));
         let days = Weekdays::of((0..7).filter(|day| fields.contains_key(&format!("day.{row}.{day}"))));
         let is_every_day = days == Weekdays::of(0..7);
+
         if field(&celsius).is_empty() {
             let is_new = field("new").parse() == Ok(row);
             if is_new && !(is_every_day && hours == Some(NEW_PERIOD_HOURS)) {
@@ -88,6 +92,7 @@ fn periods_of(form: &[u8]) -> Result<Periods, FormError> {
         if days == Weekdays::of([]) {
             return Err(FormError::input(&format!("day.{row}.0"), Word::PeriodHasNoDay));
         }
+
         let is_all_day = hours.0 == hours.1;
         let (from_minute, until_minute) = if is_all_day { (0, 0) } else { hours };
         let days = (is_all_day || !is_every_day).then_some(days);
@@ -107,6 +112,7 @@ fn check_overlaps(periods: &Periods, present: &[ComfortSpan]) -> Result<(), Form
                 && other.rank() > span.rank()
                 && (0..7 * DAY_MINUTES).any(|minute| span.holds(minute) && other.holds(minute))
         };
+
         let obstacle = periods.iter().find(|(other_row, other)| {
             (other_row < row && span.clashes_with(other)) || is_overruled_by(other)
         });
@@ -121,11 +127,11 @@ fn check_overlaps(periods: &Periods, present: &[ComfortSpan]) -> Result<(), Form
     Ok(())
 }
 
-/// The home names the temperature that the family may not set, and the form knows where it stands.
-fn at_its_period(mut refused: FormError, periods: &Periods, present: &ComfortSpec) -> FormError {
+/// If the home has refused a temperature that the family may not set, names the field of the period that has it.
+fn point_at_period(mut refused: FormError, periods: &Periods, present: &ComfortSpec) -> FormError {
     if let FormError::Home { error, field, .. } = &mut refused
-        && let Some(Refusal::Page(why)) = error.refusal.as_deref()
-        && let PageRefusal::OutOfFamilyRange { celsius, .. } = **why
+        && let Some(Refusal::Page(refusal)) = error.refusal.as_deref()
+        && let PageRefusal::OutOfFamilyRange { celsius, .. } = **refusal
         && let Some((row, _)) =
             periods.iter().find(|(_, span)| span.target_c == celsius && !present.schedule.contains(span))
     {
@@ -163,7 +169,7 @@ mod tests {
     #[test]
     fn a_mistake_is_named_at_its_field() {
         let workdays = ["01234", "21:00", "23:00", "19"];
-        for (periods, at, why) in [
+        for (periods, at, expected) in [
             ([NIGHT, NIGHT], "from.1", Word::PeriodsOverlap),
             ([workdays, NIGHT], "from.1", Word::PeriodsOverlap),
             ([NIGHT, ["", "08:00", "09:00", "18"]], "day.1.0", Word::PeriodHasNoDay),
@@ -173,7 +179,7 @@ mod tests {
         ] {
             let refused = read(&periods).and_then(|periods| check_overlaps(&periods, &[]));
             assert!(
-                matches!(&refused, Err(FormError::Input { field, word, .. }) if field == at && *word == why),
+                matches!(&refused, Err(FormError::Input { field, word, .. }) if field == at && *word == expected),
                 "{refused:?}"
             );
         }

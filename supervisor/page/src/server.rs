@@ -2,7 +2,7 @@
 
 use crate::daemon::Daemon;
 use crate::guards::{self, Peer};
-use crate::rates::REQUEST_EVERY;
+use crate::rates::REQUEST_INTERVAL;
 use crate::visit::Shared;
 use crate::{routes, tls};
 use axum::Router;
@@ -25,42 +25,46 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, warn};
 
-const IDLE_MAX: Duration = Duration::from_secs(600);
+/// The server ends when it has had no connection for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How long a client may take for its handshake or a request's head, or leave a connection unused.
-const SILENT_MAX: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client that takes nothing of what is sent for so long is gone.
-const STALLED_MAX: Duration = Duration::from_secs(20);
+const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The most bytes of a request's head. Cookies of apps at the same address come with it.
 const HEAD_MAX: usize = 32 << 10;
 
 const TLS_HANDSHAKE: u8 = 22;
 
-fn facts(line: Option<String>) -> Result<Option<Arc<SiteFacts>>, CommandError> {
-    line.map(|line| serde_json::from_str(&line).map_err(|why| CommandError::new(why.to_string()))).transpose()
+fn parse_facts(line: Option<String>) -> Result<Option<Arc<SiteFacts>>, CommandError> {
+    line.map(|line| serde_json::from_str(&line).map_err(|error| CommandError::new(error.to_string())))
+        .transpose()
 }
 
-/// `socket` is the daemon's. Times are shown in `zone`.
+/// Serves the page on `listener`. `socket` is the daemon's socket, and times are shown in `zone`.
 pub async fn serve(listener: std::net::TcpListener, socket: PathBuf, zone: TimeZone) -> io::Result<()> {
     let daemon = Daemon::at(&socket);
     let mut changes = daemon.follow(Changes).await.map_err(io::Error::other)?;
-    let first = changes.line().await.and_then(facts).map_err(io::Error::other)?;
+    let first = changes.line().await.and_then(parse_facts).map_err(io::Error::other)?;
     let first = first.ok_or_else(|| io::Error::other("the daemon does not say what to serve"))?;
     let (publish, site) = watch::channel(first);
+
     let acceptor = tls::acceptor(daemon.clone(), site.clone()).map_err(io::Error::other)?;
     let shared = Arc::new(Shared {
         daemon,
         site,
         zone,
-        answers: Default::default(),
+        responses: Default::default(),
         rates: Default::default(),
         last_day: Default::default(),
     });
+
     listener.set_nonblocking(true)?;
     let following = async {
-        while let Some(site) = changes.line().await.and_then(facts).map_err(io::Error::other)? {
+        while let Some(site) = changes.line().await.and_then(parse_facts).map_err(io::Error::other)? {
             publish.send_replace(site);
         }
         Ok(())
@@ -78,34 +82,35 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, acceptor: TlsAccepto
         let (stream, from) = tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
-                Err(why) => {
-                    warn!("can't accept a connection to the page: {why}");
+                Err(error) => {
+                    warn!("can't accept a connection to the page: {error}");
                     sleep(Duration::from_millis(200)).await;
                     continue;
                 }
             },
             Some(_) = connections.join_next() => continue,
-            () = sleep(IDLE_MAX), if connections.is_empty() => return,
+            () = sleep(IDLE_TIMEOUT), if connections.is_empty() => return,
         };
-        let Some(place) = Place::take(&shared, from.ip().to_canonical()) else { continue };
+
+        let Some(permit) = ConnectionPermit::take(&shared, from.ip().to_canonical()) else { continue };
         let router = router.clone();
         let acceptor = acceptor.clone();
         connections.spawn(async move {
-            if let Err(why) = converse(stream, &place, router, acceptor).await {
-                debug!("a connection from {from} has failed: {why}");
+            if let Err(error) = serve_client(stream, &permit, router, acceptor).await {
+                debug!("a connection from {from} has failed: {error}");
             }
         });
     }
 }
 
 /// A connection that counts against its client's limit.
-struct Place {
+struct ConnectionPermit {
     shared: Arc<Shared>,
     client: IpAddr,
     counted_as: IpAddr,
 }
 
-impl Place {
+impl ConnectionPermit {
     fn take(shared: &Arc<Shared>, client: IpAddr) -> Option<Self> {
         // All who are outside of the LAN share one client's limits, so that they can't keep the family out.
         let counted_as = if guards::is_in_lan(&shared.site.borrow(), client) {
@@ -118,30 +123,38 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.shared.rates.lock().disconnect(self.counted_as);
     }
 }
 
-async fn converse(stream: TcpStream, place: &Place, router: Router, acceptor: TlsAcceptor) -> io::Result<()> {
+async fn serve_client(
+    stream: TcpStream,
+    permit: &ConnectionPermit,
+    router: Router,
+    acceptor: TlsAcceptor,
+) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(STALLED_MAX))?;
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(STALL_TIMEOUT))?;
+
     let mut first = [0];
-    timeout(SILENT_MAX, stream.peek(&mut first)).await??;
+    timeout(READ_TIMEOUT, stream.peek(&mut first)).await??;
     let local = stream.local_addr()?.ip().to_canonical();
-    let peer = Peer { client: place.client, local, is_secure: first == [TLS_HANDSHAKE] };
+    let peer = Peer { client: permit.client, local, is_secure: first == [TLS_HANDSHAKE] };
     if !peer.is_secure {
-        return answer(stream, peer, &place.shared, router).await;
+        return serve_http(stream, peer, &permit.shared, router).await;
     }
-    // Each handshake is work for the daemon. One too many waits, so that its request can still be told why.
-    while !place.shared.rates.lock().admits(place.counted_as, 1, Instant::now()) {
-        sleep(REQUEST_EVERY).await;
+
+    // Each handshake is work for the daemon. One that exceeds the rate waits instead of failing, so that its request
+    // can still be given the reason.
+    while !permit.shared.rates.lock().admits(permit.counted_as, 1, Instant::now()) {
+        sleep(REQUEST_INTERVAL).await;
     }
-    answer(timeout(SILENT_MAX, acceptor.accept(stream)).await??, peer, &place.shared, router).await
+    serve_http(timeout(READ_TIMEOUT, acceptor.accept(stream)).await??, peer, &permit.shared, router).await
 }
 
-async fn answer(
+async fn serve_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     peer: Peer,
     shared: &Arc<Shared>,
@@ -150,9 +163,10 @@ async fn answer(
     let service = hyper::service::service_fn(|request| {
         let shared = shared.clone();
         let router = router.clone();
-        async move { Ok::<_, Infallible>(guards::answer(shared, router, peer, request).await) }
+        async move { Ok::<_, Infallible>(guards::handle(shared, router, peer, request).await) }
     });
+
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(SILENT_MAX).max_buf_size(HEAD_MAX);
+    http.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_MAX);
     http.serve_connection(TokioIo::new(stream), service).await.map_err(io::Error::other)
 }

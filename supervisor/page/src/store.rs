@@ -15,57 +15,59 @@ use thermidor_api::page::deed::Deed;
 use thermidor_api::page::{Act, View};
 use thermidor_api::store::{AppOrder, StoreOffer};
 
-/// Runs a deed that prints JSON.
+/// Runs an action that prints JSON, and decodes its output.
 async fn read<T: DeserializeOwned>(visit: &Visit, deed: Deed) -> Result<T, CommandError> {
     let report = visit.daemon.ask(Act { deed }).await?;
     match report.error {
         Some(error) => Err(error),
         None if !report.has_ended => Err(CommandError::new("the store is still being downloaded")
             .with_hint("reload this page in a minute")),
-        None => serde_json::from_str(&report.output).map_err(|why| {
-            CommandError::new(format!("the page can't show this: {why}"))
+        None => serde_json::from_str(&report.output).map_err(|reason| {
+            CommandError::new(format!("the page can't show this: {reason}"))
                 .with_hint(format!("run `{}` on a radiator", report.command))
         }),
     }
 }
 
 pub async fn search(Extension(visit): Extension<Arc<Visit>>) -> Response {
-    let shown = async {
-        let words = visit.query().remove("search").unwrap_or_default();
-        let found = read(&visit, Deed::SearchStores { text: words.clone() }).await?;
+    let response = async {
+        let query = visit.query().remove("search").unwrap_or_default();
+        let results = read(&visit, Deed::SearchStores { text: query.clone() }).await?;
         let view = visit.daemon.ask(View).await?;
-        Ok(html(StatusCode::OK, store::listing(&view, &words, &found, &visit.locale())))
+        Ok(html(StatusCode::OK, store::listing(&view, &query, &results, &visit.locale())))
     };
-    or_failure(&visit, shown).await
+    or_failure(&visit, response).await
 }
 
 pub async fn show_form(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
-    let shown = async {
+    let response = async {
         let offer = read(&visit, Deed::ShowOffer { id }).await?;
         let view = visit.daemon.ask(View).await?;
         Ok(html(StatusCode::OK, store::form(&view, &offer, &AppOrder::default(), None, &visit.locale())))
     };
-    or_failure(&visit, shown).await
+    or_failure(&visit, response).await
 }
 
 pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
-    let done = async {
+    let response = async {
         let offer: StoreOffer = read(&visit, Deed::ShowOffer { id: id.clone() }).await?;
         let answers = fields(&visit.body)
             .into_iter()
             .filter_map(|(name, value)| Some((name.strip_prefix(ANSWER_PREFIX)?.to_owned(), value)));
-        let [name, web, media] = ["name", "web", "media"].map(|name| visit.field(name).trim().to_owned());
+        let trimmed = |name| visit.field(name).trim().to_owned();
         let order = AppOrder {
             id,
             fingerprint: offer.fingerprint.clone(),
-            name,
-            web,
-            media,
+            name: trimmed("name"),
+            web: trimmed("web"),
+            media: trimmed("media"),
             answers: answers.collect(),
         };
+
         // Only the entry and the answers whose plan was shown are applied.
         let apply = visit.field("apply") == store::fingerprint(&order);
         let report = carry_out(&visit, Deed::AddApp { order: Box::new(order.clone()), apply }).await?;
+
         let view = visit.daemon.ask(View).await?;
         let page = if apply {
             store::added(&view, &offer, &report, &visit.locale())
@@ -74,17 +76,17 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
         };
         Ok(html(StatusCode::OK, page))
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }
 
 /// Removes an app. GET shows the plan, and POST applies it.
 pub async fn remove(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
-    let done = async {
+    let response = async {
         let view = visit.daemon.ask(View).await?;
         let apply = visit.head.method == Method::POST;
         let deed = Deed::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
         let report = carry_out(&visit, deed).await?;
         Ok(html(StatusCode::OK, store::removal(&view, &name, &report, apply, &visit.locale())))
     };
-    or_failure(&visit, done).await
+    or_failure(&visit, response).await
 }

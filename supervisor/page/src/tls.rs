@@ -48,7 +48,7 @@ impl SigningKey for DaemonsKey {
 impl Signer for DaemonsKey {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let signed = self.daemon.ask_blocking(Sign { message: message.to_vec().into() });
-        signed.map(|signature| signature.to_vec()).map_err(|why| Error::General(why.text))
+        signed.map(|signature| signature.to_vec()).map_err(|error| Error::General(error.text))
     }
 
     fn scheme(&self) -> SignatureScheme {

@@ -1,7 +1,7 @@
 //! One request that has passed the guards, and what all requests share.
 
 use crate::daemon::Daemon;
-use crate::once::Answers;
+use crate::once::ResponseCache;
 use crate::rates::Rates;
 use crate::screens::{DayCurves, Language, Locale};
 use axum::body::Bytes;
@@ -21,18 +21,18 @@ const LANGUAGE_COOKIE: &str = "thermidor-language";
 
 pub struct Shared {
     pub daemon: Daemon,
-    /// It is also sent anew whenever the home's state has changed.
+    /// The facts about the site. They are also sent anew whenever the home's state has changed.
     pub site: watch::Receiver<Arc<SiteFacts>>,
     pub zone: TimeZone,
-    pub answers: Answers,
+    pub responses: ResponseCache,
     pub rates: parking_lot::Mutex<Rates>,
-    /// For all who may see Home.
+    /// The cached curves of the last day, shared by all who may see Home.
     pub last_day: tokio::sync::Mutex<Option<(Instant, Arc<DayCurves>)>>,
 }
 
 pub struct Visit {
     pub shared: Arc<Shared>,
-    /// With the visitor's token.
+    /// The daemon, called with the visitor's token.
     pub daemon: Daemon,
     pub head: Parts,
     pub client: IpAddr,
@@ -48,7 +48,7 @@ pub fn header(head: &Parts, name: impl AsHeaderName) -> Option<&str> {
 }
 
 pub fn cookie<'h>(head: &'h Parts, name: &str) -> Option<&'h str> {
-    // Another app's cookie may be no ASCII.
+    // Another app's cookie may not be ASCII.
     let all =
         head.headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     all.filter_map(|pair| str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('=')).next()
@@ -77,15 +77,15 @@ impl Visit {
         fields(self.head.uri.query().unwrap_or_default().as_bytes())
     }
 
-    /// Empty if the form lacks it.
+    /// Returns a field of the form, or an empty string if the form lacks it.
     pub fn field(&self, name: &str) -> String {
         let values = form_urlencoded::parse(&self.body).filter(|(key, _)| key == name);
         values.last().map(|(_, value)| value.into_owned()).unwrap_or_default()
     }
 
     pub fn locale(&self) -> Locale {
-        let wishes = cookie(&self.head, LANGUAGE_COOKIE).or(header(&self.head, ACCEPT_LANGUAGE));
-        Locale { language: Language::preferred(wishes.unwrap_or_default()), zone: self.shared.zone.clone() }
+        let accepted = cookie(&self.head, LANGUAGE_COOKIE).or(header(&self.head, ACCEPT_LANGUAGE));
+        Locale { language: Language::preferred(accepted.unwrap_or_default()), zone: self.shared.zone.clone() }
     }
 }
 

@@ -1,4 +1,4 @@
-//! What to kill for each service. Stored in the run folder, so that a restarted guard knows it before the daemon
+//! What to kill for each service. It is stored in the run folder, so that a restarted guard knows it before the daemon
 //! connects.
 
 use super::{PauseRules, REGISTRY_FILE};
@@ -13,7 +13,7 @@ use thermidor_network::floating_address::Floating;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisteredService {
-    /// The epoch in which it was started.
+    /// The epoch in which the service was started.
     pub epoch: u64,
     /// What to kill.
     #[serde(flatten)]
@@ -31,7 +31,7 @@ pub struct FenceRegistry {
 }
 
 impl FenceRegistry {
-    /// The registrations of an earlier guard; empty if there are none or they cannot be read.
+    /// Returns the registrations of an earlier guard, or an empty registry if there are none or they cannot be read.
     pub fn load(run_dir: &Path) -> Self {
         Self::read(run_dir).unwrap_or_else(|e| {
             let path = run_dir.join(REGISTRY_FILE);
@@ -44,7 +44,7 @@ impl FenceRegistry {
         })
     }
 
-    /// The registrations of the last guard; empty if there are none.
+    /// Returns the registrations of the last guard, or an empty registry if there are none.
     pub fn read(run_dir: &Path) -> io::Result<Self> {
         match std::fs::read(run_dir.join(REGISTRY_FILE)) {
             Ok(text) => Ok(serde_json::from_slice(&text)?),
@@ -67,6 +67,7 @@ mod tests {
     fn the_next_guard_knows_what_was_registered_and_survives_a_broken_file() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(FenceRegistry::load(dir.path()), FenceRegistry::default());
+
         let mut registry = FenceRegistry::default();
         let place = FenceTarget::Cgroup("/sys/fs/cgroup/pids/docker/x".into());
         registry
@@ -76,6 +77,7 @@ mod tests {
         registry.services.insert("notes".parse().unwrap(), RegisteredService { epoch: 4, place, pid: None });
         registry.save(dir.path()).unwrap();
         assert_eq!(FenceRegistry::load(dir.path()), registry);
+
         std::fs::write(dir.path().join(REGISTRY_FILE), "{").unwrap();
         assert_eq!(FenceRegistry::load(dir.path()), FenceRegistry::default());
     }

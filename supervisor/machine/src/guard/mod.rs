@@ -1,6 +1,6 @@
-//! The guard: `thermidor guard` holds this radiator's leases, pauses services whose leases run out, and fences those that
-//! have lost theirs. It keeps its memory locked and touches no disk after its start (the run folder is on a memory file
-//! system), so that it keeps its leases on a busy machine. A thread apart from all that keeps the services' firewall rules.
+//! The guard: `thermidor guard` holds this radiator's leases, pauses services whose leases run out, and fences those
+//! that have lost theirs. It keeps its memory locked and touches no disk after its start (the run folder is on a memory
+//! file system), so that it keeps its leases on a busy machine. A separate thread keeps the services' firewall rules.
 
 mod fence_targets;
 mod mute_keeper;
@@ -41,18 +41,18 @@ pub struct GuardOptions {
     /// The run folder, on a memory file system that does not survive a reboot.
     pub run_dir: PathBuf,
     pub timing: Timing,
-    /// Whether to lock memory and raise the priority; off in tests.
+    /// Whether to lock memory and raise the priority. Tests turn this off.
     pub raise: bool,
 }
 
 impl GuardOptions {
-    /// The page that volume processes and the ingress read.
+    /// Returns the path of the page that volume processes and the ingress read.
     pub fn lease_page(run_dir: &Path) -> PathBuf {
         run_dir.join(PAGE_FILE)
     }
 
-    /// Time limit of a request to the leader: long enough for a quorum round under load, short enough that several fit
-    /// into a lease.
+    /// Returns the timeout of a request to the leader. It is long enough for a quorum round under load, and short
+    /// enough that several requests fit into a lease.
     pub fn request_timeout(&self) -> Duration {
         Duration::from_millis((self.timing.lease_ms - self.timing.fence_ms) / 2)
     }

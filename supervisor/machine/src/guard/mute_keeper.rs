@@ -13,14 +13,15 @@ use tokio::task::JoinSet;
 /// How often a failure is tried again, and a paused service is searched for containers that have started late.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// After so many failures in a row a service can't be muted. A single one may be a container that has just ended.
+/// After this many failures in a row, a service counts as impossible to mute. A single failure may only mean that a
+/// container has just ended.
 const FAILURES_MAX: u32 = 3;
 
-/// The services whose lease is held or paused, each with its place and whether it is paused. All others are left as they
-/// are, so one that has lost stays muted while it dies.
+/// The services whose lease is held or paused, each with its fence target and whether it is paused. All other services
+/// are left as they are, so a service that has lost its lease stays muted while it dies.
 pub(super) type LiveServices = BTreeMap<ServiceName, (FenceTarget, bool)>;
 
-/// Its task ends when this is dropped, and leaves every container as it is.
+/// Mutes and unmutes services in a background task. Dropping it ends the task, and leaves every container as it is.
 pub(super) struct MuteKeeper {
     services: watch::Sender<LiveServices>,
     failures: mpsc::Receiver<ServiceName>,
@@ -31,10 +32,11 @@ impl MuteKeeper {
     /// An earlier guard may have muted the `inherited` services.
     pub fn start(inherited: impl Iterator<Item = ServiceName>) -> Self {
         let muted = MutedServices(inherited.map(|service| (service, Muted::default())).collect());
-        let (services, followed) = watch::channel(LiveServices::new());
+        let (services, updates) = watch::channel(LiveServices::new());
         let (report, failures) = mpsc::channel(1);
+
         let mut task = JoinSet::new();
-        task.spawn(keep(muted, followed, report));
+        task.spawn(keep_muted(muted, updates, report));
         Self { services, failures, _task: task }
     }
 
@@ -50,16 +52,17 @@ impl MuteKeeper {
     }
 }
 
-async fn keep(
+async fn keep_muted(
     mut muted: MutedServices,
-    mut followed: watch::Receiver<LiveServices>,
+    mut updates: watch::Receiver<LiveServices>,
     report: mpsc::Sender<ServiceName>,
 ) {
     loop {
-        let services = followed.borrow_and_update().clone();
+        let services = updates.borrow_and_update().clone();
         let has_work = services.iter().any(|(name, (_, is_paused))| *is_paused || muted.0.contains_key(name));
+
         let failed;
-        (failed, muted) = blocking(move || (muted.follow(&services), muted)).await;
+        (failed, muted) = blocking(move || (muted.reconcile(&services), muted)).await;
         for service in failed {
             if report.send(service).await.is_err() {
                 return;
@@ -67,25 +70,25 @@ async fn keep(
         }
 
         tokio::select! {
-            changed = followed.changed() => if changed.is_err() { return },
+            changed = updates.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(RETRY_INTERVAL), if has_work => {}
         }
     }
 }
 
-/// The services of which something may be muted.
+/// The services that may have a muted container.
 struct MutedServices(BTreeMap<ServiceName, Muted>);
 
 #[derive(Default)]
 struct Muted {
-    /// Those that are known to be muted.
+    /// The ids of the network namespaces that are known to be muted.
     namespaces: BTreeSet<u64>,
     failures: u32,
 }
 
 impl MutedServices {
-    /// Returns the paused services that may still send.
-    fn follow(&mut self, services: &LiveServices) -> Vec<ServiceName> {
+    /// Mutes the paused services and unmutes the other live ones. Returns the paused services that can't be muted.
+    fn reconcile(&mut self, services: &LiveServices) -> Vec<ServiceName> {
         // The kernel reuses the ids of namespaces.
         for (service, muted) in &mut self.0 {
             if !services.get(service).is_some_and(|(_, is_paused)| *is_paused) {
@@ -94,20 +97,24 @@ impl MutedServices {
         }
 
         let mut failed = Vec::new();
-        for (service, (place, is_paused)) in services {
+        for (service, (target, is_paused)) in services {
             if *is_paused {
                 let muted = self.0.entry(service.clone()).or_default();
-                match mute(place, &mut muted.namespaces) {
+                match mute(target, &mut muted.namespaces) {
                     Ok(()) => muted.failures = 0,
                     Err(e) => {
                         tracing::error!(%service, "can't keep the paused service from sending: {e:#}");
                         // A timeout says only that the machine is busy.
-                        muted.failures += u32::from(e.downcast_ref() != Some(&FirewallError::Timeout));
-                        failed.extend((muted.failures >= FAILURES_MAX).then(|| service.clone()));
+                        if e.downcast_ref() != Some(&FirewallError::Timeout) {
+                            muted.failures += 1;
+                        }
+                        if muted.failures >= FAILURES_MAX {
+                            failed.push(service.clone());
+                        }
                     }
                 }
             } else if self.0.contains_key(service) {
-                match unmute(place) {
+                match unmute(target) {
                     Ok(()) => drop(self.0.remove(service)),
                     Err(e) => tracing::error!(%service, "can't let the service send again: {e:#}"),
                 }
@@ -117,26 +124,27 @@ impl MutedServices {
     }
 }
 
-fn mute(place: &FenceTarget, known: &mut BTreeSet<u64>) -> anyhow::Result<()> {
-    let mut namespaces = namespaces_of(place)?;
+fn mute(target: &FenceTarget, known: &mut BTreeSet<u64>) -> anyhow::Result<()> {
+    let mut namespaces = namespaces_of(target)?;
     namespaces.retain(|namespace| !known.contains(&namespace.id()));
     NetworkNamespace::set_muted(&namespaces, true)?;
     known.extend(namespaces.iter().map(NetworkNamespace::id));
     Ok(())
 }
 
-fn unmute(place: &FenceTarget) -> anyhow::Result<()> {
-    NetworkNamespace::set_muted(&namespaces_of(place)?, false)?;
-    for pid in place.processes()? {
-        // It may have ended. Otherwise TCP goes on by itself, only later.
+fn unmute(target: &FenceTarget) -> anyhow::Result<()> {
+    NetworkNamespace::set_muted(&namespaces_of(target)?, false)?;
+
+    for pid in target.processes()? {
+        // The process may have ended. If it has not, TCP goes on by itself, only later.
         push_backlogs(pid).unwrap_or_else(|e| tracing::debug!(?pid, "can't push a process's sockets: {e}"));
     }
     Ok(())
 }
 
-fn namespaces_of(place: &FenceTarget) -> anyhow::Result<Vec<NetworkNamespace>> {
+fn namespaces_of(target: &FenceTarget) -> anyhow::Result<Vec<NetworkNamespace>> {
     let mut namespaces = BTreeMap::new();
-    for pid in place.processes()? {
+    for pid in target.processes()? {
         if let Some(namespace) = NetworkNamespace::of_process(pid)? {
             namespaces.insert(namespace.id(), namespace);
         }

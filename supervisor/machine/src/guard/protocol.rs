@@ -12,39 +12,40 @@ use thermidor_model::ServiceName;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-/// Longest line that either side reads, bytes.
+/// The longest line that the guard reads, in bytes.
 pub(super) const LINE_MAX: u64 = 64 << 10;
-/// The guard answers at once or is frozen.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+/// How long a call may take. The guard replies at once unless it is frozen.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request to the guard. All but `Status` count as a sign of life from the daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "call", rename_all = "kebab-case")]
 pub enum Call {
-    /// The daemon is alive. Sent more often than `daemon_absent_max_ms`.
+    /// The daemon is alive. It sends this more often than `daemon_absent_max_ms`.
     Hello,
     /// Replaces the rules for pauses.
     PauseRules(PauseRules),
     /// The home has made this radiator active, or holder of the address: request the lease now.
     Ask,
-    /// What to kill when the lease of this epoch is lost, while only the engine knows the control group. Sent *before*
-    /// the container starts. Refused if that epoch is neither held nor paused here: then the container must not be
-    /// started. Otherwise like `Register`.
+    /// Registers what to kill when the lease of this epoch is lost, while only the engine knows the control group. The
+    /// daemon sends it *before* the container starts. It is refused if that epoch is neither held nor paused here, and
+    /// then the container must not be started. Otherwise it works like `Register`.
     Starting {
         service: ServiceName,
         epoch: u64,
         /// The container's id: 64 hexadecimal digits.
         container: String,
     },
-    /// The control group of the running container. Sent again each time the socket was reopened. Refused if that epoch
-    /// is neither held nor paused here. Everything in the control group of such an epoch is killed until the service is
-    /// registered again or released.
+    /// Registers the control group of the running container. The daemon sends it again each time the socket was
+    /// reopened. It is refused if that epoch is neither held nor paused here. Everything in the control group of such
+    /// an epoch is killed until the service is registered again or released.
     Register {
         service: ServiceName,
         epoch: u64,
-        /// The container's cgroup, absolute; it need not exist yet.
+        /// The absolute path of the container's cgroup, which need not exist yet.
         cgroup: PathBuf,
-        /// The container's first process, if it runs already. For people.
+        /// The container's first process, if it runs already. It is only shown to people.
         pid: Option<u32>,
     },
     /// The daemon has stopped the service in an orderly way: nothing of it runs and its volumes are detached. The lease
@@ -58,11 +59,11 @@ pub enum Call {
         service: ServiceName,
         epoch: u64,
     },
-    /// The home's floating address, for `interface` (`None`: the one in its network) while the lease `@address` is
-    /// held. `ip` is `None` if the home has no such address.
+    /// Sets the home's floating address, which is added while the lease `@address` is held. `ip` is `None` if the home
+    /// has no such address. If `interface` is `None`, the interface in the address's network is used.
     Address {
         ip: Option<IpAddr>,
-        /// Prefix length of its network.
+        /// The prefix length of the address's network.
         prefix: u8,
         interface: Option<String>,
     },
@@ -73,13 +74,14 @@ pub enum Call {
     Status,
 }
 
-/// The guard's answer.
+/// The guard's reply to a [`Call`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case")]
 pub enum GuardReply {
     Done,
-    /// Not done, and why.
+    /// The call was refused.
     Refused {
+        #[deprecated = "why=>reason"]
         why: String,
     },
     Status(StatusReply),
@@ -88,18 +90,20 @@ pub enum GuardReply {
 /// The guard's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReply {
-    /// The leases that it holds, and those that it fences.
+    /// The leases that the guard holds or is fencing.
     pub leases: Vec<StatusLease>,
     /// The epochs of the leases that are paused, by service or `@address`.
     #[serde(default)]
     pub paused: BTreeMap<String, u64>,
     /// Whether the daemon counts as alive.
     pub daemon_alive: bool,
-    /// ms since the leader last answered; `None`: it never has.
+    /// Milliseconds since the leader last answered, or `None` if it never has.
     pub answered_ago_ms: Option<u64>,
+    #[deprecated = "troubles=>problems"]
     pub troubles: Vec<String>,
-    /// Why the floating address can't be added or removed; it is among the troubles too.
+    /// Why the floating address can't be added or removed. This is in the list of problems too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[deprecated = "address_trouble=>address_problem"]
     pub address_trouble: Option<String>,
 }
 
@@ -108,7 +112,8 @@ pub struct StatusLease {
     /// The service, or `@address`.
     pub name: String,
     pub epoch: u64,
-    /// How much longer it may serve, ms; 0: it is being fenced.
+    /// How much longer the lease is valid, or 0 if it is being fenced.
+    #[deprecated = "left_ms=>remaining_ms"]
     pub left_ms: u64,
     /// What would be killed.
     pub cgroup: Option<PathBuf>,
@@ -122,25 +127,27 @@ pub struct GuardClient {
 }
 
 impl GuardClient {
-    /// Connects. After this, register everything that runs.
+    /// Connects to the guard. The caller must then register everything that runs.
     pub async fn connect(run_dir: &Path) -> io::Result<Self> {
         let stream = UnixStream::connect(run_dir.join(SOCKET_FILE)).await?;
         Ok(Self { stream: BufReader::new(stream) })
     }
 
-    /// Makes one call. After an error, connect again.
+    /// Makes one call. After an error, the caller must connect again.
     pub async fn call(&mut self, call: &Call) -> io::Result<GuardReply> {
-        let answered = async {
+        let exchange = async {
             let mut line = serde_json::to_vec(call)?;
             line.push(b'\n');
             self.stream.get_mut().write_all(&line).await?;
-            let mut answer = String::new();
-            if self.stream.read_line(&mut answer).await? == 0 {
+
+            let mut reply = String::new();
+            if self.stream.read_line(&mut reply).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            Ok(serde_json::from_str(&answer)?)
+            Ok(serde_json::from_str(&reply)?)
         };
-        tokio::time::timeout(slowness::stretched(ANSWER_MAX), answered)
+
+        tokio::time::timeout(slowness::stretched(CALL_TIMEOUT), exchange)
             .await
             .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }

@@ -9,17 +9,19 @@ use thermidor_fence::{FenceError, FenceTarget};
 use thermidor_host::priority;
 use thermidor_host::threads::blocking;
 
-/// Call it in the first thread before others start: they inherit the priority. The unit file may add real-time
-/// scheduling (`CPUSchedulingPolicy=rr`).
+/// Locks the memory, raises the priority and opts out of the OOM killer. Call it in the first thread before others
+/// start, because they inherit the priority. The unit file may add real-time scheduling (`CPUSchedulingPolicy=rr`).
 pub async fn raise() {
-    let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-    if let Err(e) = mlockall(all) {
+    let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
+    if let Err(e) = mlockall(flags) {
         tracing::warn!(error = %e, "can't lock the guard's memory: on a busy machine it may lose its leases");
     }
+
     priority::raise(priority::GUARD);
     if let Err(e) = std::fs::write("/proc/self/oom_score_adj", "-1000") {
         tracing::warn!(error = %e, "can't protect the guard from being killed when memory runs out");
     }
+
     // Only pages that were used are locked, so the code for fencing runs once: a thread, a kill and a line in the log.
     match blocking(kill_nothing).await {
         Ok(()) => tracing::info!(pid = std::process::id(), "the guard is ready to fence"),

@@ -30,19 +30,20 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-/// A radiator that holds nothing asks only every so many renewals: its daemon reports when there is a lease to request,
-/// and when the leader changes.
-const CALM_EVERY: u32 = 4;
-/// Requests in progress at once.
-const ASKS_MAX: usize = 8;
-/// Calls waiting for the owner loop.
+/// A radiator that holds no lease sends a request only once in this many renewal periods. Its daemon reports when there
+/// is a lease to request, and when the leader changes.
+const IDLE_RENEWALS_PER_REQUEST: u32 = 4;
+/// The most requests to the leader that may be in flight at once.
+const REQUESTS_MAX: usize = 8;
+/// The most calls that may wait for the owner loop.
 const CALLS_MAX: usize = 32;
-/// Time limit of one attempt to empty a control group; it is repeated until it succeeds.
-const KILL_MAX: Duration = Duration::from_secs(1);
-/// If the loop stood still for this long beyond its pause, that is logged: it explains a lost
-/// lease.
-const HELD_UP: Duration = Duration::from_millis(200);
-const MS: u64 = 1_000_000;
+
+/// The timeout of one attempt to empty a control group. Attempts are repeated until one succeeds.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
+/// If a turn of the loop is late by more than this, that is logged, because it can explain a lost lease.
+const STALL_THRESHOLD: Duration = Duration::from_millis(200);
+
+const NS_PER_MS: u64 = 1_000_000;
 
 /// Why a guard cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -74,10 +75,14 @@ pub enum GuardError {
     },
 }
 
-/// Runs the guard until `ending`. `ask` sends a request to the home's leader, wherever that is. When the guard ends,
-/// its page and registrations stay for the next one: if that starts before the leases end, it takes them over, and no
-/// connection is interrupted.
-pub async fn run<A, F, E>(options: GuardOptions, ask: A, ending: CancellationToken) -> Result<(), GuardError>
+/// Runs the guard until `ending` is cancelled. `send_request` sends a request to the home's leader, wherever that is.
+/// When the guard ends, its page and registrations stay for the next guard. If that one starts before the leases end,
+/// it takes them over, and no connection is interrupted.
+pub async fn run<A, F, E>(
+    options: GuardOptions,
+    send_request: A,
+    ending: CancellationToken,
+) -> Result<(), GuardError>
 where
     A: Fn(LeaseRequest) -> F,
     F: Future<Output = Result<LeaseGrant, E>> + Send + 'static,
@@ -86,77 +91,86 @@ where
     if options.raise {
         super::raise().await;
     }
+
     let mut guard = Guard::begin(options)?;
     let run_dir = guard.options.run_dir.clone();
     let _rules = RulesKeeper::start(&guard.options.run_dir, move |names| kill_confined(&run_dir, names))
         .map_err(GuardError::RulesKeeper)?;
+
     let path = guard.options.run_dir.join(SOCKET_FILE);
     let listener = socket::listen(&path).map_err(|source| GuardError::Socket { path, source })?;
-    let (send, mut calls) = mpsc::channel::<PendingCall>(CALLS_MAX);
-    // In a set, so that it ends with this future, however that ends.
+    let (call_sender, mut calls) = mpsc::channel::<PendingCall>(CALLS_MAX);
+    // The task is in a set so that it ends with this future, however that ends.
     let mut accepting = JoinSet::new();
-    accepting.spawn(socket::accept(listener, send));
-    let mut asks = JoinSet::new();
-    let mut renew = tokio::time::interval(Duration::from_millis(guard.options.timing.renew_ms));
-    renew.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut turned_ns = boottime_ns();
-    let mut asked = Instant::now();
-    let mut rests = false;
-    let calm_pause = renew.period() * CALM_EVERY;
+    accepting.spawn(socket::accept(listener, call_sender));
+
+    let mut requests = JoinSet::new();
+    let mut renewals = tokio::time::interval(Duration::from_millis(guard.options.timing.renew_ms));
+    renewals.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut last_turn_ns = boottime_ns();
+    let mut requested_at = Instant::now();
+    let mut is_resting = false;
+    let idle_interval = renewals.period() * IDLE_RENEWALS_PER_REQUEST;
     let mut floors = FloorsWatch::default();
+
     loop {
-        // Before anything else, also after a freeze: what has no lease is paused or fenced.
+        // Whatever has no lease is paused or fenced before anything else, also after this process was frozen.
         guard.tick();
-        turned_ns = log_delay(turned_ns, if rests { calm_pause } else { renew.period() });
+        last_turn_ns =
+            warn_if_stalled(last_turn_ns, if is_resting { idle_interval } else { renewals.period() });
         if floors.is_abandoned(&guard.options.run_dir, Instant::now().into_std()) {
             end_filler(guard.options.run_dir.clone());
         }
-        rests = guard.may_rest();
+
+        is_resting = guard.may_rest();
         let mut due = guard.until_due();
-        if guard.ask_now {
+        if guard.is_request_due {
             due = Duration::ZERO;
         }
+
         tokio::select! {
             biased;
             () = ending.cancelled() => break,
             Some(done) = guard.kills.join_next() => match done {
-                Ok(killed) => guard.killed(killed),
+                Ok(killed) => guard.handle_kill_result(killed),
                 Err(e) => tracing::error!(error = %e, "a thread that kills a service failed; trying again"),
             },
-            Some(done) = asks.join_next() => match done {
-                Ok((sent_ns, answer)) => guard.answered(sent_ns, answer),
+            Some(done) = requests.join_next() => match done {
+                Ok((sent_ns, response)) => guard.handle_response(sent_ns, response),
                 Err(e) => tracing::error!(error = %e, "a request to the leader failed"),
             },
             Some(service) = guard.freezer.next_failure() => guard.end_pause(&LeaseScope::Service(service)),
             Some(service) = guard.mutes.next_failure() => guard.end_pause(&LeaseScope::Service(service)),
-            Some(kept) = guard.keeper.changed() => guard.kept(kept),
-            _ = renew.tick(), if !rests => {
+            Some(status) = guard.address_controller.changed() => guard.handle_address_status(status),
+            _ = renewals.tick(), if !is_resting => {
                 guard.renew();
                 guard.sweep();
             }
             Some((call, reply)) = calls.recv() => {
                 // The caller may have disconnected; the call was carried out anyway.
-                let _ = reply.send(guard.call(call));
+                let _ = reply.send(guard.handle_call(call));
             }
-            () = sleep_until(asked + calm_pause), if rests && !guard.ask_now => guard.ask_now = true,
+            () = sleep_until(requested_at + idle_interval), if is_resting && !guard.is_request_due => guard.is_request_due = true,
             () = tokio::time::sleep(due) => {}
         }
-        if guard.ask_now && asks.len() < ASKS_MAX {
-            guard.ask_now = false;
-            guard.skipped = 0;
-            asked = Instant::now();
+
+        if guard.is_request_due && requests.len() < REQUESTS_MAX {
+            guard.is_request_due = false;
+            guard.skipped_renewals = 0;
+            requested_at = Instant::now();
             let sent_ns = boottime_ns();
-            let answer = ask(guard.holder.request(sent_ns));
-            let ask_max = guard.options.request_timeout();
-            asks.spawn(async move {
-                match tokio::time::timeout(ask_max, answer).await {
-                    Ok(answer) => (sent_ns, answer.map_err(|e| e.to_string())),
+            let response = send_request(guard.holder.request(sent_ns));
+            let timeout = guard.options.request_timeout();
+            requests.spawn(async move {
+                match tokio::time::timeout(timeout, response).await {
+                    Ok(response) => (sent_ns, response.map_err(|e| e.to_string())),
                     Err(_) => (sent_ns, Err("the leader did not answer in time".to_string())),
                 }
             });
         }
     }
 
+    // At a shutdown no guard follows, so this one must see its leases to their end.
     let has_leases = guard.holder.scopes().next().is_some();
     if has_leases && (guard.registry.pause_rules.is_shutting_down || blocking(systemd::is_stopping).await) {
         guard.outlast_leases().await;
@@ -164,7 +178,7 @@ where
     Ok(())
 }
 
-/// In a thread, because a write to a control group may wait for the kernel.
+/// Throttles the filler in another thread, because a write to a control group may wait for the kernel.
 fn end_filler(run_dir: PathBuf) {
     tokio::task::spawn_blocking(move || match throttle_left_over(&run_dir) {
         Ok(()) => tracing::warn!("throttled filler, because the daemon is silent"),
@@ -172,12 +186,12 @@ fn end_filler(run_dir: PathBuf) {
     });
 }
 
-/// Logs a warning if the loop's last turn was too long ago: frozen, or kept waiting for a processor. Returns the present
-/// time.
-fn log_delay(turned_ns: u64, pause: Duration) -> u64 {
+/// Logs a warning if the loop's last turn was too long ago, because the process was frozen or kept waiting for a
+/// processor. Returns the present time.
+fn warn_if_stalled(last_turn_ns: u64, period: Duration) -> u64 {
     let now = boottime_ns();
-    let ms = now.saturating_sub(turned_ns) / MS;
-    if Duration::from_millis(ms) > pause + HELD_UP {
+    let ms = now.saturating_sub(last_turn_ns) / NS_PER_MS;
+    if Duration::from_millis(ms) > period + STALL_THRESHOLD {
         tracing::warn!("the guard did not run for {ms} ms: the machine was frozen or overloaded");
     }
     now
@@ -202,34 +216,39 @@ struct Guard {
     mutes: MuteKeeper,
     /// Set while a lease is paused.
     pause_watch: Option<PauseWatch>,
-    keeper: AddressController,
-    ask_now: bool,
+    address_controller: AddressController,
+    /// Whether the loop is to send a request to the leader as soon as it can.
+    is_request_due: bool,
     /// Renewals skipped since the last request, while there was nothing to renew.
-    skipped: u32,
+    skipped_renewals: u32,
+    /// When the latest request that the leader has answered was sent.
     answered_ns: Option<u64>,
-    unanswered: Option<String>,
-    kill_trouble: Option<String>,
-    address_trouble: Option<String>,
+    /// Why the last request failed. It is `None` again once the leader answers.
+    leader_error: Option<String>,
+    kill_error: Option<String>,
+    address_error: Option<String>,
 }
 
-fn page_name(right: &LeaseScope) -> &str {
-    match right {
+fn page_name(scope: &LeaseScope) -> &str {
+    match scope {
         LeaseScope::Service(name) => name.as_str(),
         LeaseScope::Address => ADDRESS,
     }
 }
 
 impl Guard {
+    /// Takes over the page and the registrations of the previous guard, and fences the leases that have ended.
     fn begin(options: GuardOptions) -> Result<Self, GuardError> {
         let path = GuardOptions::lease_page(&options.run_dir);
         let resumed = LeasePage::resume(&path);
-        let (page, left) = resumed.map_err(|source| GuardError::Page { path, source })?;
+        let (page, inherited) = resumed.map_err(|source| GuardError::Page { path, source })?;
         let registry = FenceRegistry::load(&options.run_dir);
+
         let now = boottime_ns();
         let mut holder = Holder::new(options.node, options.timing, now);
         let mut to_fence = Vec::new();
-        for (name, held) in left {
-            let right = match ServiceName::new(name.clone()) {
+        for (name, held) in inherited {
+            let scope = match ServiceName::new(name.clone()) {
                 Ok(service) => LeaseScope::Service(service),
                 Err(_) if name == ADDRESS => LeaseScope::Address,
                 Err(e) => {
@@ -237,19 +256,20 @@ impl Guard {
                     continue;
                 }
             };
+
             // An earlier guard may have ended a lease without living long enough to kill the service, so it is fenced
             // again.
-            let maybe_alive = match &right {
+            let maybe_alive = match &scope {
                 LeaseScope::Service(service) => {
                     registry.services.get(service).is_some_and(|r| r.epoch <= held.epoch)
                 }
                 LeaseScope::Address => true,
             };
             if maybe_alive && held.until_ns == 0 {
-                holder.resume(right.clone(), held.epoch, 1);
-                to_fence.extend(holder.give_up(&right, held.epoch));
+                holder.resume(scope.clone(), held.epoch, 1);
+                to_fence.extend(holder.give_up(&scope, held.epoch));
             } else {
-                holder.resume(right, held.epoch, held.until_ns);
+                holder.resume(scope, held.epoch, held.until_ns);
             }
         }
 
@@ -257,7 +277,7 @@ impl Guard {
             LeaseStatus::Held { epoch, .. } => Some(epoch),
             _ => None,
         };
-        let keeper = AddressController::start(registry.address.clone(), resumed)
+        let address_controller = AddressController::start(registry.address.clone(), resumed)
             .map_err(GuardError::AddressController)?;
         let freezer = FreezerKeeper::start(&options.run_dir).map_err(GuardError::FreezerKeeper)?;
         let mutes = MuteKeeper::start(registry.services.keys().cloned());
@@ -271,17 +291,18 @@ impl Guard {
             freezer,
             mutes,
             pause_watch: None,
-            keeper,
-            ask_now: true,
-            skipped: 0,
+            address_controller,
+            is_request_due: true,
+            skipped_renewals: 0,
             answered_ns: None,
-            unanswered: None,
-            kill_trouble: None,
-            address_trouble: None,
+            leader_error: None,
+            kill_error: None,
+            address_error: None,
         };
 
-        // The sweep comes before the first tick, which would thaw what an earlier guard has frozen and nobody is killing.
-        guard.obey(to_fence);
+        // The sweep comes before the first tick, which would thaw what an earlier guard has frozen and nobody is
+        // killing.
+        guard.apply(to_fence);
         guard.sweep();
         guard.tick();
         Ok(guard)
@@ -289,16 +310,16 @@ impl Guard {
 
     fn tick(&mut self) {
         let changes = self.holder.tick(boottime_ns(), suspended_ns());
-        self.obey(changes);
+        self.apply(changes);
         self.end_pauses_if_due();
         self.freezer.set(self.halts());
         self.mutes.set(self.live_services());
     }
 
-    /// The paused rights with their epochs.
+    /// Returns the paused leases with their epochs.
     fn paused(&self, now: u64) -> Vec<(LeaseScope, u64)> {
-        let paused = |right: &LeaseScope| match self.holder.status(right, now) {
-            LeaseStatus::Paused { epoch } => Some((right.clone(), epoch)),
+        let paused = |scope: &LeaseScope| match self.holder.status(scope, now) {
+            LeaseStatus::Paused { epoch } => Some((scope.clone(), epoch)),
             _ => None,
         };
         self.holder.scopes().filter_map(paused).collect()
@@ -313,51 +334,55 @@ impl Guard {
 
         let watch = self.pause_watch.get_or_insert_default();
         let are_over = watch.is_over(&self.registry.pause_rules, Instant::now().into_std());
-        for (right, epoch) in paused {
+        for (scope, epoch) in paused {
             // The daemon ends a lease on the page while the guard does not answer.
-            let has_ended = self.page.standing(page_name(&right), epoch) == Standing::Ended;
-            if are_over || has_ended || self.registry.pause_rules.forbid(&right) {
-                self.give_up(&right, epoch);
+            let has_ended = self.page.standing(page_name(&scope), epoch) == Standing::Ended;
+            if are_over || has_ended || self.registry.pause_rules.forbid(&scope) {
+                self.give_up(&scope, epoch);
             }
         }
     }
 
-    /// At a shutdown no guard follows, so a lease that runs out must end, or its volume could not be unmounted. One that is
-    /// still held gets its time for a clean unmount.
+    /// At a shutdown no guard follows, so a lease that runs out must end, or its volume could not be unmounted. A lease
+    /// that is still held gets its time for a clean unmount.
     async fn outlast_leases(&mut self) {
-        let limit = Instant::now() + stretched_less(2 * LAST_WAIT);
+        let deadline = Instant::now() + stretched_less(2 * LAST_WAIT);
         loop {
             self.tick();
-            let (now, is_late) = (boottime_ns(), Instant::now() >= limit);
-            let mut holds_one = false;
-            for right in Vec::from_iter(self.holder.scopes().cloned()) {
-                match self.holder.status(&right, now) {
-                    LeaseStatus::Held { .. } if !is_late => holds_one = true,
+            let now = boottime_ns();
+            let is_late = Instant::now() >= deadline;
+
+            let mut holds_any = false;
+            let scopes: Vec<_> = self.holder.scopes().cloned().collect();
+            for scope in scopes {
+                match self.holder.status(&scope, now) {
+                    LeaseStatus::Held { .. } if !is_late => holds_any = true,
                     LeaseStatus::Held { epoch, .. } | LeaseStatus::Paused { epoch } => {
-                        self.give_up(&right, epoch)
+                        self.give_up(&scope, epoch)
                     }
                     LeaseStatus::Fencing { .. } | LeaseStatus::None => {}
                 }
             }
-            if !holds_one {
+
+            if !holds_any {
                 return;
             }
             tokio::time::sleep(self.until_due()).await;
         }
     }
 
-    fn end_pause(&mut self, right: &LeaseScope) {
-        if let LeaseStatus::Paused { epoch } = self.holder.status(right, boottime_ns()) {
-            self.give_up(right, epoch);
+    fn end_pause(&mut self, scope: &LeaseScope) {
+        if let LeaseStatus::Paused { epoch } = self.holder.status(scope, boottime_ns()) {
+            self.give_up(scope, epoch);
         }
     }
 
-    fn give_up(&mut self, right: &LeaseScope, epoch: u64) {
-        let changes = self.holder.give_up(right, epoch);
-        self.obey(changes);
+    fn give_up(&mut self, scope: &LeaseScope, epoch: u64) {
+        let changes = self.holder.give_up(scope, epoch);
+        self.apply(changes);
     }
 
-    /// The registered services that must not run now.
+    /// Returns the registered services that must not run now.
     fn halts(&self) -> Halts {
         let now = boottime_ns();
         let halt = |(service, registered): (&ServiceName, &RegisteredService)| {
@@ -385,27 +410,30 @@ impl Guard {
         self.registry.services.iter().filter_map(live).collect()
     }
 
-    /// The epoch that is held or paused: what runs in it is not killed.
-    fn live_epoch(&self, right: &LeaseScope, now: u64) -> Option<u64> {
-        match self.holder.status(right, now) {
+    /// Returns the epoch that is held or paused. What runs in that epoch is not killed.
+    fn live_epoch(&self, scope: &LeaseScope, now: u64) -> Option<u64> {
+        match self.holder.status(scope, now) {
             LeaseStatus::Held { epoch, .. } | LeaseStatus::Paused { epoch } => Some(epoch),
             LeaseStatus::Fencing { .. } | LeaseStatus::None => None,
         }
     }
 
-    fn is_calm(&self) -> bool {
-        self.unanswered.is_none() && self.holder.scopes().next().is_none()
+    /// Whether the guard has no lease and its last request did not fail.
+    fn is_idle(&self) -> bool {
+        self.leader_error.is_none() && self.holder.scopes().next().is_none()
     }
 
     /// Whether the turns between two requests have nothing to do: no lease to renew, no control group to sweep.
     fn may_rest(&self) -> bool {
-        self.is_calm() && self.registry.services.is_empty()
+        self.is_idle() && self.registry.services.is_empty()
     }
 
-    /// It is time to renew. While a lease is held or the leader does not answer, every turn sends a request.
+    /// Handles a tick of the renewal timer. While a lease is held or the leader does not answer, each tick sends a
+    /// request.
     fn renew(&mut self) {
-        self.skipped = if self.is_calm() { self.skipped + 1 } else { CALM_EVERY };
-        self.ask_now |= self.skipped >= CALM_EVERY;
+        self.skipped_renewals =
+            if self.is_idle() { self.skipped_renewals + 1 } else { IDLE_RENEWALS_PER_REQUEST };
+        self.is_request_due |= self.skipped_renewals >= IDLE_RENEWALS_PER_REQUEST;
     }
 
     fn until_due(&self) -> Duration {
@@ -413,14 +441,15 @@ impl Guard {
         Duration::from_nanos(due_ns.saturating_sub(boottime_ns())).min(Duration::from_secs(1))
     }
 
-    fn answered(&mut self, sent_ns: u64, answer: Result<LeaseGrant, String>) {
-        match answer {
+    fn handle_response(&mut self, sent_ns: u64, response: Result<LeaseGrant, String>) {
+        match response {
             Ok(grant) => {
-                if self.unanswered.take().is_some() {
+                if self.leader_error.take().is_some() {
                     tracing::info!("the leader answers again");
                 }
                 self.answered_ns = Some(self.answered_ns.unwrap_or(0).max(sent_ns));
-                let ms = boottime_ns().saturating_sub(sent_ns) / MS;
+
+                let ms = boottime_ns().saturating_sub(sent_ns) / NS_PER_MS;
                 if ms > self.options.timing.renew_ms * 2 {
                     tracing::debug!(ms, "the leader's answer was slow");
                 }
@@ -429,7 +458,7 @@ impl Guard {
                 self.tick();
                 let paused = self.paused(boottime_ns());
                 let changes = self.holder.granted(sent_ns, boottime_ns(), &grant);
-                self.obey(changes);
+                self.apply(changes);
                 for (right, epoch) in paused {
                     if self.holder.holds(&right, epoch, boottime_ns()) {
                         tracing::info!(%right, epoch, "its lease is renewed, so it goes on");
@@ -437,16 +466,18 @@ impl Guard {
                 }
             }
             Err(why) => {
-                if self.unanswered.is_none() {
+                if self.leader_error.is_none() {
                     tracing::warn!(%why, "no leader answers");
                 }
-                self.unanswered = Some(why);
+                self.leader_error = Some(why);
             }
         }
     }
 
-    /// Every lost lease is ended on the page before the first kill begins. Services are frozen and thawed by the next tick.
-    fn obey(&mut self, changes: Vec<HolderAction>) {
+    /// Carries out the holder's decisions. Every lost lease is ended on the page before the first kill begins. Services
+    /// are frozen and thawed by the next tick.
+    fn apply(&mut self, changes: Vec<HolderAction>) {
+        // The page comes first.
         for change in &changes {
             let (right, held) = match change {
                 HolderAction::Serve { right, epoch, until_ns } => {
@@ -463,13 +494,17 @@ impl Guard {
             };
             self.write_page(right, held);
         }
+
+        // Only after that is the address added or removed, and are services killed.
         for change in changes {
             match change {
                 HolderAction::Serve { right: LeaseScope::Address, epoch, .. } => {
-                    self.keeper.set_epoch(Some(epoch))
+                    self.address_controller.set_epoch(Some(epoch))
                 }
                 HolderAction::Pause { right: LeaseScope::Address, .. }
-                | HolderAction::Fence { right: LeaseScope::Address, .. } => self.keeper.set_epoch(None),
+                | HolderAction::Fence { right: LeaseScope::Address, .. } => {
+                    self.address_controller.set_epoch(None)
+                }
                 HolderAction::Serve { .. } | HolderAction::Pause { .. } => {}
                 HolderAction::Fence { right: LeaseScope::Service(service), epoch, .. } => {
                     self.fence(service, epoch)
@@ -493,53 +528,57 @@ impl Guard {
             }
             None => self.holder.fenced(&LeaseScope::Service(service), epoch),
         }
-        self.ask_now = true;
+        self.is_request_due = true;
     }
 
     fn kill(&mut self, service: ServiceName, epoch: u64, place: FenceTarget) {
         self.killing.insert(service.clone());
         self.kills.spawn_blocking(move || {
-            let result = place.kill(KILL_MAX);
+            let result = place.kill(KILL_TIMEOUT);
             Killed { service, epoch, result }
         });
     }
 
-    fn killed(&mut self, killed: Killed) {
+    fn handle_kill_result(&mut self, killed: Killed) {
         let Killed { service, epoch, result } = killed;
         self.killing.remove(&service);
+
         match result {
             Ok(()) => {
                 tracing::info!(%service, epoch, "fenced: none of its processes run any longer");
-                self.kill_trouble = None;
+                self.kill_error = None;
                 self.holder.fenced(&LeaseScope::Service(service), epoch);
-                self.ask_now = true;
+                self.is_request_due = true;
             }
             Err(e) => {
                 // The lease is not given back: the leader waits until it ends. The next sweep tries again.
                 let why = chain(&e);
                 tracing::error!(%service, epoch, %why, "can't kill the service, trying again");
-                self.kill_trouble = Some(format!("{service}: {why}"));
+                self.kill_error = Some(format!("{service}: {why}"));
             }
         }
     }
 
-    /// Kills everything in control groups that are registered for an epoch neither held nor paused here: a container that
-    /// Docker started too late, one that could not be killed at once, one from before this guard. If a newer epoch is held
-    /// here, the group is left alone: a container keeps its control group from start to start, and the newer start
-    /// happens there before it can be registered.
+    /// Kills everything in control groups that are registered for an epoch that is neither held nor paused here. That
+    /// catches a container that Docker started too late, that could not be killed at once, or that is older than this
+    /// guard. If a newer epoch is held here, the group is left alone: a container keeps its control group from start to
+    /// start, and the newer start happens there before it can be registered.
     fn sweep(&mut self) {
         let now = boottime_ns();
+
         let mut unserved = Vec::new();
         for (service, registered) in &self.registry.services {
             let right = LeaseScope::Service(service.clone());
             let lease_status = self.holder.status(&right, now);
-            let served = self.live_epoch(&right, now).is_some_and(|epoch| epoch >= registered.epoch);
-            if !self.killing.contains(service) && !served {
+            let is_served = self.live_epoch(&right, now).is_some_and(|epoch| epoch >= registered.epoch);
+            if !self.killing.contains(service) && !is_served {
                 unserved.push((service, registered, lease_status));
             }
         }
-        let places: Vec<&FenceTarget> = unserved.iter().map(|(_, registered, _)| &registered.place).collect();
-        let occupied = FenceTarget::occupied(&places);
+
+        let targets: Vec<&FenceTarget> =
+            unserved.iter().map(|(_, registered, _)| &registered.place).collect();
+        let occupied = FenceTarget::occupied(&targets);
         let mut lost = Vec::new();
         for ((service, registered, lease_status), occupied) in unserved.into_iter().zip(occupied) {
             if occupied || matches!(lease_status, LeaseStatus::Fencing { .. }) {
@@ -547,46 +586,48 @@ impl Guard {
                 lost.push((service.clone(), epoch, registered.place.clone()));
             }
         }
+
         for (service, epoch, place) in lost {
             self.kill(service, epoch, place);
         }
     }
 
-    fn kept(&mut self, kept: AddressStatus) {
-        match kept {
-            AddressStatus::There => self.address_trouble = None,
+    fn handle_address_status(&mut self, status: AddressStatus) {
+        match status {
+            AddressStatus::There => self.address_error = None,
             AddressStatus::Gone => {
-                self.address_trouble = None;
+                self.address_error = None;
                 if let LeaseStatus::Fencing { epoch } =
                     self.holder.status(&LeaseScope::Address, boottime_ns())
                 {
                     self.holder.fenced(&LeaseScope::Address, epoch);
-                    self.ask_now = true;
+                    self.is_request_due = true;
                 }
             }
             AddressStatus::Trouble(why) => {
-                if self.address_trouble.as_ref() != Some(&why) {
+                if self.address_error.as_ref() != Some(&why) {
                     tracing::warn!(%why, "can't add or remove the floating address");
                 }
-                self.address_trouble = Some(why);
+                self.address_error = Some(why);
             }
         }
     }
 
-    fn call(&mut self, call: Call) -> GuardReply {
+    fn handle_call(&mut self, call: Call) -> GuardReply {
         let now = boottime_ns();
         if call != Call::Status {
             self.holder.daemon_answered(now);
         }
-        let done = match call {
+
+        let result = match call {
             Call::Hello => Ok(()),
             Call::PauseRules(rules) if rules == self.registry.pause_rules => Ok(()),
             Call::PauseRules(rules) => {
                 self.registry.pause_rules = rules;
-                self.keep()
+                self.save_registry()
             }
             Call::Ask => {
-                self.ask_now = true;
+                self.is_request_due = true;
                 Ok(())
             }
             Call::Starting { service, epoch, container } => self.register(
@@ -612,32 +653,41 @@ impl Guard {
                 let floating = ip.map(|ip| Floating { ip, prefix, interface });
                 if self.registry.address != floating {
                     self.registry.address = floating.clone();
-                    self.keeper.set_address(floating);
+                    self.address_controller.set_address(floating);
                 }
-                self.keep()
+                self.save_registry()
             }
             Call::Status => return GuardReply::Status(self.status(now)),
         };
-        done.map_or_else(|why| GuardReply::Refused { why }, |()| GuardReply::Done)
+
+        match result {
+            Ok(()) => GuardReply::Done,
+            Err(why) => GuardReply::Refused { why },
+        }
     }
 
     fn register(&mut self, service: ServiceName, new: RegisteredService, now: u64) -> Result<(), String> {
         new.place.check().map_err(|e| e.to_string())?;
-        let right = LeaseScope::Service(service.clone());
+
+        let scope = LeaseScope::Service(service.clone());
         let refused = Err(format!("{service}: this radiator may not run it now"));
-        let live_epoch = self.live_epoch(&right, now);
+        let live_epoch = self.live_epoch(&scope, now);
         let is_live = live_epoch == Some(new.epoch);
+
         let old = self.registry.services.get(&service).cloned();
         if let Some(old) = old.filter(|old| *old != new) {
             if !is_live && (old.epoch > new.epoch || live_epoch == Some(old.epoch)) {
-                return refused; // what rightly runs is not to be forgotten for a stale word
+                // A stale call must not make the guard forget what rightly runs.
+                return refused;
             }
             if !old.place.is_same(&new.place) && !old.place.is_empty().unwrap_or(false) {
                 return Err(format!("{service}: something still runs in {}", old.place));
             }
         }
+
+        // Even an epoch that is not live is registered, so that the sweep kills whatever starts in it.
         self.registry.services.insert(service, new);
-        self.keep()?;
+        self.save_registry()?;
         if is_live {
             return Ok(());
         }
@@ -646,7 +696,7 @@ impl Guard {
     }
 
     fn release(&mut self, service: ServiceName, epoch: u64) -> Result<(), String> {
-        let right = LeaseScope::Service(service.clone());
+        let scope = LeaseScope::Service(service.clone());
         if let Some(registered) = self.registry.services.get(&service) {
             if registered.epoch > epoch {
                 return Err(format!("{service} has started again meanwhile"));
@@ -655,42 +705,45 @@ impl Guard {
                 return Err(format!("{service}: something still runs in {}", registered.place));
             }
         }
-        if !self.holder.release(&right, epoch) {
+
+        if !self.holder.release(&scope, epoch) {
             return Err(format!("{service} is being stopped by force"));
         }
-        if self.live_epoch(&right, boottime_ns()).is_none() {
-            self.write_page(&right, PageLease { epoch, until_ns: 0 });
+        if self.live_epoch(&scope, boottime_ns()).is_none() {
+            self.write_page(&scope, PageLease { epoch, until_ns: 0 });
         }
+
         self.registry.services.remove(&service);
-        self.ask_now = true;
-        self.keep()
+        self.is_request_due = true;
+        self.save_registry()
     }
 
-    fn keep(&self) -> Result<(), String> {
+    fn save_registry(&self) -> Result<(), String> {
         self.registry.save(&self.options.run_dir).map_err(|e| format!("can't store the registration: {e}"))
     }
 
     fn status(&self, now: u64) -> StatusReply {
-        let lease = |right: &LeaseScope| {
-            let (epoch, left_ms) = match self.holder.status(right, now) {
-                LeaseStatus::Held { epoch, until_ns } => (epoch, until_ns.saturating_sub(now) / MS),
+        let lease = |scope: &LeaseScope| {
+            let (epoch, left_ms) = match self.holder.status(scope, now) {
+                LeaseStatus::Held { epoch, until_ns } => (epoch, until_ns.saturating_sub(now) / NS_PER_MS),
                 LeaseStatus::Fencing { epoch } => (epoch, 0),
                 LeaseStatus::Paused { .. } | LeaseStatus::None => return None,
             };
-            let registered = match right {
+            let registered = match scope {
                 LeaseScope::Service(service) => self.registry.services.get(service),
                 LeaseScope::Address => None,
             };
             Some(StatusLease {
-                name: page_name(right).to_string(),
+                name: page_name(scope).to_string(),
                 epoch,
                 left_ms,
                 cgroup: registered.and_then(|r| r.place.cgroup().map(Path::to_owned)),
                 pid: registered.and_then(|r| r.pid),
             })
         };
-        let troubles = [&self.kill_trouble, &self.address_trouble];
-        let unanswered = self.unanswered.as_ref().map(|why| format!("no leader answers: {why}"));
+
+        let problems = [&self.kill_error, &self.address_error];
+        let leader_error = self.leader_error.as_ref().map(|why| format!("no leader answers: {why}"));
         StatusReply {
             leases: self.holder.scopes().filter_map(lease).collect(),
             paused: self
@@ -699,15 +752,15 @@ impl Guard {
                 .map(|(right, epoch)| (page_name(right).to_owned(), *epoch))
                 .collect(),
             daemon_alive: self.holder.daemon_alive(now),
-            answered_ago_ms: self.answered_ns.map(|at| now.saturating_sub(at) / MS),
-            troubles: troubles.into_iter().flatten().cloned().chain(unanswered).collect(),
-            address_trouble: self.address_trouble.clone(),
+            answered_ago_ms: self.answered_ns.map(|at| now.saturating_sub(at) / NS_PER_MS),
+            troubles: problems.into_iter().flatten().cloned().chain(leader_error).collect(),
+            address_trouble: self.address_error.clone(),
         }
     }
 }
 
-/// The epoch that is over once nothing runs any longer in a place registered for `registered`: also the one that is
-/// being fenced, in which perhaps nothing was ever started.
+/// Returns the epoch that is over once nothing runs in a target that is registered for the epoch `registered`. That
+/// includes the epoch that is being fenced, in which perhaps nothing was ever started.
 fn over_when_empty(lease_status: LeaseStatus, registered: u64) -> u64 {
     match lease_status {
         LeaseStatus::Fencing { epoch } => epoch.max(registered),

@@ -12,18 +12,19 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-/// Connections at once: the daemon's, and a few for people.
+/// The most connections at once: the daemon's, and a few for people.
 const CONNECTIONS_MAX: usize = 16;
+
 /// A connection that is silent for this long is closed: the daemon sends something several times a second, and must
 /// always be able to connect.
-const SILENT_MAX: Duration = Duration::from_secs(5);
-/// How long the caller may take to accept an answer.
-const TAKE_MAX: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the caller may take to accept a reply.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call, and the channel for its reply.
 pub type PendingCall = (Call, oneshot::Sender<GuardReply>);
 
-/// Listens, for root only. Replaces the socket of an earlier guard.
+/// Listens on a socket that only root may use. Replaces the socket of an earlier guard.
 pub fn listen(path: &Path) -> io::Result<UnixListener> {
     remove_if_there(path)?;
     let listener = UnixListener::bind(path)?;
@@ -39,7 +40,7 @@ pub async fn accept(listener: UnixListener, calls: mpsc::Sender<PendingCall>) {
             Ok((stream, _)) => {
                 let calls = calls.clone();
                 tokio::spawn(async move {
-                    if let Err(e) = converse(stream, &calls).await {
+                    if let Err(e) = serve(stream, &calls).await {
                         tracing::debug!(error = %e, "a connection to the guard was lost");
                     }
                     drop(permit);
@@ -53,17 +54,18 @@ pub async fn accept(listener: UnixListener, calls: mpsc::Sender<PendingCall>) {
     }
 }
 
-async fn converse(stream: UnixStream, calls: &mpsc::Sender<PendingCall>) -> io::Result<()> {
+async fn serve(stream: UnixStream, calls: &mpsc::Sender<PendingCall>) -> io::Result<()> {
     let (read, mut write) = stream.into_split();
     let mut read = BufReader::new(read);
     loop {
         let mut line = Vec::new();
-        let mut heard = (&mut read).take(LINE_MAX);
-        let count = timeout(SILENT_MAX, heard.read_until(b'\n', &mut line)).await??;
+        let mut limited = (&mut read).take(LINE_MAX);
+        let count = timeout(IDLE_TIMEOUT, limited.read_until(b'\n', &mut line)).await??;
         if count == 0 {
             return Ok(());
         }
-        let whole = line.last() == Some(&b'\n');
+
+        let is_complete = line.last() == Some(&b'\n');
         let reply = match serde_json::from_slice::<Call>(&line) {
             Ok(call) => {
                 let (send, receive) = oneshot::channel();
@@ -73,11 +75,14 @@ async fn converse(stream: UnixStream, calls: &mpsc::Sender<PendingCall>) -> io::
             }
             Err(e) => GuardReply::Refused { why: format!("invalid request: {e}") },
         };
-        let mut answer = serde_json::to_vec(&reply)?;
-        answer.push(b'\n');
-        timeout(TAKE_MAX, write.write_all(&answer)).await??;
-        if !whole {
-            return Ok(()); // the rest of a line that is too long would be read as calls
+
+        let mut encoded = serde_json::to_vec(&reply)?;
+        encoded.push(b'\n');
+        timeout(WRITE_TIMEOUT, write.write_all(&encoded)).await??;
+
+        // The rest of a line that is too long would be read as calls.
+        if !is_complete {
+            return Ok(());
         }
     }
 }

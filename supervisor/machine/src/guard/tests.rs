@@ -1,5 +1,5 @@
-//! Tests the guard with a scripted leader and real processes in control groups, and as a separate process that is frozen
-//! and killed.
+//! Tests the guard with a scripted leader and real processes in control groups, and as a separate process that is
+//! frozen and killed.
 
 use super::{Call, GuardClient, GuardOptions, GuardReply, PauseRules, StatusReply, end_pauses, run};
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use thermidor_model::telemetry::{LeaseGrant, LeaseRequest};
 use thermidor_model::timing::Timing;
 use tokio_util::sync::CancellationToken;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Set in the environment of the process that runs [`guard_process`].
 const RUN_DIR: &str = "THERMIDOR_TEST_GUARD_DIR";
 
@@ -24,7 +24,7 @@ fn mail() -> ServiceName {
 }
 
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while !holds().await {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -32,7 +32,7 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     waited.await.unwrap_or_else(|_| panic!("{what}: never"));
 }
 
-/// A path in the hierarchy of this controller of version 1, or else in that of version 2.
+/// Returns a path in this controller's cgroup v1 hierarchy, or else in the v2 hierarchy.
 fn own_cgroup(controller: &str, name: &str) -> PathBuf {
     let root = Path::new("/sys/fs/cgroup");
     let root = if root.join(controller).is_dir() { root.join(controller) } else { root.to_owned() };
@@ -50,7 +50,7 @@ impl Container {
         Self::at(own_cgroup("freezer", name))
     }
 
-    /// One in each version of control groups that this machine has.
+    /// Starts a container in each version of control groups that this machine has.
     fn in_each_version(name: &str) -> Vec<Self> {
         let own = own_cgroup("freezer", name);
         let unified = own_cgroup("unified", name);
@@ -73,13 +73,14 @@ impl Container {
         child
     }
 
-    /// One with a network of its own.
+    /// Starts a container with a network namespace of its own.
     async fn with_network(name: &str) -> Self {
         let cgroup = own_cgroup("freezer", name);
         std::fs::create_dir(&cgroup).unwrap();
         let child = Command::new("unshare").args(["--net", "sleep", "600"]).spawn().unwrap();
         let program = format!("/proc/{}/comm", child.id());
         let container = Self { cgroup, child };
+
         until("its network", async || std::fs::read_to_string(&program).unwrap() == "sleep\n").await;
         std::fs::write(container.cgroup.join("cgroup.procs"), container.child.id().to_string()).unwrap();
         container
@@ -118,7 +119,7 @@ impl Drop for Container {
 /// How the leader answers the next requests, and the requests that it has received.
 #[derive(Default)]
 struct Script {
-    /// The epoch that mail gets a lease for; `None`: the leader does not answer.
+    /// The epoch that mail gets a lease for, or `None` if the leader does not answer.
     epoch: Option<u64>,
     /// Whether the leader answers that the epoch is over, instead of granting it.
     is_lost: bool,
@@ -130,7 +131,7 @@ struct Script {
 
 type Scripted = Arc<Mutex<Script>>;
 
-fn ask(script: &Scripted, request: LeaseRequest) -> Result<LeaseGrant, String> {
+fn respond(script: &Scripted, request: LeaseRequest) -> Result<LeaseGrant, String> {
     let mut script = script.lock();
     if let Some(cgroup) = script.empty_when_returned.clone()
         && request.returned.contains_key(&mail())
@@ -139,6 +140,7 @@ fn ask(script: &Scripted, request: LeaseRequest) -> Result<LeaseGrant, String> {
         script.returned_too_early = true;
     }
     script.requests.push(request.clone());
+
     let epoch = script.epoch.ok_or("the leader is away")?;
     let mut grant = LeaseGrant { lease_ms: Timing::default().lease_ms, ..LeaseGrant::default() };
     if script.is_lost {
@@ -180,25 +182,27 @@ impl Guarded {
     ) -> (CancellationToken, tokio::task::JoinHandle<()>) {
         let ending = CancellationToken::new();
         let script = script.clone();
-        let asked = move |request| {
-            let answer = ask(&script, request);
-            async move { answer }
+        let send_request = move |request| {
+            let response = respond(&script, request);
+            async move { response }
         };
-        let running = run(options(dir, timing), asked, ending.clone());
+        let running = run(options(dir, timing), send_request, ending.clone());
         (ending, tokio::spawn(async move { running.await.unwrap() }))
     }
 
     fn grants(&self, epoch: Option<u64>) {
         let mut script = self.script.lock();
-        (script.epoch, script.is_lost) = (epoch, false);
+        script.epoch = epoch;
+        script.is_lost = false;
     }
 
     fn takes_away(&self, epoch: u64) {
         let mut script = self.script.lock();
-        (script.epoch, script.is_lost) = (Some(epoch), true);
+        script.epoch = Some(epoch);
+        script.is_lost = true;
     }
 
-    /// A guard that has paused this container in epoch 4.
+    /// Starts a guard and has it pause this container in epoch 4.
     async fn pausing(container: &Container) -> Self {
         let mut guard = Self::new(Timing::default()).await;
         guard.grants(Some(4));
@@ -234,7 +238,7 @@ impl Guarded {
         until("the lease", async || self.page.holds("mail", epoch)).await;
     }
 
-    /// The same while a daemon keeps calling.
+    /// Waits for the lease like `holds`, while calling as a daemon does.
     async fn holds_with_daemon(&mut self, epoch: u64) {
         until("the lease", async || {
             self.ok(Call::Hello).await;
@@ -262,11 +266,11 @@ impl Guarded {
     }
 
     async fn given_back(&self, epoch: u64) {
-        let heard = || {
+        let is_returned = || {
             let script = self.script.lock();
             script.requests.iter().any(|r| r.returned.get(&mail()) == Some(&epoch))
         };
-        until("the lease given back", async || heard()).await;
+        until("the lease given back", async || is_returned()).await;
     }
 }
 
@@ -293,12 +297,13 @@ async fn connected(dir: &Path) -> GuardClient {
 #[tokio::test]
 async fn a_guard_asks_rarely_without_leases_and_often_with_one_or_without_an_answer() {
     let timing = Timing::default();
-    let asked = async |guard: &Guarded| {
+    let count_requests = async |guard: &Guarded| {
         let count = || guard.script.lock().requests.len();
         let before = count();
         tokio::time::sleep(Duration::from_millis(timing.renew_ms * 10)).await;
         count() - before
     };
+
     let mut guard = Guarded::new(timing).await;
     // The leader has nothing to grant, because this epoch was given back.
     guard.grants(Some(1));
@@ -306,21 +311,24 @@ async fn a_guard_asks_rarely_without_leases_and_often_with_one_or_without_an_ans
     guard.ok(Call::Release { service: mail(), epoch: 1 }).await;
     guard.given_back(1).await;
     // A stall of this process leaves renewals out, so one count among several must be right.
-    until("1 to 4 requests in ten renewals", async || (1..=4).contains(&asked(&guard).await)).await;
+    until("1 to 4 requests in ten renewals", async || (1..=4).contains(&count_requests(&guard).await)).await;
+
     guard.grants(Some(2));
     guard.holds(2).await;
-    until("7 requests in ten renewals of a lease", async || asked(&guard).await >= 7).await;
+    until("7 requests in ten renewals of a lease", async || count_requests(&guard).await >= 7).await;
+
     guard.ok(Call::Release { service: mail(), epoch: 2 }).await;
     guard.grants(None);
-    until("5 requests in ten renewals without an answer", async || asked(&guard).await >= 5).await;
+    until("5 requests in ten renewals without an answer", async || count_requests(&guard).await >= 5).await;
 }
 
 #[tokio::test]
 async fn a_guard_asks_at_once_when_it_is_notified() {
-    // Its next renewal is due long after this test's patience has ended.
+    // The guard's next renewal is due long after this test's timeout.
     let mut guard = Guarded::new(Timing::default().slower(10_000)).await;
     let script = guard.script.clone();
     until("the first request", async || !script.lock().requests.is_empty()).await;
+
     for _ in 0..3 {
         let before = script.lock().requests.len();
         guard.ok(Call::Ask).await;
@@ -338,6 +346,7 @@ async fn a_lost_lease_ends_on_the_page_then_the_container_dies_then_it_is_given_
     guard.ok(container.register(4)).await;
     assert_eq!(guard.status().await.leases[0].cgroup, Some(container.cgroup.clone()));
     assert!(container.runs());
+
     guard.takes_away(4);
     until("the container's end", async || {
         let runs = container.runs();
@@ -354,6 +363,7 @@ async fn a_lost_lease_ends_on_the_page_then_the_container_dies_then_it_is_given_
     until("the late container's end", async || !container.runs()).await;
     assert!(!guard.page.holds("mail", 4));
     assert!(guard.refused(container.register(4)).await.contains("may not run it now"));
+
     guard.grants(Some(5));
     guard.holds(5).await;
     // The container starts in its old control group, and can be registered only after that.
@@ -401,14 +411,17 @@ async fn a_container_whose_lease_is_lost_before_it_is_registered_is_killed_all_t
     let engine = Engine::new("starting");
     let mut guard = Guarded::new(Timing::default()).await;
     assert!(guard.refused(engine.starting(4)).await.contains("may not run it now"), "not to be started");
+
     guard.grants(Some(4));
     guard.holds(4).await;
     let nonsense = Call::Starting { service: mail(), epoch: 4, container: "mail".into() };
     assert!(guard.refused(nonsense).await.contains("not a container id"));
     guard.ok(engine.starting(4)).await;
+
     let (mut container, mut monitor) = engine.start();
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(container.runs(), "under its lease it is let be, registered or not");
+
     // The daemon never registers its control group.
     guard.takes_away(4);
     until("the container's end", async || {
@@ -446,11 +459,13 @@ async fn an_announced_container_is_registered_where_it_runs_and_any_other_is_ref
     guard.holds(4).await;
     guard.ok(engine.starting(4)).await;
     let (mut container, monitor) = engine.start();
+
     let elsewhere = Call::Register { service: mail(), epoch: 4, cgroup: monitor.cgroup.clone(), pid: None };
     assert!(guard.refused(elsewhere).await.contains("still runs in container"));
     guard.ok(container.register(4)).await;
     assert_eq!(guard.status().await.leases[0].cgroup, Some(container.cgroup.clone()));
     assert!(guard.refused(Call::Release { service: mail(), epoch: 4 }).await.contains("still runs"));
+
     container.child.kill().unwrap();
     container.child.wait().unwrap();
     guard.ok(Call::Release { service: mail(), epoch: 4 }).await;
@@ -464,9 +479,11 @@ async fn a_service_stopped_in_good_order_is_given_back_at_once_but_not_while_it_
     guard.grants(Some(4));
     guard.holds(4).await;
     guard.ok(container.register(4)).await;
+
     let release = Call::Release { service: mail(), epoch: 4 };
     assert!(guard.refused(release.clone()).await.contains("still runs"));
     assert!(guard.page.holds("mail", 4));
+
     container.child.kill().unwrap();
     container.child.wait().unwrap();
     guard.ok(release).await;
@@ -479,14 +496,16 @@ async fn nonsense_is_refused_and_nothing_but_a_containers_cgroup_is_taken() {
     let mut guard = Guarded::new(Timing::default()).await;
     guard.grants(Some(4));
     guard.holds(4).await;
+
     let below_root = own_cgroup("pids", "none");
     let root = below_root.parent().unwrap().to_str().unwrap();
     for cgroup in ["/", root, "relative", "/sys/fs/cgroup/pids/a/../b"] {
         let call = Call::Register { service: mail(), epoch: 4, cgroup: cgroup.into(), pid: None };
         assert!(guard.refused(call).await.contains("can't be the cgroup of a container"), "{cgroup}");
     }
+
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    for (garbage, said) in
+    for (garbage, expected) in
         [(&b"nonsense\n"[..], "invalid request"), (&vec![b'x'; 200_000], "invalid request")]
     {
         let path = guard.dir.path().join(super::SOCKET_FILE);
@@ -494,10 +513,11 @@ async fn nonsense_is_refused_and_nothing_but_a_containers_cgroup_is_taken() {
         // The guard may close the connection while this writes.
         let _ = stream.write_all(garbage).await;
         let _ = stream.shutdown().await;
-        let mut answer = Vec::new();
-        let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.unwrap();
-        assert!(String::from_utf8_lossy(&answer).contains(said) || garbage.len() > 100_000);
+        let mut response = Vec::new();
+        let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut response)).await.unwrap();
+        assert!(String::from_utf8_lossy(&response).contains(expected) || garbage.len() > 100_000);
     }
+
     assert!(guard.page.holds("mail", 4));
 }
 
@@ -519,9 +539,11 @@ async fn a_guard_that_is_restarted_takes_up_its_leases() {
     guard.grants(Some(4));
     guard.holds(4).await;
     guard.ok(container.register(4)).await;
+
     guard.task.abort();
     let (ending, task) = Guarded::begin(guard.dir.path(), &guard.script, Timing::default());
-    (guard.ending, guard.task) = (ending, task);
+    guard.ending = ending;
+    guard.task = task;
     guard.client = connected(guard.dir.path()).await;
     let known = guard.status().await.leases;
     assert_eq!((known.len(), known[0].epoch, &known[0].cgroup), (1, 4, &Some(container.cgroup.clone())));
@@ -555,7 +577,7 @@ async fn a_paused_service_goes_on_in_the_same_epoch_whatever_a_backup_does() {
 
         // A new daemon registers it again, a backup ends, and several sweeps pass.
         guard.ok(container.register(4)).await;
-        let backup = PausedCgroup::begin(Some(guard.dir.path()), &container.cgroup, PATIENCE).await.unwrap();
+        let backup = PausedCgroup::begin(Some(guard.dir.path()), &container.cgroup, TIMEOUT).await.unwrap();
         assert!(backup.end().await.unwrap() && container.is_frozen());
         tokio::time::sleep(Duration::from_millis(500)).await;
         assert!(container.is_frozen() && container.runs());
@@ -629,6 +651,7 @@ async fn a_service_that_must_not_or_cannot_be_frozen_is_killed() {
     if Path::new("/sys/fs/cgroup/pids").is_dir() {
         cases.push((Container::at(own_cgroup("pids", "no-freezer")), PauseRules::default()));
     }
+
     for (mut container, rules) in cases {
         let mut guard = Guarded::new(Timing::default()).await;
         guard.ok(Call::PauseRules(rules)).await;
@@ -666,6 +689,7 @@ async fn without_a_guard_only_a_frozen_service_is_spared_and_no_guard_revives_an
     guard.end().await;
     assert_eq!(end_pauses(guard.dir.path(), true).unwrap(), []);
     assert_eq!(end_pauses(guard.dir.path(), false).unwrap(), [(mail(), 4)]);
+
     guard.grants(Some(4));
     guard.begin_again().await;
     guard.fences(&mut container, 4).await;
@@ -704,12 +728,12 @@ fn guard_process() {
     let Ok(dir) = std::env::var(RUN_DIR) else { return };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let script = Arc::new(Mutex::new(Script { epoch: Some(4), ..Script::default() }));
-    let asked = move |request: LeaseRequest| {
-        let answer = ask(&script, request);
-        async move { answer }
+    let send_request = move |request: LeaseRequest| {
+        let response = respond(&script, request);
+        async move { response }
     };
     let options = options(Path::new(&dir), Timing::default());
-    runtime.block_on(run(options, asked, CancellationToken::new())).unwrap();
+    runtime.block_on(run(options, send_request, CancellationToken::new())).unwrap();
 }
 
 struct Process(Child);

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-/// Time limit of one attempt to empty a control group; the caller repeats it.
+/// The timeout of one attempt to empty a control group. The caller repeats the attempt.
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The daemon takes this for a crash, and does not start them again without rules. Blocks.
+/// Kills the `confined` services, and blocks meanwhile. The daemon takes this for a crash, and does not start them
+/// again without rules.
 pub(super) fn kill_confined(run_dir: &Path, confined: &BTreeSet<String>) {
     let registry = FenceRegistry::load(run_dir);
     for (service, registered) in &registry.services {

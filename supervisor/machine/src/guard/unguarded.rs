@@ -11,11 +11,11 @@ use thermidor_fence::lease_page::{LeasePage, PageLease};
 use thermidor_host::clock::boottime_ns;
 use thermidor_model::ServiceName;
 
-/// Time limit of one attempt to empty a control group; the caller repeats it.
-const KILL_MAX: Duration = Duration::from_secs(1);
+/// The timeout of one attempt to empty a control group. The caller repeats the attempt.
+const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Ends the paused leases on the page, so that their volumes fail what they hold back and their services can die. A service
-/// that the guard has frozen keeps its lease if `spares_frozen`. Returns the services with their ended epochs.
+/// Ends the paused leases on the page, so that their volumes fail what they hold back and their services can die. A
+/// service that the guard has frozen keeps its lease if `spares_frozen`. Returns the services with their ended epochs.
 pub fn end_pauses(run_dir: &Path, spares_frozen: bool) -> io::Result<Vec<(ServiceName, u64)>> {
     let page = match LeasePage::open_unguarded(&GuardOptions::lease_page(run_dir)) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -31,14 +31,17 @@ pub fn end_pauses(run_dir: &Path, spares_frozen: bool) -> io::Result<Vec<(Servic
         if spares_frozen && registered.is_none_or(|it| it.place.cgroup().is_some_and(is_frozen)) {
             continue;
         }
+
         page.set(&name, PageLease { epoch: lease.epoch, until_ns: 0 })?;
-        ended.extend(service.map(|service| (service, lease.epoch)));
+        if let Some(service) = service {
+            ended.push((service, lease.epoch));
+        }
     }
     Ok(ended)
 }
 
 /// Kills what the last guard would have killed for a service. After this, nothing of `epoch` or an older one runs here.
-/// Fails while a lease of the service is held, and if a newer epoch has started. Blocks.
+/// Fails while a lease of the service is held, and if a newer epoch has started. This function blocks.
 pub fn end_unguarded(run_dir: &Path, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let held = match LeasePage::open(&GuardOptions::lease_page(run_dir)) {
         Ok(page) => page.held(service.as_str(), boottime_ns()),
@@ -47,11 +50,13 @@ pub fn end_unguarded(run_dir: &Path, service: &ServiceName, epoch: u64) -> anyho
         Err(e) => return Err(e).context("reading the lease page"),
     };
     ensure!(held.is_none(), "the right to run {service} has not ended yet");
+
     let registry = FenceRegistry::read(run_dir).context("reading what the guard had registered")?;
     // Every start is registered before it is made.
     let Some(registered) = registry.services.get(service) else { return Ok(()) };
     ensure!(registered.epoch <= epoch, "{service} has started again meanwhile");
-    registered.place.kill(KILL_MAX).with_context(|| format!("ending {service} without the guard"))
+
+    registered.place.kill(KILL_TIMEOUT).with_context(|| format!("ending {service} without the guard"))
 }
 
 #[cfg(test)]

@@ -17,11 +17,11 @@ use thermidor_raft::version::rehearse;
 use thermidor_volume::control::{ControlError, VolumeControl};
 use thermidor_volume::image::delete::{RemovalError, release};
 
-/// No volume has such a name.
+/// The prefix of the folders of earlier memberships. No volume has such a name.
 const PREFIX: &str = "former.";
 
-/// What belongs to one membership in the data folder, also with any extension. The identity goes last.
-const OF_MEMBERSHIP: [&str; 16] = [
+/// The names in the data folder that belong to one membership, with or without an extension. The identity goes last.
+const MEMBERSHIP_FILES: [&str; 16] = [
     "members",
     "found",
     "rescue",
@@ -40,7 +40,7 @@ const OF_MEMBERSHIP: [&str; 16] = [
     "identity",
 ];
 
-/// Questions for the vaults of the earlier home's friends.
+/// The folder with the challenges for the vaults of the earlier home's friends.
 const CHALLENGES: &str = "backup/challenges";
 
 /// The certificate of the earlier home's authority, kept beside its volumes: it tells whose they are.
@@ -50,8 +50,8 @@ const AUTHORITY: &str = "authority.pem";
 const IN_SYNC_SETS: &str = "in-sync.json";
 
 /// How long a container may take to die, and a volume's process to end.
-const END_MAX: Duration = Duration::from_secs(20);
-const END_AGAIN: Duration = Duration::from_millis(100);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An earlier membership of this machine.
 #[derive(Debug, Clone)]
@@ -68,24 +68,27 @@ pub fn volumes_in(dir: &Path) -> io::Result<Vec<VolumeName>> {
 /// Durably moves a file or folder into another folder, if it is still there.
 fn move_into(from: &Path, dir: &Path) -> anyhow::Result<()> {
     let (Some(parent), Some(name)) = (from.parent(), from.file_name()) else { return Ok(()) };
-    let moved = || {
+    let try_move = || {
         if fs::symlink_metadata(from).is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
             return Ok(());
         }
+
         durable_file::make_dir(dir)?;
         fs::rename(from, dir.join(name))?;
-        durable_file::sync_dir(dir).and_then(|()| durable_file::sync_dir(parent))
+        durable_file::sync_dir(dir)?;
+        durable_file::sync_dir(parent)
     };
-    moved().with_context(|| format!("can't move {} to {}", from.display(), dir.display()))
+    try_move().with_context(|| format!("can't move {} to {}", from.display(), dir.display()))
 }
 
-/// A process that waits for its volume can't die while the lease is paused, and that may begin at any moment.
-fn kill_unguarded(run_dir: &Path, place: &FenceTarget) -> anyhow::Result<()> {
+/// Kills a container while no guard runs. A process that waits for its volume can't die while the lease is paused, and
+/// a pause may begin at any moment, so each attempt first ends the pauses.
+fn kill_unguarded(run_dir: &Path, target: &FenceTarget) -> anyhow::Result<()> {
     let began = Instant::now();
     loop {
         end_pauses(run_dir, false)?;
-        let killed = place.kill(END_AGAIN);
-        if !matches!(killed, Err(FenceError::Alive { .. })) || began.elapsed() >= END_MAX {
+        let killed = target.kill(RETRY_INTERVAL);
+        if !matches!(killed, Err(FenceError::Alive { .. })) || began.elapsed() >= EXIT_TIMEOUT {
             return Ok(killed?);
         }
     }
@@ -101,7 +104,7 @@ impl Former {
         Self { paths: paths.clone(), number }
     }
 
-    /// All of which something is left, the latest first.
+    /// Returns the earlier memberships of which something is left, the latest first.
     pub fn all(paths: &Paths) -> io::Result<Vec<Self>> {
         let names = [names_in(&paths.data)?, names_in(&paths.data.join("volumes"))?].concat();
         let mut numbers: Vec<u32> =
@@ -111,7 +114,7 @@ impl Former {
         Ok(numbers.into_iter().rev().map(|number| Self::numbered(paths, number)).collect())
     }
 
-    /// Where the present membership will be kept.
+    /// Returns the folders in which the present membership will be kept.
     pub(super) fn next(paths: &Paths) -> anyhow::Result<Self> {
         let all = Self::all(paths).with_context(|| format!("can't read {}", paths.data.display()))?;
         Ok(Self::numbered(paths, all.first().map_or(1, |last| last.number + 1)))
@@ -121,12 +124,12 @@ impl Former {
         self.number
     }
 
-    /// The folder with its identity and its log.
+    /// Returns the folder with this membership's identity and log.
     pub fn dir(&self) -> PathBuf {
         self.paths.data.join(format!("{PREFIX}{}", self.number))
     }
 
-    /// The folder with one folder for each of its volumes.
+    /// Returns the folder that has one folder for each of this membership's volumes.
     pub fn volumes_dir(&self) -> PathBuf {
         self.paths.volume(&format!("{PREFIX}{}", self.number))
     }
@@ -135,13 +138,14 @@ impl Former {
         volumes_in(&self.volumes_dir())
     }
 
-    /// Whether its volumes are those of the home with this authority.
+    /// Whether this membership's volumes belong to the home with this authority.
+    #[deprecated = "is_of=>belongs_to"]
     pub fn is_of(&self, authority_pem: &str) -> io::Result<bool> {
         let kept = durable_file::read_if_there(&self.volumes_dir().join(AUTHORITY))?;
         Ok(kept.is_some_and(|pem| pem == authority_pem.as_bytes()))
     }
 
-    /// What its log said last. Empty if that could not be read.
+    /// Returns the in-sync sets at the end of this membership's log. The map is empty if the log could not be read.
     pub fn in_sync_sets(&self) -> io::Result<BTreeMap<VolumeName, InSyncSet>> {
         match durable_file::read_if_there(&self.volumes_dir().join(IN_SYNC_SETS))? {
             Some(bytes) => Ok(serde_json::from_slice(&bytes)?),
@@ -158,6 +162,7 @@ impl Former {
                 .with_context(|| format!("can't end the container of {service}"))?;
         }
         end_pauses(run, false).context("can't end the paused leases")?;
+
         // The next guard would refuse the epochs that it finds here, and the ingress would forward to the old members.
         for file in
             [run.join(REGISTRY_FILE), self.paths.lease_page(), self.paths.routes(), self.paths.gateway()]
@@ -165,11 +170,13 @@ impl Former {
             durable_file::remove_if_there(&file)
                 .with_context(|| format!("can't remove {}", file.display()))?;
         }
+
         self.set_volumes_aside()?;
         volume_locks::clear(run).with_context(|| format!("can't clear {}", run.display()))?;
+
         move_into(&data.join(CHALLENGES), &self.dir())?;
         let names = names_in(data)?;
-        for stem in OF_MEMBERSHIP {
+        for stem in MEMBERSHIP_FILES {
             for name in names.iter().filter(|name| name.split('.').next() == Some(stem)) {
                 move_into(&data.join(name), &self.dir())?;
             }
@@ -182,10 +189,12 @@ impl Former {
         if volumes.is_empty() {
             return Ok(());
         }
+
         durable_file::make_dir(&self.volumes_dir())?;
         if let Some(pem) = durable_file::read_if_there(&self.paths.data.join("identity").join(AUTHORITY))? {
             durable_file::write_atomic(&self.volumes_dir().join(AUTHORITY), &pem)?;
         }
+
         match rehearse(&self.paths.data) {
             Ok(state) => {
                 let sets = serde_json::to_vec(&state.in_sync_sets())?;
@@ -198,7 +207,7 @@ impl Former {
         }
 
         for volume in volumes {
-            let _alone = end_volume(&self.paths, &volume)
+            let _lock = end_volume(&self.paths, &volume)
                 .with_context(|| format!("can't release the volume {volume}"))?;
             move_into(&self.paths.volume(volume.as_str()), &self.volumes_dir())?;
         }
@@ -211,9 +220,11 @@ pub fn end_volume(paths: &Paths, volume: &VolumeName) -> anyhow::Result<fs::File
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let began = Instant::now();
     loop {
-        let asked = runtime.block_on(VolumeControl::new(&paths.run, volume.clone()).quit());
-        match (release(&paths.volume(volume.as_str())), asked) {
-            (Err(RemovalError::InUse), _) if began.elapsed() < END_MAX => std::thread::sleep(END_AGAIN),
+        let quit = runtime.block_on(VolumeControl::new(&paths.run, volume.clone()).quit());
+        match (release(&paths.volume(volume.as_str())), quit) {
+            (Err(RemovalError::InUse), _) if began.elapsed() < EXIT_TIMEOUT => {
+                std::thread::sleep(RETRY_INTERVAL)
+            }
             (Err(RemovalError::InUse), Err(e @ ControlError::Silent(_))) => bail!(e),
             (released, _) => return Ok(released?),
         }

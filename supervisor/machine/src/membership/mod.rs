@@ -18,14 +18,14 @@ use thermidor_host::folder_watch::{FolderWatch, POLL_EVERY};
 use thermidor_host::paths::Paths;
 use thermidor_raft::Identity;
 
-/// How often the lock is tried.
-const LOCK_AGAIN: Duration = Duration::from_millis(50);
+/// The delay between two attempts to take the lock.
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// How long the processes of the earlier membership may take to end.
-const END_MAX: Duration = Duration::from_secs(45);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// How often the lock is tried to find processes that systemd is just restarting.
-const LOOKS_FOR_PROCESSES: usize = 8;
+/// How many times the lock is tried, to find processes that systemd is just restarting.
+const LOCK_PROBES: usize = 8;
 
 /// The file in the prepared folder with the number under which the earlier membership is kept.
 const NUMBER_FILE: &str = "former";
@@ -38,7 +38,7 @@ fn prepared_dir(paths: &Paths) -> PathBuf {
     paths.data.join("next")
 }
 
-/// The same folder once the earlier membership is out of the way.
+/// Returns the name that the prepared folder gets once the earlier membership is out of the way.
 fn arriving_dir(paths: &Paths) -> PathBuf {
     paths.data.join("next.arriving")
 }
@@ -63,12 +63,12 @@ pub fn is_locked(file: &Path) -> bool {
     File::open(file).is_ok_and(|file| flock(file, FlockOperation::NonBlockingLockShared).is_err())
 }
 
-/// Shared by the processes that use the identity, and exclusive while it is replaced.
+/// Opens the lock that the processes share while they use the identity. It is exclusive while the identity is replaced.
 fn membership_lock(paths: &Paths) -> anyhow::Result<File> {
     lock_file(paths, MEMBERSHIP_LOCK)
 }
 
-/// `false` if another process has the lock.
+/// Tries to take a lock exclusively. Returns `false` if another process has it.
 pub fn try_exclusive(lock: &File) -> anyhow::Result<bool> {
     match flock(lock, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),
@@ -77,8 +77,8 @@ pub fn try_exclusive(lock: &File) -> anyhow::Result<bool> {
     }
 }
 
-/// For daemon, guard and ingress, before they read the identity: it then stays theirs, and they get SIGTERM when it is
-/// to be replaced.
+/// Keeps the identity from being replaced while this process runs, and has the process get SIGTERM when a replacement
+/// is pending. Daemon, guard and ingress call this before they read the identity.
 pub fn hold(paths: &Paths) -> anyhow::Result<()> {
     let lock = loop {
         finish(paths)?;
@@ -88,15 +88,18 @@ pub fn hold(paths: &Paths) -> anyhow::Result<()> {
             break lock;
         }
     };
+
     let paths = paths.clone();
     let watch = move || {
-        // Only the end of the process releases it.
+        // Only the end of the process releases the lock.
         std::mem::forget(lock);
+
         let data = FolderWatch::new(&paths.data);
         while !is_pending(&paths) {
-            // The watch does not see into that folder.
+            // The folder watch does not see into the prepared folder.
             if prepared_dir(&paths).exists() { std::thread::sleep(POLL_EVERY) } else { data.wait() }
         }
+
         tracing::info!("this machine has a new identity: exiting, to be restarted with it");
         terminate();
     };
@@ -112,10 +115,10 @@ pub fn finish(paths: &Paths) -> anyhow::Result<()> {
         if try_exclusive(&lock)? {
             return exchange(paths).context("can't replace this machine's identity");
         }
-        if began.elapsed() > END_MAX {
+        if began.elapsed() > EXIT_TIMEOUT {
             bail!("a process with this machine's earlier identity does not end");
         }
-        std::thread::sleep(LOCK_AGAIN);
+        std::thread::sleep(LOCK_RETRY_DELAY);
     }
     Ok(())
 }
@@ -129,17 +132,19 @@ fn exchange(paths: &Paths) -> anyhow::Result<()> {
         fs::rename(&prepared, &arriving)?;
         durable_file::sync_dir(&paths.data)?;
     }
+
     if arriving.exists() {
         durable_file::remove_if_there(&arriving.join(NUMBER_FILE))?;
         let mut names = fs::read_dir(&arriving)?
             .map(|entry| Ok(entry?.file_name()))
             .collect::<anyhow::Result<Vec<_>>>()?;
-        // With its identity the folder belongs to a member, so that comes last.
+        // With its identity the data folder belongs to a member, so the identity comes last.
         names.sort_by_key(|name| name == IDENTITY);
         for name in names {
             fs::rename(arriving.join(&name), paths.data.join(&name))?;
             durable_file::sync_dir(&paths.data)?;
         }
+
         fs::remove_dir(&arriving)?;
         durable_file::sync_dir(&paths.data)?;
     }
@@ -153,16 +158,17 @@ pub struct Preparation {
     former: Former,
     /// Whether daemon, guard or ingress run here, and so will be restarted.
     pub units_run: bool,
-    /// Keeps a second command away.
-    _alone: File,
+    /// The lock that keeps a second command away.
+    _lock: File,
 }
 
 impl Preparation {
     pub fn begin(paths: &Paths) -> anyhow::Result<Self> {
-        let alone = lock_file(paths, "preparation.lock")?;
-        if !try_exclusive(&alone)? || is_pending(paths) {
+        let lock = lock_file(paths, "preparation.lock")?;
+        if !try_exclusive(&lock)? || is_pending(paths) {
             bail!("another `thermidor join` or `thermidor init` is running on this machine");
         }
+
         let dir = prepared_dir(paths);
         let former = Former::next(paths)?;
         let prepare = || {
@@ -172,22 +178,24 @@ impl Preparation {
             durable_file::sync_dir(&paths.data)
         };
         prepare().with_context(|| format!("can't write {}", dir.display()))?;
+
         let mut units_run = false;
-        for _ in 0..LOOKS_FOR_PROCESSES {
+        for _ in 0..LOCK_PROBES {
             units_run = !try_exclusive(&membership_lock(paths)?)?;
             if units_run {
                 break;
             }
-            std::thread::sleep(LOCK_AGAIN);
+            std::thread::sleep(LOCK_RETRY_DELAY);
         }
-        Ok(Self { paths: paths.clone(), dir, former, units_run, _alone: alone })
+        Ok(Self { paths: paths.clone(), dir, former, units_run, _lock: lock })
     }
 
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Once the folder has its identity: makes it this machine's, and returns where the earlier membership is kept.
+    /// Makes the prepared identity this machine's, and returns where the earlier membership is kept. The folder must
+    /// have its identity by now.
     pub fn finish(self) -> anyhow::Result<Former> {
         finish(&self.paths)?;
         Ok(self.former.clone())

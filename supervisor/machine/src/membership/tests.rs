@@ -10,7 +10,7 @@ fn write(path: PathBuf, text: &str) {
 const OLD: [&str; 5] =
     ["identity/authority.pem", "identity.next/own", "raft/log.redb", "members.json", "refused"];
 
-/// A member with one volume.
+/// Creates the files of a member with one volume.
 fn member(root: &Path) -> Paths {
     let paths = Paths { data: root.join("data"), run: root.join("run") };
     for file in OLD.into_iter().chain(["volumes/mail/image", "home.yaml"]) {
@@ -28,12 +28,13 @@ fn prepare(paths: &Paths) -> Preparation {
     preparation
 }
 
-fn has_changed(paths: &Paths) {
+fn assert_changed(paths: &Paths) {
     let read =
         |file: &str| fs::read_to_string(paths.data.join(file)).unwrap_or_else(|e| format!("{file}: {e}"));
     assert_eq!(["identity/authority.pem", "members.json"].map(read), ["new"; 2]);
     assert_eq!(OLD.map(|file| read(&format!("former.1/{file}"))), ["old"; 5]);
     assert_eq!(["volumes/former.1/mail/image", "home.yaml"].map(read), ["old"; 2]);
+
     let gone = ["raft", "refused", "volumes/mail", "next", "next.arriving", "former", "former.2"];
     assert_eq!(gone.iter().find(|name| paths.data.join(name).exists()), None);
     assert!(!paths.lease_page().exists());
@@ -47,9 +48,11 @@ fn nothing_changes_until_the_new_identity_is_there() {
     let paths = member(root.path());
     let preparation = Preparation::begin(&paths).unwrap();
     assert!(Preparation::begin(&paths).is_err(), "one at a time");
+
     write(preparation.dir().join("members.json"), "new");
     finish(&paths).unwrap();
     drop(preparation);
+
     assert!(OLD.iter().all(|file| fs::read_to_string(paths.data.join(file)).unwrap() == "old"));
     assert!(!prepared_dir(&paths).exists() && Former::all(&paths).unwrap().is_empty());
 }
@@ -68,11 +71,13 @@ fn a_change_that_fails_at_any_step_is_finished_by_the_next_process() {
         let root = tempfile::tempdir().unwrap();
         let paths = member(root.path());
         let preparation = prepare(&paths);
+
         write(paths.data.join(obstacle).join("in the way"), "");
         assert!(preparation.finish().is_err(), "{obstacle}");
+
         fs::remove_dir_all(paths.data.join(obstacle)).unwrap();
         finish(&paths).unwrap();
-        has_changed(&paths);
+        assert_changed(&paths);
     }
 }
 
@@ -87,8 +92,9 @@ fn a_change_is_finished_after_a_part_of_the_new_files_has_arrived() {
         for name in arrived {
             fs::rename(arriving_dir(&paths).join(name), paths.data.join(name)).unwrap();
         }
+
         finish(&paths).unwrap();
-        has_changed(&paths);
+        assert_changed(&paths);
     }
 }
 
@@ -100,12 +106,15 @@ fn a_change_waits_for_the_processes_and_keeps_earlier_ones() {
     flock(&process, FlockOperation::LockShared).unwrap();
     let preparation = prepare(&paths);
     assert!(preparation.units_run);
+
     let finishing = std::thread::spawn(move || preparation.finish().unwrap());
-    std::thread::sleep(4 * LOCK_AGAIN);
+    std::thread::sleep(4 * LOCK_RETRY_DELAY);
     assert!(paths.data.join("raft").exists());
+
     drop(process);
     assert_eq!(finishing.join().unwrap().volumes().unwrap(), ["mail".parse().unwrap()]);
-    has_changed(&paths);
+    assert_changed(&paths);
+
     assert_eq!(prepare(&paths).finish().unwrap().dir(), paths.data.join("former.2"));
     assert!(paths.data.join("former.1/raft").exists());
 }

@@ -1,5 +1,5 @@
-//! The switcher's unit, which restarts it, also after a power cut. The daemon can't be relied on for that: it may be the
-//! version on trial, and not start at all.
+//! The switcher's unit, which restarts it, also after a power cut. The daemon can't be relied on for that: it may be
+//! the version on trial, and not start at all.
 
 use super::record;
 use std::os::unix::fs::symlink;
@@ -19,7 +19,7 @@ const WANTS: &str = "multi-user.target.wants";
 pub fn add(unit_dir: &Path, paths: &Paths, program: &Path) -> io::Result<()> {
     let unit = unit_dir.join(NAME);
     let wants = unit_dir.join(WANTS);
-    write_atomic_with_mode(&unit, text(paths, program).as_bytes(), 0o644)?;
+    write_atomic_with_mode(&unit, unit_text(paths, program).as_bytes(), 0o644)?;
     make_dir(&wants)?;
     remove_if_there(&wants.join(NAME))?;
     symlink(unit, wants.join(NAME))?;
@@ -37,19 +37,20 @@ pub fn start() -> io::Result<()> {
     Ok(())
 }
 
-/// Does not stop the unit, whose switcher may be the caller.
+/// Removes the unit's files. The unit is not stopped, because its switcher may be the caller.
 pub fn remove(unit_dir: &Path) -> io::Result<()> {
     let present = [unit_dir.join(WANTS).join(NAME), unit_dir.join(NAME)];
     present.iter().filter(|path| path.symlink_metadata().is_ok()).try_for_each(fs::remove_file)
 }
 
-fn text(paths: &Paths, program: &Path) -> String {
+fn unit_text(paths: &Paths, program: &Path) -> String {
     let log = record::log(paths);
     let run = format!("THERMIDOR_RUN={}", paths.run.display());
     let program = program.to_string_lossy();
     let data = paths.data.to_string_lossy();
     let command = ["env", &run, &program, "switch", "--data", &data];
     let command = command.map(|word| quoted(word).replace('$', "$$")).join(" ");
+
     format!(
         "# Written when a program is staged, and removed when the switch is over.\n\
          [Unit]\n\
@@ -68,7 +69,7 @@ fn text(paths: &Paths, program: &Path) -> String {
     )
 }
 
-/// One word of a unit's line.
+/// Quotes one word of a line in a unit file.
 fn quoted(word: &str) -> String {
     format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%"))
 }
@@ -81,11 +82,13 @@ mod tests {
     fn the_unit_runs_the_staged_program_at_boot_until_it_is_removed() {
         let units = tempfile::tempdir().unwrap();
         let paths = Paths { data: "/srv/100% $aved".into(), run: "/run/thermidor".into() };
-        // A second time after a power cut.
+
+        // The unit is added a second time after a power cut.
         (0..2).for_each(|_| add(units.path(), &paths, Path::new("/usr/lib/thermidor/thermidor")).unwrap());
         let unit = fs::read_to_string(units.path().join(WANTS).join(NAME)).unwrap();
         let start = r#"ExecStart="env" "THERMIDOR_RUN=/run/thermidor" "/usr/lib/thermidor/thermidor" "switch" "--data" "/srv/100%% $$aved""#;
         assert!(unit.lines().any(|line| line == start), "{unit}");
+
         (0..2).for_each(|_| remove(units.path()).unwrap());
         assert!(!units.path().join(NAME).exists());
         assert_eq!(fs::read_dir(units.path().join(WANTS)).unwrap().count(), 0);
@@ -96,7 +99,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let paths = Paths { data: data.path().into(), run: data.path().into() };
         let program = data.path().join("thermidor");
-        let unit = text(&paths, &program);
+        let unit = unit_text(&paths, &program);
         let (general, service) = unit.split_once("[Service]").unwrap();
         assert!(general.contains("\nStartLimitIntervalSec=0\n"), "{unit}");
         assert!(service.contains("\nRestart=on-failure\nRestartSec="), "{unit}");

@@ -18,14 +18,15 @@ pub const PROGRAM: &str = "/usr/bin/thermidor";
 /// Where the package puts its program.
 pub const STAGED_PROGRAM: &str = "/usr/lib/thermidor/thermidor";
 
-/// Where dpkg notes the steps of a run until that is over.
+/// Where dpkg records the steps of a run until the run is over.
 const JOURNAL: &str = "/var/lib/dpkg/updates";
 
-/// How long apt or dpkg may run, with the wait for another one: the package's scripts wait for a switch that is under way.
-const RUN_MAX: &str = "15m";
+/// How long apt or dpkg may run, including the wait for another apt or dpkg. The package's scripts also wait for a
+/// switch that is under way.
+const RUN_TIMEOUT: &str = "15m";
 
-/// How long dpkg waits for another one, such as that of unattended upgrades.
-const LOCKED_MAX: Duration = Duration::from_secs(3600);
+/// How long dpkg waits for the lock of another dpkg, such as that of unattended upgrades.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A file with a package of this program.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,25 +35,26 @@ pub struct PackageFile {
     pub version: String,
     pub architecture: String,
     pub bytes: u64,
-    /// BLAKE3, hex.
+    /// The file's BLAKE3 hash, in hexadecimal.
     pub hash: String,
 }
 
-/// Runs a command and returns its output. The error has what it has complained of.
+/// Runs a command and returns its standard output. If it fails, the error holds its first complaints.
 fn run(command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
     command.env("LC_ALL", "C").env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
     command.env("NEEDRESTART_SUSPEND", "1");
-    let done = command.output().with_context(|| format!("can't run {program}"))?;
-    let output = String::from_utf8_lossy(&done.stdout);
-    let errors = String::from_utf8_lossy(&done.stderr);
-    if !done.status.success() {
+
+    let result = command.output().with_context(|| format!("can't run {program}"))?;
+    let output = String::from_utf8_lossy(&result.stdout);
+    let errors = String::from_utf8_lossy(&result.stderr);
+    if !result.status.success() {
         tracing::debug!("{program} failed:\n{output}{errors}");
         // apt names missing dependencies on its standard output.
         let missing = output.lines().filter(|line| line.contains("Depends:"));
         let lines: Vec<&str> =
             missing.chain(errors.lines()).map(str::trim).filter(|l| !l.is_empty()).take(6).collect();
-        ensure!(!lines.is_empty(), "{program} failed: {}", done.status);
+        ensure!(!lines.is_empty(), "{program} failed: {}", result.status);
         bail!("{}", lines.join("; "));
     }
     Ok(output.into_owned())
@@ -64,15 +66,18 @@ impl PackageFile {
         let path = &std::path::absolute(path)?;
         let mut hasher = blake3::Hasher::new();
         hasher.update_reader(File::open(path)?)?;
+
         let format = "--showformat=${Package} ${Version} ${Architecture}";
         let fields = run(Command::new("dpkg-deb").args(["--show", format]).arg(path))?;
         let [name, version, architecture] = fields.split(' ').collect::<Vec<_>>()[..] else {
             bail!("it has no name, version or architecture");
         };
         ensure!(name == NAME, "it is the package {name}");
+
         run(Command::new("dpkg-deb").arg("--contents").arg(path)).map_err(|_| {
             anyhow::anyhow!("it is incomplete or damaged (`dpkg-deb --contents` fails); copy it again")
         })?;
+
         Ok(Self {
             path: path.clone(),
             version: version.into(),
@@ -83,14 +88,15 @@ impl PackageFile {
     }
 }
 
-/// The package on this machine, if there is one.
+/// Returns the package that is installed on this machine, if there is one.
 pub fn installed() -> Result<Option<InstalledPackage>> {
     let format = "--showformat=${db:Status-Want} ${db:Status-Status} ${Version} ${Architecture}";
-    let done = match Command::new("dpkg-query").args(["--show", format, NAME]).output() {
+    let result = match Command::new("dpkg-query").args(["--show", format, NAME]).output() {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
-        done => done.context("can't run dpkg-query")?,
+        result => result.context("can't run dpkg-query")?,
     };
-    Ok(match String::from_utf8_lossy(&done.stdout).split(' ').collect::<Vec<_>>()[..] {
+
+    Ok(match String::from_utf8_lossy(&result.stdout).split(' ').collect::<Vec<_>>()[..] {
         [wanted, status, version, architecture] if !version.is_empty() => Some(InstalledPackage {
             version: version.into(),
             architecture: architecture.into(),
@@ -116,14 +122,15 @@ pub fn install(package: &Path) -> Result<()> {
     if has_entries(Path::new(JOURNAL)) || installed()?.is_some_and(|present| !present.complete) {
         configure_pending();
     }
-    // The daemon's priority is too high for it.
+
+    // The daemon's priority is too high for apt.
     let mut apt = Command::new("nice");
     apt.args([
         "-n",
         "10",
         "timeout",
         "--kill-after=10",
-        RUN_MAX,
+        RUN_TIMEOUT,
         "apt-get",
         "install",
         "--yes",
@@ -133,7 +140,10 @@ pub fn install(package: &Path) -> Result<()> {
     apt.args(["--no-install-recommends", "--no-remove", "--allow-downgrades"]);
     // Without a terminal of its own, dpkg ends with apt when the time is over.
     apt.args(["-o", "DPkg::Lock::Timeout=300", "-o", "Dpkg::Use-Pty=0", "-o", "APT::Sandbox::User=root"]);
-    run(apt.arg(package)).map(|output| tracing::info!("{output}"))
+
+    let output = run(apt.arg(package))?;
+    tracing::info!("{output}");
+    Ok(())
 }
 
 /// Waits for an apt or dpkg that runs, and finishes what an interrupted one has left. Changed configuration files stay.
@@ -156,11 +166,11 @@ fn run_when_unlocked(arguments: &[&OsStr]) -> Result<()> {
     let began = Instant::now();
     loop {
         let mut dpkg = Command::new("timeout");
-        match run(dpkg.args(["--kill-after=10", RUN_MAX, "dpkg"]).args(arguments)) {
-            Err(e) if is_locked_out(&e) && began.elapsed() < LOCKED_MAX => {
+        match run(dpkg.args(["--kill-after=10", RUN_TIMEOUT, "dpkg"]).args(arguments)) {
+            Err(e) if is_locked_out(&e) && began.elapsed() < LOCK_TIMEOUT => {
                 std::thread::sleep(Duration::from_secs(2));
             }
-            done => return done.map(|output| tracing::info!("{output}")),
+            result => return result.map(|output| tracing::info!("{output}")),
         }
     }
 }
@@ -182,7 +192,9 @@ pub fn repack(package: &Path) -> Result<()> {
     for folder in [&root, &control] {
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
     }
+
     let query = |option: &str| run(Command::new("dpkg-query").args([option, NAME]));
+    // Recreate the package's control files.
     let fields = query("--status")?;
     let is_of_package = |line: &&str| !line.starts_with("Status:") && !line.starts_with("Config-Version:");
     fs::write(
@@ -192,6 +204,7 @@ pub fn repack(package: &Path) -> Result<()> {
     for script in query("--control-path")?.lines().map(Path::new) {
         fs::copy(script, control.join(script.extension().context("a control file has no name")?))?;
     }
+
     // Each folder is listed before its files. Manuals may have been left out on this machine.
     let files = query("--listfiles")?;
     for path in files.lines().filter(|line| line.starts_with('/')).map(Path::new).filter(|path| path.exists())
@@ -204,6 +217,7 @@ pub fn repack(package: &Path) -> Result<()> {
             fs::copy(path, &copy).with_context(|| format!("can't copy {}", path.display()))?;
         }
     }
+
     run(Command::new("dpkg-deb").args(["--root-owner-group", "-Znone", "--build"]).arg(&root).arg(&built))?;
     File::open(&built)?.sync_all()?;
     Ok(fs::rename(built, package)?)

@@ -1,5 +1,5 @@
-//! The switcher's requests to this machine's daemon. That may be of any release, so only the few keys that all of them
-//! have are read.
+//! The switcher's requests to this machine's daemon. The daemon may be of any release, so only the few keys that all
+//! releases have are read.
 
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -13,7 +13,7 @@ use thermidor_host::slowness::stretched;
 use thermidor_model::state::Role;
 use thermidor_model::{NodeId, ServiceName};
 
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the switcher needs to know of the home.
 #[derive(Debug, Clone, Default)]
@@ -75,10 +75,10 @@ struct RadiatorView {
     votes: bool,
 }
 
-/// A request of whose answer only the keys of `T` are read.
-struct Partly<T>(Request, PhantomData<T>);
+/// A request from whose response only the keys of `T` are read.
+struct PartialRequest<T>(Request, PhantomData<T>);
 
-impl<T: DeserializeOwned> Ask for Partly<T> {
+impl<T: DeserializeOwned> Ask for PartialRequest<T> {
     type Table = Request;
     type Answer = T;
 
@@ -95,24 +95,24 @@ impl StateView {
     }
 }
 
-fn ask<T: DeserializeOwned>(paths: &Paths, request: impl Ask<Table = Request>) -> Result<T, CommandError> {
-    let request = Partly(request.into_table(), PhantomData);
-    let answer = client::follow(paths, request, Some(stretched(ANSWER_MAX)), |_| true)?;
-    answer.ok_or_else(|| CommandError::new("the daemon closed the connection without an answer"))
+fn query<T: DeserializeOwned>(paths: &Paths, request: impl Ask<Table = Request>) -> Result<T, CommandError> {
+    let request = PartialRequest(request.into_table(), PhantomData);
+    let response = client::follow(paths, request, Some(stretched(REQUEST_TIMEOUT)), |_| true)?;
+    response.ok_or_else(|| CommandError::new("the daemon closed the connection without an answer"))
 }
 
-fn order(paths: &Paths, request: impl Ask<Table = Request>) -> Result<(), CommandError> {
-    ask::<IgnoredAny>(paths, request).map(drop)
+fn execute(paths: &Paths, request: impl Ask<Table = Request>) -> Result<(), CommandError> {
+    query::<IgnoredAny>(paths, request).map(drop)
 }
 
 pub fn view(paths: &Paths) -> Result<HomeView, CommandError> {
-    let status: StatusView = ask(paths, request::Status)?;
+    let status: StatusView = query(paths, request::Status)?;
     let voters = status.radiators.into_iter().filter(|member| member.votes).map(|member| member.name);
-    Ok(HomeView { has_quorum: status.quorum, voters: voters.collect(), state: ask(paths, request::State)? })
+    Ok(HomeView { has_quorum: status.quorum, voters: voters.collect(), state: query(paths, request::State)? })
 }
 
 pub fn set_stopped(paths: &Paths, service: &ServiceName, stopped: bool) -> Result<(), CommandError> {
-    order(paths, request::SetStopped { service: service.clone(), stopped })
+    execute(paths, request::SetStopped { service: service.clone(), stopped })
 }
 
 /// Starts a service, or only these parts of it.
@@ -123,16 +123,16 @@ pub fn start(
 ) -> Result<(), CommandError> {
     let Some(parts) = parts else { return set_stopped(paths, service, false) };
     for part in parts {
-        order(paths, request::SetPartStopped { app: service.clone(), part: part.clone(), stopped: false })?;
+        execute(paths, request::SetPartStopped { app: service.clone(), part: part.clone(), stopped: false })?;
     }
     Ok(())
 }
 
 /// Returns once the home has committed an entry of this daemon's version, and so everything before it.
 pub fn commit_nothing(paths: &Paths) -> Result<(), CommandError> {
-    order(paths, request::Put { value: String::new() })
+    execute(paths, request::Put { value: String::new() })
 }
 
 pub fn report(paths: &Paths) -> Result<(), CommandError> {
-    order(paths, request::Upgrade { radiator: None, step: Report })
+    execute(paths, request::Upgrade { radiator: None, step: Report })
 }

@@ -1,6 +1,6 @@
-//! What the switcher hears from the members' daemons, this machine's included. It needs no leader.
+//! What the switcher learns from the members' daemons, including this machine's. It needs no leader.
 
-use super::plan::MemberSight;
+use super::plan::MemberObservation;
 use anyhow::Result;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,10 +14,10 @@ use thermidor_model::state::Role;
 use thermidor_raft::HomeClient;
 use tokio::time::Instant;
 
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member that is silent for longer counts as off. A daemon restarts in less.
-const SILENT_MAX: Duration = Duration::from_secs(20);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How often identity and addresses are read again: a switcher may wait for weeks.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(60);
@@ -26,17 +26,17 @@ pub struct Peers {
     client: HomeClient,
     opened: Instant,
     /// When each member last answered, or was first asked.
-    heard: BTreeMap<NodeId, Instant>,
+    last_seen: BTreeMap<NodeId, Instant>,
     has_answered: BTreeSet<NodeId>,
 }
 
 impl Peers {
-    /// Needs a tokio runtime.
+    /// Must be called inside a tokio runtime.
     pub fn open(paths: &Paths) -> Result<Self> {
         Ok(Self {
             client: client(paths)?,
             opened: Instant::now(),
-            heard: BTreeMap::new(),
+            last_seen: BTreeMap::new(),
             has_answered: BTreeSet::new(),
         })
     }
@@ -57,39 +57,41 @@ impl Peers {
         Ok(())
     }
 
-    pub async fn look_at(&mut self, members: BTreeSet<NodeId>) -> BTreeMap<NodeId, MemberSight> {
-        let deadline = Instant::now() + stretched(ANSWER_MAX);
+    pub async fn poll(&mut self, members: BTreeSet<NodeId>) -> BTreeMap<NodeId, MemberObservation> {
+        let deadline = Instant::now() + stretched(REQUEST_TIMEOUT);
         let this = &*self;
-        let answers = join_all(members.into_iter().map(|member| async move {
-            let asked =
-                tokio::join!(this.client.standing(member, deadline), this.ask(member, Inspect, deadline));
-            (member, asked)
+        let polls = join_all(members.into_iter().map(|member| async move {
+            let responses =
+                tokio::join!(this.client.standing(member, deadline), this.request(member, Inspect, deadline));
+            (member, responses)
         }));
 
         let is_witness = self.identity().own.role == Role::Witness;
-        let mut sights = BTreeMap::new();
-        for (member, (standing, software)) in answers.await {
-            let heard = self.heard.entry(member).or_insert_with(Instant::now);
+        let mut observations = BTreeMap::new();
+        for (member, (standing, software)) in polls.await {
+            let last_seen = self.last_seen.entry(member).or_insert_with(Instant::now);
             if standing.is_ok() || software.is_ok() {
-                *heard = Instant::now();
+                *last_seen = Instant::now();
                 self.has_answered.insert(member);
             }
-            // The radiators may have left such a member out long before a witness got the package.
-            let is_unheard = is_witness && !self.has_answered.contains(&member);
-            let is_off = is_unheard || heard.elapsed() > stretched(SILENT_MAX);
+
+            // The radiators may have left a silent member out long before a witness got the package.
+            let has_never_answered = is_witness && !self.has_answered.contains(&member);
+            let is_off = has_never_answered || last_seen.elapsed() > stretched(SILENCE_TIMEOUT);
             let software: Option<Software> = software.ok();
-            sights.insert(member, MemberSight { standing: standing.ok().flatten(), software, is_off });
+            observations
+                .insert(member, MemberObservation { standing: standing.ok().flatten(), software, is_off });
         }
-        sights
+        observations
     }
 
-    /// Members of 0.2.0 refuse it, and those that are off miss it.
+    /// Sends an announcement and ignores failures: members of 0.2.0 refuse it, and members that are off miss it.
     pub async fn announce(&self, members: impl Iterator<Item = NodeId>, announcement: Announce) {
-        let deadline = Instant::now() + stretched(ANSWER_MAX);
-        join_all(members.map(|member| self.ask(member, announcement.clone(), deadline))).await;
+        let deadline = Instant::now() + stretched(REQUEST_TIMEOUT);
+        join_all(members.map(|member| self.request(member, announcement.clone(), deadline))).await;
     }
 
-    async fn ask<A: Ask<Table = UpgradeStep>>(
+    async fn request<A: Ask<Table = UpgradeStep>>(
         &self,
         member: NodeId,
         step: A,

@@ -14,8 +14,8 @@ use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched;
 
 /// How long a process may take to end before it is killed.
-const END_MAX: Duration = Duration::from_secs(10);
-const END_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Whether both files are there and have the same content.
 pub fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
@@ -26,6 +26,7 @@ pub fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
     if (first.dev(), first.ino()) == (second.dev(), second.ino()) {
         return Ok(true);
     }
+
     let mut one = BufReader::new(fs::File::open(one)?);
     let mut other = BufReader::new(fs::File::open(other)?);
     loop {
@@ -40,19 +41,20 @@ pub fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
     }
 }
 
-/// Makes `to` a durable copy of a program, unless it is one.
+/// Makes `to` a durable copy of a program, unless it is a copy already.
 pub fn copy(from: &Path, to: &Path) -> Result<()> {
-    let copied =
+    let try_copy =
         || if are_equal(from, to)? { Ok(()) } else { write_atomic_with_mode(to, &fs::read(from)?, 0o755) };
-    copied().with_context(|| format!("can't copy {} to {}", from.display(), to.display()))
+    try_copy().with_context(|| format!("can't copy {} to {}", from.display(), to.display()))
 }
 
-/// The same by a hard link where that works: it needs no room, and no time while mail is stopped.
+/// Like [`copy`], but makes a hard link where that works. A link needs no room, and no time while mail is stopped.
 pub(super) fn link(from: &Path, to: &Path) -> Result<()> {
-    let linked = || {
+    let try_link = || {
         if are_equal(from, to)? {
             return Ok(());
         }
+
         let next = to.with_extension("next");
         remove_if_there(&next)?;
         fs::hard_link(from, &next)?;
@@ -60,10 +62,10 @@ pub(super) fn link(from: &Path, to: &Path) -> Result<()> {
         fs::rename(&next, to)?;
         to.parent().map_or(Ok(()), sync_dir)
     };
-    linked().or_else(|_| copy(from, to))
+    try_link().or_else(|_| copy(from, to))
 }
 
-/// The processes that have locked a file in the run folder, without this one.
+/// Returns the other processes that have locked a file in the run folder.
 pub(super) fn lock_holders(paths: &Paths, name: &str) -> Vec<Pid> {
     let Ok(file) = fs::metadata(paths.run.join(name)) else { return Vec::new() };
     let device = (rustix::fs::major(file.dev()), rustix::fs::minor(file.dev()));
@@ -74,29 +76,30 @@ pub(super) fn lock_holders(paths: &Paths, name: &str) -> Vec<Pid> {
     on_file.filter_map(|lock| Pid::from_raw(lock.pid?)).filter(|pid| *pid != getpid()).collect()
 }
 
-/// Daemon, guard and ingress, without this process. In every release with a package they share one lock.
+/// Returns daemon, guard and ingress, except for this process. In every release with a package they share one lock.
 pub fn unit_processes(paths: &Paths) -> Vec<Pid> {
     lock_holders(paths, MEMBERSHIP_LOCK)
 }
 
-/// Those of them whose program was replaced.
+/// Returns those of the [`unit_processes`] whose program was replaced.
 pub fn outdated_processes(paths: &Paths) -> Vec<Pid> {
     let is_outdated = |pid: &Pid| runs_replaced_program(&pid.as_raw_nonzero().to_string());
     unit_processes(paths).into_iter().filter(is_outdated).collect()
 }
 
-/// Ends processes, and waits for that. Their units start them again.
+/// Ends processes, and waits until they are gone. Their units start them again.
 pub fn end(mut processes: Vec<Pid>) {
     let is_alive = |pid: &Pid| {
         let stat =
             procfs::process::Process::new(pid.as_raw_nonzero().get()).and_then(|process| process.stat());
         stat.is_ok_and(|stat| stat.state != 'Z')
     };
+
     for signal in [Signal::TERM, Signal::KILL] {
         processes.retain(|pid| kill_process(*pid, signal).is_ok());
         let began = Instant::now();
-        while !processes.is_empty() && began.elapsed() < stretched(END_MAX) {
-            std::thread::sleep(END_CHECK_INTERVAL);
+        while !processes.is_empty() && began.elapsed() < stretched(EXIT_TIMEOUT) {
+            std::thread::sleep(EXIT_POLL_INTERVAL);
             processes.retain(is_alive);
         }
     }
@@ -110,9 +113,12 @@ mod tests {
     #[test]
     fn a_program_is_replaced_only_by_another_one() {
         let dir = tempfile::tempdir().unwrap();
-        let [staged, installed, kept] = ["staged", "installed", "kept"].map(|name| dir.path().join(name));
+        let staged = dir.path().join("staged");
+        let installed = dir.path().join("installed");
+        let kept = dir.path().join("kept");
         fs::write(&staged, "new").unwrap();
         fs::write(&installed, "old").unwrap();
+
         copy(&installed, &kept).unwrap();
         link(&staged, &installed).unwrap();
         assert!(are_equal(&staged, &installed).unwrap() && !are_equal(&kept, &installed).unwrap());
@@ -131,10 +137,12 @@ mod tests {
         let mut flock = Command::new("flock");
         flock.args(["--shared", "--no-fork"]).arg(paths.run.join(MEMBERSHIP_LOCK)).args(["sleep", "60"]);
         let mut holder = flock.spawn().unwrap();
+
         while unit_processes(&paths).is_empty() && holder.try_wait().unwrap().is_none() {
-            std::thread::sleep(END_CHECK_INTERVAL);
+            std::thread::sleep(EXIT_POLL_INTERVAL);
         }
         assert_eq!(unit_processes(&paths), [Pid::from_child(&holder)]);
+
         end(unit_processes(&paths));
         assert!(!holder.wait().unwrap().success());
     }

@@ -20,20 +20,21 @@ pub struct SwitchRecord {
     pub locations: ProgramLocations,
     /// The version of the package that ran before, if it was one.
     pub previous: Option<String>,
-    /// The staged program is the one that runs, so there is nothing to do unless the other members are ahead.
+    /// Whether the staged program is the one that runs. Then there is nothing to do unless the other members are ahead.
     pub runs_already: bool,
     pub from: Version,
     pub to: Version,
-    /// How long the services may take to stop, s.
+    /// How long the services may take to stop, in seconds.
+    #[deprecated = "patience_s=>stop_timeout_s"]
     pub patience_s: u64,
     /// The members that switch together.
     pub participants: BTreeSet<NodeId>,
-    /// The names of all members. A daemon on trial tells none.
+    /// The names of all members. They are kept here because a daemon on trial does not report them.
     #[serde(default)]
     pub names: BTreeMap<NodeId, String>,
     /// The services that no person had stopped, until they are started again.
     pub services: BTreeMap<ServiceName, PausedService>,
-    /// Whether the home has an event about its result.
+    /// Whether the home has an event about the result of this switch.
     pub reported: bool,
 }
 
@@ -49,7 +50,7 @@ pub struct ProgramLocations {
 /// A service that is stopped for the switch, and started afterwards.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PausedService {
-    /// Its epoch before the stop. With a higher one it may have been started, and stopped by a person.
+    /// The service's epoch before the stop. If it has a higher one, it may have been started, and stopped by a person.
     pub epoch: u64,
     /// Mail stops last and starts first.
     pub is_mail: bool,
@@ -61,6 +62,7 @@ pub struct PausedService {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstallOrder {
     pub version: String,
+    #[deprecated = "patience_s=>stop_timeout_s"]
     pub patience_s: u64,
     pub left_out: BTreeSet<String>,
 }
@@ -78,7 +80,7 @@ pub fn running_package(paths: &Paths) -> PathBuf {
     folder(paths).join("running.deb")
 }
 
-/// What the switcher printed.
+/// Returns the path of the file with the switcher's output.
 pub fn log(paths: &Paths) -> PathBuf {
     folder(paths).join("log")
 }
@@ -103,8 +105,8 @@ impl SwitchRecord {
         if version >= self.to { self.progress.release.package.as_ref() } else { self.previous.as_ref() }
     }
 
-    /// Whether the home must do without its tie-breaker now. While that is armed both radiators vote, so neither could
-    /// be left out.
+    /// Whether the home must do without its tie-breaker now. While the tie-breaker is armed both radiators vote, so
+    /// neither could be left out.
     pub fn disarms_tie_breaker(&self) -> bool {
         let Progress { phase, left_out, .. } = &self.progress;
         phase.is_under_way() || (*phase == Phase::Ready && !left_out.is_empty())
@@ -132,6 +134,9 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
 
 pub(super) fn write_json(paths: &Paths, path: &Path, value: &impl Serialize) -> Result<()> {
     let bytes = serde_json::to_vec(value)?;
-    let written = make_dir(&folder(paths)).and_then(|()| write_atomic(path, &bytes));
-    written.with_context(|| format!("can't write {}", path.display()))
+    let write = || {
+        make_dir(&folder(paths))?;
+        write_atomic(path, &bytes)
+    };
+    write().with_context(|| format!("can't write {}", path.display()))
 }

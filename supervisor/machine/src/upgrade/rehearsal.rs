@@ -12,13 +12,13 @@ use thermidor_raft::{Identity, version};
 use thermidor_services::docker::{Engine, EngineConfig, ImageSource};
 use thermidor_services::recipe::{jobs, mail, web};
 
-/// The state that the new version would begin with.
+/// Returns the state that the new version would begin with.
 pub fn migrated_state(paths: &Paths) -> Result<State> {
     version::rehearse(&paths.data).context("it can't read the home's state")
 }
 
-/// Builds the images that are made of this program's files. A build that fails is no obstacle: the previous image stands
-/// in, and the daemon goes on trying.
+/// Builds the images that are made of this program's files. A build that fails is no obstacle: the previous image
+/// stands in, and the daemon goes on trying.
 pub async fn build_images(
     paths: &Paths,
     record: &SwitchRecord,
@@ -29,6 +29,7 @@ pub async fn build_images(
     if images.is_empty() {
         return Ok(());
     }
+
     let config = EngineConfig::new(identity.own.home.to_string(), &paths.data);
     let engine = Engine::new(EngineConfig { socket: record.locations.engine.clone(), ..config })?;
     for (service, image) in images {
@@ -42,6 +43,7 @@ pub async fn build_images(
 fn own_images(state: &State, identity: &Identity) -> Vec<(ServiceName, ImageSource)> {
     let me = state.members.get(&identity.node()).filter(|me| me.role == Role::Radiator);
     let Some((me, spec)) = me.zip(state.spec()) else { return Vec::new() };
+
     let mut images = Vec::new();
     for (name, service) in spec.services.iter().filter(|(_, service)| service.place.allows(&me.name)) {
         let image = match service.recipe {
@@ -57,7 +59,7 @@ fn own_images(state: &State, identity: &Identity) -> Vec<(ServiceName, ImageSour
     images
 }
 
-/// A service whose stop would break what works on it.
+/// Returns a service that must not be stopped now: it is being restored, its update is undecided, or it is held.
 pub fn busy_service(state: &State) -> Option<&ServiceName> {
     state
         .services
@@ -65,17 +67,19 @@ pub fn busy_service(state: &State) -> Option<&ServiceName> {
         .find(|it| state.is_restoring(it) || state.is_update_undecided(it) || state.is_held(it))
 }
 
-/// The services that no person has stopped. The daemon's view is the more recent one.
+/// Returns the services that no person has stopped, according to `now`, the daemon's more recent view.
 pub fn running_services(state: &State, now: &StateView) -> BTreeMap<ServiceName, PausedService> {
     let mut running = BTreeMap::new();
     for (name, service) in now.services.iter().filter(|(name, _)| !now.overrides.stopped.contains(*name)) {
         let Some(spec) = state.declared_service(name) else { continue };
-        // A part starts with those that it depends on.
+
+        // Starting a part also starts the parts that it depends on, so none of those may be stopped.
         let parts = now.overrides.stopped_parts.get(name).zip(spec.app.as_deref()).map(|(stopped, app)| {
             let may_run =
                 |part: &&String| !stopped.contains(*part) && app.needed_by(part).is_disjoint(stopped);
             app.parts.keys().filter(may_run).cloned().collect()
         });
+
         let is_mail = matches!(spec.recipe, Some(RecipeSpec::Mail(_)));
         running.insert(name.clone(), PausedService { epoch: service.epoch, is_mail, parts });
     }

@@ -1,5 +1,5 @@
-//! The switcher beside a daemon of 0.2.0 or older. Such a daemon knows only its installer's record: it shows that to the
-//! other members, and notifies the home of a failure in it.
+//! The switcher beside a daemon of 0.2.0 or older. Such a daemon knows only its installer's record: it shows that
+//! record to the other members, and notifies the home of a failure in it.
 
 use super::home;
 use super::record::{self, SwitchRecord, read_json, write_json};
@@ -24,17 +24,18 @@ fn path(paths: &Paths) -> PathBuf {
     record::folder(paths).join("installation.json")
 }
 
-/// Whether its installer runs, or will go on after a power cut. It would take a restart for a failure.
+/// Whether the old daemon's installer runs, or will go on after a power cut. It would take a restart for a failure.
 pub fn is_at_work(paths: &Paths) -> bool {
     let last = read_json::<InstallationRecord>(&path(paths)).ok().flatten();
     is_locked(&paths.run.join("installer.lock")) || last.is_some_and(|last| !last.installation.is_over())
 }
 
-/// Has such a daemon show how far the switch is.
+/// Writes the switch's progress into the installer's record, so that an old daemon shows it.
 pub fn publish(paths: &Paths, switch: &SwitchRecord) -> Result<()> {
     if switch.from != Version::FROZEN || is_at_work(paths) {
         return Ok(());
     }
+
     match &switch.progress.phase {
         Phase::Done => return Ok(remove_if_there(&path(paths)).map(drop)?),
         Phase::Failed { why } if !switch.reported => {
@@ -49,6 +50,7 @@ pub fn publish(paths: &Paths, switch: &SwitchRecord) -> Result<()> {
         }
         _ => {}
     }
+
     write(paths, Installation::carrying(&switch.progress)?, true)
 }
 

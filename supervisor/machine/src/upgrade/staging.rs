@@ -14,16 +14,17 @@ use thermidor_host::slowness::stretched_less;
 use thermidor_model::state::FORMAT;
 use thermidor_raft::version;
 
-/// How long the services may take to stop, unless `thermidor upgrade` was given a limit, s.
+/// How long the services may take to stop, in seconds, unless `thermidor upgrade` was given a limit.
+#[deprecated = "PATIENCE_S=>STOP_TIMEOUT_S"]
 pub const PATIENCE_S: u64 = 300;
 
-/// How long another program waits for a switch that is under way. One that is stuck may need that very program.
-const SWITCH_MAX: Duration = Duration::from_secs(60);
+/// How long a newly arrived program waits for a switch that is under way. A stuck switch may need that very program.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a switcher may take to start.
-const START_MAX: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(5);
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A program that has arrived on this machine.
 #[derive(Debug, Clone)]
@@ -34,7 +35,7 @@ pub struct Arrival {
     pub replaced_package: Option<String>,
 }
 
-/// Returns whether it is another program than the one that runs.
+/// Stages a program. Returns whether it differs from the program that runs.
 pub fn stage(paths: &Paths, arrival: Arrival) -> Result<bool> {
     withdraw(paths)?;
     let record = new_record(paths, arrival)?;
@@ -56,7 +57,10 @@ fn new_record(paths: &Paths, arrival: Arrival) -> Result<SwitchRecord> {
     let Arrival { release, locations, replaced_package } = arrival;
     let from = version::committed(&paths.data).context("can't read the home's log")?;
     let last = SwitchRecord::read(paths)?;
-    let previous = last.as_ref().map_or(replaced_package, |last| last.package_at(from).cloned());
+    let previous = match &last {
+        Some(last) => last.package_at(from).cloned(),
+        None => replaced_package,
+    };
     let runs_already =
         release.package == previous && programs::are_equal(&locations.staged, &locations.installed)?;
 
@@ -64,8 +68,11 @@ fn new_record(paths: &Paths, arrival: Arrival) -> Result<SwitchRecord> {
     let (participants, services) = last.map(|last| (last.participants, last.services)).unwrap_or_default();
 
     let order = InstallOrder::read(paths)?.filter(|order| Some(&order.version) == release.package.as_ref());
-    let (patience_s, left_out) =
-        order.map_or((PATIENCE_S, BTreeSet::new()), |it| (it.patience_s, it.left_out));
+    let (patience_s, left_out) = match order {
+        Some(order) => (order.patience_s, order.left_out),
+        None => (PATIENCE_S, BTreeSet::new()),
+    };
+
     Ok(SwitchRecord {
         progress: Progress { release, phase: Phase::Rehearsing, left_out, obstacle: None },
         locations,
@@ -89,9 +96,10 @@ pub fn withdraw(paths: &Paths) -> Result<()> {
         anyhow::Ok(is_under_way && switcher::runs(paths))
     };
     let began = Instant::now();
-    while is_switching()? && began.elapsed() < stretched_less(SWITCH_MAX) {
-        std::thread::sleep(CHECK_INTERVAL);
+    while is_switching()? && began.elapsed() < stretched_less(SWITCH_TIMEOUT) {
+        std::thread::sleep(POLL_INTERVAL);
     }
+
     boot_unit::remove(Path::new(boot_unit::UNIT_DIR)).context("can't remove the switcher's unit")?;
     programs::end(programs::lock_holders(paths, switcher::LOCK));
 
@@ -108,7 +116,8 @@ pub fn withdraw(paths: &Paths) -> Result<()> {
     Ok(())
 }
 
-/// In a home of one, nobody else does that. The services stay in the record, for the next switcher.
+/// Starts the services that a withdrawn switch has stopped, since in a home of one nobody else does. They stay in the
+/// record for the next switcher.
 fn start_stopped_services(paths: &Paths, record: &SwitchRecord) {
     for (service, paused) in &record.services {
         if let Err(e) = home::start(paths, service, paused.parts.as_ref()) {
@@ -124,17 +133,20 @@ pub fn start_switcher(paths: &Paths, staged: &Path) -> Result<()> {
             .context("can't write the switcher's unit")?;
         return boot_unit::start().context("can't start the switcher");
     }
+
     let log = OpenOptions::new().create(true).append(true).open(record::log(paths))?;
     let mut command = Command::new(staged);
     command.arg("switch").arg("--data").arg(&paths.data).env("THERMIDOR_RUN", &paths.run);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let mut child = command.spawn().context("can't start the switcher")?;
 
-    // Until it has its lock, the end of apt's terminal would end it too.
+    // Until the switcher has its lock, the end of apt's terminal would end it too.
     let began = Instant::now();
-    while !switcher::runs(paths) && child.try_wait()?.is_none() && began.elapsed() < stretched_less(START_MAX)
+    while !switcher::runs(paths)
+        && child.try_wait()?.is_none()
+        && began.elapsed() < stretched_less(START_TIMEOUT)
     {
-        std::thread::sleep(CHECK_INTERVAL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     std::thread::spawn(move || child.wait());
     Ok(())

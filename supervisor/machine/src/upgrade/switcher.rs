@@ -2,7 +2,7 @@
 //! so it goes on whatever the daemon does, and whether or not a command still waits.
 
 use super::peers::Peers;
-use super::plan::{self, Sight, Step};
+use super::plan::{self, Observation, Step};
 use super::record::{self, InstallOrder, SwitchRecord};
 use super::{boot_unit, dpkg, home, programs, rehearsal, rolling_installer};
 use crate::membership::{is_locked, lock_file};
@@ -25,14 +25,16 @@ use tracing::{info, warn};
 
 pub(super) const LOCK: &str = "switcher.lock";
 
-/// The pauses between two looks: while services may be stopped, and before that.
+/// The interval between two polls while services may be stopped.
 const SWITCHING_INTERVAL: Duration = Duration::from_millis(300);
+/// The interval between two polls before that.
 const WAITING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The pause after a service was busy. Finding that out takes a replay of the log.
+/// The delay after a service was found busy. Finding that out takes a replay of the log.
 const BUSY_DELAY: Duration = Duration::from_secs(10);
 
-/// Time for the command of 0.2.0 to ask every member once more after its last installer. It needs a quorum for that.
+/// The time that the command of 0.2.0 gets to query every member once more after its last installer. It needs a quorum
+/// for that.
 const OLD_COMMAND_DELAY: Duration = Duration::from_secs(10);
 
 struct Switcher<'a> {
@@ -41,6 +43,7 @@ struct Switcher<'a> {
     runtime: &'a Runtime,
     peers: Peers,
     phase_began: Instant,
+    /// Whether program, version file and processes are known to be those of the present phase.
     runs_program_of_phase: bool,
 }
 
@@ -50,14 +53,15 @@ pub fn runs(paths: &Paths) -> bool {
 
 /// Carries out the recorded switch, from where it is. Every step can be repeated.
 pub fn run(paths: &Paths) -> Result<()> {
-    // It must not take the processor from the daemon, whose priority it may have inherited.
+    // The switcher must not take the processor from the daemon, whose priority it may have inherited.
     rustix::process::setpriority_process(None, 0).context("can't lower this process's priority")?;
-    // If systemd has started it, it has a session of its own.
+    // If systemd has started this process, it has a session of its own already.
     if rustix::process::getsid(None)? != rustix::process::getpid() {
         rustix::process::setsid().context("can't leave the session of apt or the daemon")?;
     }
-    let alone = lock_file(paths, LOCK)?;
-    flock(&alone, FlockOperation::LockExclusive).context("can't lock the switcher's file")?;
+
+    let lock = lock_file(paths, LOCK)?;
+    flock(&lock, FlockOperation::LockExclusive).context("can't lock the switcher's file")?;
 
     if let Some(record) = SwitchRecord::read(paths)?.filter(|record| !record.progress.phase.is_over()) {
         slowness::set(Identity::load(&paths.data)?.own.timing.slowness());
@@ -82,6 +86,7 @@ fn wait_for_installers(paths: &Paths, record: &SwitchRecord) {
     if record.progress.phase.is_under_way() {
         return;
     }
+
     while InstallOrder::path(paths).exists() {
         sleep(SWITCHING_INTERVAL);
     }
@@ -97,6 +102,7 @@ impl Switcher<'_> {
     fn run(mut self) {
         info!("version {}: this machine {}", self.record.progress.release, self.record.progress.phase);
         self.publish();
+
         while !self.record.progress.phase.is_over() {
             let phase = self.record.progress.phase.clone();
             if let Err(e) = self.take_step() {
@@ -107,11 +113,8 @@ impl Switcher<'_> {
                 }
                 sleep(WAITING_INTERVAL);
             } else if phase == self.record.progress.phase {
-                sleep(stretched_less(if phase.is_under_way() {
-                    SWITCHING_INTERVAL
-                } else {
-                    WAITING_INTERVAL
-                }));
+                let interval = if phase.is_under_way() { SWITCHING_INTERVAL } else { WAITING_INTERVAL };
+                sleep(stretched_less(interval));
             }
         }
     }
@@ -121,18 +124,22 @@ impl Switcher<'_> {
             self.run_program_of_phase()?;
             self.runs_program_of_phase = true;
         }
-        let sight = self.look();
-        match plan::next_step(&self.record, &sight) {
+
+        let observed = self.observe();
+        match plan::next_step(&self.record, &observed) {
             Step::Wait => Ok(()),
-            Step::Blocked(obstacle) => self.note_obstacle(obstacle, &sight),
+            Step::Blocked(obstacle) => self.report_obstacle(obstacle, &observed),
             Step::Rehearse => match self.rehearse() {
                 Ok(()) => self.enter(Phase::Ready),
                 Err(e) => self.fail(&e),
             },
-            Step::Arm(participants) => self.arm(participants, &sight),
+            Step::Arm(participants) => self.arm(participants, &observed),
             Step::BeginStopping => self.enter(Phase::Stopping),
             Step::Stop(services) => {
-                Ok(services.iter().try_for_each(|service| home::set_stopped(self.paths, service, true))?)
+                for service in &services {
+                    home::set_stopped(self.paths, service, true)?;
+                }
+                Ok(())
             }
             Step::Try(participants) => {
                 self.record.participants = participants;
@@ -143,15 +150,15 @@ impl Switcher<'_> {
                 self.record.runs_already = false;
                 self.enter(Phase::Starting)
             }
-            Step::GoBack(why) => {
-                self.give_up(why.to_string());
+            Step::GoBack(reason) => {
+                self.give_up(reason.to_string());
                 Ok(())
             }
-            Step::Finish(services) => self.finish(&services, &sight),
+            Step::Finish(services) => self.finish(&services, &observed),
         }
     }
 
-    fn look(&mut self) -> Sight {
+    fn observe(&mut self) -> Observation {
         let _entered = self.runtime.enter();
         if let Err(e) = self.peers.refresh(self.paths) {
             warn!("can't read the list of members again: {e:#}");
@@ -159,34 +166,35 @@ impl Switcher<'_> {
         let me = self.peers.identity().node();
         let is_witness = self.peers.identity().own.role == Role::Witness;
 
-        // A member that is off would slow down every look while mail is stopped.
+        // A member that is off would slow down every poll while mail is stopped.
         let phase = &self.record.progress.phase;
-        let mut asked = match phase {
+        let mut to_poll = match phase {
             Phase::Armed | Phase::Stopping | Phase::Trial | Phase::Starting => {
                 self.record.participants.clone()
             }
             _ => self.peers.members(),
         };
-        asked.insert(me);
-        let members = self.runtime.block_on(self.peers.look_at(asked));
+        to_poll.insert(me);
+        let members = self.runtime.block_on(self.peers.poll(to_poll));
 
         let home = if *phase == Phase::Trial { None } else { home::view(self.paths).ok() };
         if let Some(home) = &home {
             self.record.names =
                 home.state.members.iter().map(|(id, member)| (*id, member.name.clone())).collect();
         }
+
         // A daemon of the old version ends when it meets the new version's beginning in its log.
-        let tells_its_version =
+        let reports_its_version =
             members.get(&me).is_some_and(|own| own.standing.is_some() || own.software.is_some());
-        let committed = if tells_its_version { None } else { version::committed(&self.paths.data).ok() };
+        let committed = if reports_its_version { None } else { version::committed(&self.paths.data).ok() };
 
         let slowness = self.peers.identity().own.timing.slowness();
         let names = self.record.names.clone();
         let waited = self.phase_began.elapsed();
-        Sight { me, is_witness, members, names, home, committed, waited, slowness }
+        Observation { me, is_witness, members, names, home, committed, waited, slowness }
     }
 
-    /// Nothing is done in a phase before the disk has it.
+    /// Enters a phase. The record is written first, because nothing may be done in a phase before it is on the disk.
     fn enter(&mut self, phase: Phase) -> Result<()> {
         let mut next = self.record.clone();
         next.progress.phase = phase;
@@ -196,7 +204,7 @@ impl Switcher<'_> {
         Ok(())
     }
 
-    /// On a full disk the previous version must still come back.
+    /// Begins the return to the previous version, which must come back even if the disk is too full for the record.
     fn give_up(&mut self, why: String) {
         let phase = Phase::Returning { why };
         if let Err(e) = self.enter(phase.clone()) {
@@ -226,7 +234,7 @@ impl Switcher<'_> {
         }
     }
 
-    fn note_obstacle(&mut self, obstacle: Obstacle, sight: &Sight) -> Result<()> {
+    fn report_obstacle(&mut self, obstacle: Obstacle, observed: &Observation) -> Result<()> {
         let release = self.record.progress.release.clone();
         if self.record.progress.obstacle.as_ref() != Some(&obstacle) {
             info!("version {release} waits: {obstacle}");
@@ -234,7 +242,8 @@ impl Switcher<'_> {
             self.record.write(self.paths)?;
             self.publish();
         }
-        let answering = sight.members.iter().filter(|(_, member)| member.standing.is_some());
+
+        let answering = observed.members.iter().filter(|(_, member)| member.standing.is_some());
         self.runtime
             .block_on(self.peers.announce(answering.map(|(id, _)| *id), Announce { release, obstacle }));
         Ok(())
@@ -246,6 +255,7 @@ impl Switcher<'_> {
         if self.record.from == Version::FROZEN || !kept.exists() {
             programs::copy(&self.record.locations.installed, &kept)?;
         }
+
         let state = rehearsal::migrated_state(self.paths)?;
         self.runtime.block_on(rehearsal::build_images(
             self.paths,
@@ -255,17 +265,18 @@ impl Switcher<'_> {
         ))
     }
 
-    fn arm(&mut self, participants: BTreeSet<NodeId>, sight: &Sight) -> Result<()> {
+    fn arm(&mut self, participants: BTreeSet<NodeId>, observed: &Observation) -> Result<()> {
         // Days may have passed since the rehearsal.
         let state = match rehearsal::migrated_state(self.paths) {
             Ok(state) => state,
             Err(e) => return self.fail(&e),
         };
         if let Some(service) = rehearsal::busy_service(&state) {
-            self.note_obstacle(Obstacle::Busy(service.to_string()), sight)?;
+            self.report_obstacle(Obstacle::Busy(service.to_string()), observed)?;
             sleep(BUSY_DELAY);
             return Ok(());
         }
+
         let now = home::view(self.paths)?.state;
         self.record.services.extend(rehearsal::running_services(&state, &now));
         self.record.participants = participants;
@@ -325,20 +336,18 @@ impl Switcher<'_> {
         Ok(())
     }
 
-    fn finish(&mut self, services: &[ServiceName], sight: &Sight) -> Result<()> {
+    fn finish(&mut self, services: &[ServiceName], observed: &Observation) -> Result<()> {
         if self.record.runs_already && services.is_empty() {
             self.record.services.clear();
             self.record.reported = true;
             return self.enter(Phase::Done);
         }
+
         for service in services {
-            home::start(
-                self.paths,
-                service,
-                self.record.services.get(service).and_then(|it| it.parts.as_ref()),
-            )?;
+            let parts = self.record.services.get(service).and_then(|paused| paused.parts.as_ref());
+            home::start(self.paths, service, parts)?;
         }
-        if !sight.is_witness {
+        if !observed.is_witness {
             home::commit_nothing(self.paths)?;
         }
         self.record.services.clear();
@@ -346,22 +355,23 @@ impl Switcher<'_> {
         match self.record.progress.phase.failure() {
             Some(why) => self.enter(Phase::Failed { why: why.to_owned() })?,
             None => {
-                if let Err(e) = self.keep_package(sight) {
+                if let Err(e) = self.keep_package(observed) {
                     warn!("can't keep the package for the members that are off: {e:#}");
                 }
                 self.enter(Phase::Done)?;
             }
         }
+
         if let Err(e) = home::report(self.paths) {
             warn!("the daemon will report the result later: {e}");
         }
         Ok(())
     }
 
-    fn keep_package(&self, sight: &Sight) -> Result<()> {
+    fn keep_package(&self, observed: &Observation) -> Result<()> {
         let kept = record::running_package(self.paths);
         remove_if_there(&kept)?;
-        let is_needed = !sight.is_witness && !self.peers.members().is_subset(&self.record.participants);
+        let is_needed = !observed.is_witness && !self.peers.members().is_subset(&self.record.participants);
         if is_needed && self.record.progress.release.package.is_some() {
             dpkg::repack(&kept)?;
         }

@@ -29,6 +29,7 @@ pub(super) fn document() -> Value {
     for route in &ROUTES {
         paths[route.path][route.method.as_str().to_lowercase()] = operation(route, &mut schemas);
     }
+
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -62,18 +63,25 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     for (status, meaning) in FAILURES {
         respond(status, meaning, in_json(schemas.subschema_for::<ApiError>()));
     }
+
     let name = json!({ "name": "name", "in": "path", "required": true, "schema": { "type": "string" } });
     let query = route.query.iter().map(|(name, schema, meaning)| {
         json!({ "name": name, "in": "query", "schema": schema(schemas), "description": meaning })
     });
-    let parameters = Vec::from_iter(route.path.contains("{name}").then_some(name).into_iter().chain(query));
+    let mut parameters = Vec::new();
+    if route.path.contains("{name}") {
+        parameters.push(name);
+    }
+    parameters.extend(query);
+
     let roles = |is_secure| {
         let has = |role: &PageRole| Viewer { person: String::new(), role: *role, is_secure }.has(route.needs);
         Vec::from_iter([PageRole::Read, PageRole::Family, PageRole::Admin].into_iter().filter(has))
     };
-    let words = route.path.trim_start_matches("/api/v1").replace("/{name}", "").replace('/', "_");
+    let id_suffix = route.path.trim_start_matches("/api/v1").replace("/{name}", "").replace('/', "_");
+
     let mut operation = json!({
-        "operationId": route.method.as_str().to_lowercase() + &words,
+        "operationId": route.method.as_str().to_lowercase() + &id_suffix,
         "summary": route.summary,
         "x-roles": { "https": roles(true), "http": roles(false) },
         "parameters": parameters,
@@ -104,6 +112,7 @@ mod tests {
             let pointer = rest.split('"').next().unwrap();
             assert!(document.pointer(pointer).is_some(), "{pointer}");
         }
+
         let target = &document["paths"]["/api/v1/radiators/{name}/target"]["put"];
         assert_eq!(
             (&target["x-roles"]["http"], &target["requestBody"]["required"]),

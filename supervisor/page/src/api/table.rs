@@ -1,7 +1,7 @@
 //! The routes of the HTTP API, each with who may call it, what it takes and what it answers.
 
-use super::{Answered, Call, ReplyKind, Route, SchemaOf};
-use crate::live::next_look;
+use super::{Call, HandlerResult, ReplyKind, Route, SchemaOf};
+use crate::live::next_poll;
 use crate::replies::{event, json, streamed, typed};
 use crate::{load, metrics};
 use axum::http::{Method, StatusCode};
@@ -61,7 +61,7 @@ struct BackupWish {
     service: Option<ServiceName>,
 }
 
-const fn of<T: JsonSchema>() -> SchemaOf {
+const fn schema_of<T: JsonSchema>() -> SchemaOf {
     SchemaGenerator::subschema_for::<T>
 }
 
@@ -75,7 +75,7 @@ macro_rules! read {
             query: &$query,
             body: None,
             reply: $reply,
-            answer: |call| $answer(call).boxed(),
+            handle: |call| $answer(call).boxed(),
         }
     };
 }
@@ -90,7 +90,7 @@ macro_rules! change {
             query: &[],
             body: $body,
             reply: ReplyKind::Deed,
-            answer: |$call| async move { carry_out(&$call, $deed).await }.boxed(),
+            handle: |$call| async move { carry_out(&$call, $deed).await }.boxed(),
         }
     };
 }
@@ -99,48 +99,48 @@ use ReplyKind::{Json, Text};
 
 #[rustfmt::skip]
 pub(super) static ROUTES: [Route; 21] = [
-    read!("/api/v1/status", Look, "The whole home, as `thermidor status -o json`", [], Json(of::<HomeStatus>()), status),
-    read!("/api/v1/problems", Look, "What is wrong, the most serious first", [], Json(of::<Listing<Problem>>()), problems),
+    read!("/api/v1/status", Look, "The whole home, as `thermidor status -o json`", [], Json(schema_of::<HomeStatus>()), status),
+    read!("/api/v1/problems", Look, "What is wrong, the most serious first", [], Json(schema_of::<Listing<Problem>>()), problems),
     read!("/api/v1/stream", Look, "Server-sent events: `status` after each change, and every 2 seconds", [],
         Text("text/event-stream"), stream),
     read!("/api/v1/energy", Look, "The heat that was given and what it cost, as `thermidor energy -o json`",
-        [("month", of::<CalendarMonth>(), "Such as 2027-01. Default: all that are kept.")], Json(of::<EnergyReport>()), energy),
+        [("month", schema_of::<CalendarMonth>(), "Such as 2027-01. Default: all that are kept.")], Json(schema_of::<EnergyReport>()), energy),
     read!("/api/v1/history/{name}", Look, "A radiator's temperature, target and heat, as `thermidor history -o json`",
-        [("from", of::<u64>(), "Unix ms. Default: a day before `to`."), ("to", of::<u64>(), "Unix ms. Default: now."),
-         ("step", of::<u32>(), "Seconds, a multiple of 300, which is the default. There may be 10,000 steps.")],
-        Json(of::<Listing<HistoryPoint>>()), history),
+        [("from", schema_of::<u64>(), "Unix ms. Default: a day before `to`."), ("to", schema_of::<u64>(), "Unix ms. Default: now."),
+         ("step", schema_of::<u32>(), "Seconds, a multiple of 300, which is the default. There may be 10,000 steps.")],
+        Json(schema_of::<Listing<HistoryPoint>>()), history),
     read!("/api/v1/events", Inspect, "What has happened, the oldest first",
-        [("after", of::<u64>(), "Only events with a higher number.")], Json(of::<Listing<EventLine>>()), events),
+        [("after", schema_of::<u64>(), "Only events with a higher number.")], Json(schema_of::<Listing<EventLine>>()), events),
     read!("/api/v1/backups", Inspect, "Each backup at each friend, as `thermidor backup ls -o json`", [],
-        Json(of::<Listing<BackupLine>>()), backups),
+        Json(schema_of::<Listing<BackupLine>>()), backups),
     read!("/api/v1/services/{name}/explanation", Inspect, "Why a service runs where it does, as `thermidor explain -o json`",
-        [], Json(of::<Explanation>()), explanation),
+        [], Json(schema_of::<Explanation>()), explanation),
     read!("/api/v1/services/{name}/logs", Manage, "A service's log",
-        [("tail", of::<u16>(), "The number of lines from the end. Default: 100."), ("follow", of::<bool>(), "Keep sending new lines.")],
+        [("tail", schema_of::<u16>(), "The number of lines from the end. Default: 100."), ("follow", schema_of::<bool>(), "Keep sending new lines.")],
         Text("text/plain"), logs),
     read!("/metrics", Inspect, "The whole home, for Prometheus", [], Text("text/plain"), all_metrics),
-    change!(PUT "/api/v1/radiators/{name}/target", Heat, "Sets a target for a while", Some(of::<NewTarget>()), |call| {
+    change!(PUT "/api/v1/radiators/{name}/target", Heat, "Sets a target for a while", Some(schema_of::<NewTarget>()), |call| {
         let NewTarget { celsius, until } = call.body()?;
         Deed::Target { radiator: call.name()?, celsius, until }
     }),
     change!(DELETE "/api/v1/radiators/{name}/target", Heat, "Follows home.yaml again", None,
         |call| Deed::FollowSchedule { radiator: call.name()? }),
-    change!(PUT "/api/v1/mode", Heat, "Sets the home's mode; only an admin may set `summer`", Some(of::<NewMode>()), |call| {
+    change!(PUT "/api/v1/mode", Heat, "Sets the home's mode; only an admin may set `summer`", Some(schema_of::<NewMode>()), |call| {
         let NewMode { mode, until } = call.body()?;
         Deed::SetMode { mode, until }
     }),
     change!(POST "/api/v1/radiators/{name}/off", Manage, "Moves a radiator's services away, and stops heating with it",
-        Some(of::<SwitchOff>()), |call| Deed::Off { radiator: call.name()?, power_off: call.body::<SwitchOff>()?.power_off }),
+        Some(schema_of::<SwitchOff>()), |call| Deed::Off { radiator: call.name()?, power_off: call.body::<SwitchOff>()?.power_off }),
     change!(POST "/api/v1/radiators/{name}/on", Manage, "Heats with a radiator again", None, |call| Deed::On { radiator: call.name()? }),
     change!(POST "/api/v1/services/{name}/start", Manage, "Starts a service that was stopped", None,
         |call| Deed::Start { service: call.name()? }),
     change!(POST "/api/v1/services/{name}/stop", Manage, "Stops a service", None, |call| Deed::Stop { service: call.name()? }),
     change!(POST "/api/v1/services/{name}/restart", Manage, "Restarts a service", None, |call| Deed::Restart { service: call.name()? }),
-    change!(POST "/api/v1/services/{name}/move", Manage, "Moves a service to another radiator", Some(of::<Destination>()),
+    change!(POST "/api/v1/services/{name}/move", Manage, "Moves a service to another radiator", Some(schema_of::<Destination>()),
         |call| Deed::Move { service: call.name()?, radiator: call.body::<Destination>()?.radiator }),
     change!(POST "/api/v1/services/{name}/update", Manage, "Updates a service to its newest image", None,
         |call| Deed::Update { service: call.name()? }),
-    change!(POST "/api/v1/backups/run", Manage, "Makes backups now", Some(of::<BackupWish>()),
+    change!(POST "/api/v1/backups/run", Manage, "Makes backups now", Some(schema_of::<BackupWish>()),
         |call| Deed::BackUp { service: call.body::<BackupWish>()?.service }),
 ];
 
@@ -148,15 +148,15 @@ fn now_ms() -> u64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
-fn ok(value: impl Serialize) -> Answered {
+fn ok(value: impl Serialize) -> HandlerResult {
     Ok(json(StatusCode::OK, &value))
 }
 
-fn listing(items: Vec<impl Serialize>) -> Answered {
+fn listing(items: Vec<impl Serialize>) -> HandlerResult {
     ok(Listing { version: VERSION, items })
 }
 
-async fn carry_out(call: &Call, deed: Deed) -> Answered {
+async fn carry_out(call: &Call, deed: Deed) -> HandlerResult {
     let mut report = call.visit.daemon.ask(Act { deed }).await?;
     match report.error.take() {
         Some(error) => Err(error),
@@ -164,31 +164,31 @@ async fn carry_out(call: &Call, deed: Deed) -> Answered {
     }
 }
 
-async fn status(call: Call) -> Answered {
+async fn status(call: Call) -> HandlerResult {
     ok(call.visit.daemon.ask(Relayed(request::Status)).await?)
 }
 
-async fn problems(call: Call) -> Answered {
+async fn problems(call: Call) -> HandlerResult {
     let view = call.visit.daemon.ask(View).await?;
     listing(Verdict::in_status(&view.status, view.now_ms).problems)
 }
 
-async fn stream(call: Call) -> Answered {
+async fn stream(call: Call) -> HandlerResult {
     Ok(streamed("text/event-stream", |events| async move {
         let mut changes = call.visit.shared.site.clone();
         while let Ok(view) = call.visit.daemon.ask(View).await
             && events.send(event("status", &serde_json::json!(view.status))).await.is_ok()
         {
-            next_look(&mut changes).await;
+            next_poll(&mut changes).await;
         }
     }))
 }
 
-async fn energy(call: Call) -> Answered {
+async fn energy(call: Call) -> HandlerResult {
     ok(call.visit.daemon.ask(Relayed(request::Energy { month: call.optional("month")? })).await?)
 }
 
-async fn history(call: Call) -> Answered {
+async fn history(call: Call) -> HandlerResult {
     let until_ms = call.optional("to")?.unwrap_or_else(now_ms);
     let from_ms = call.optional("from")?.unwrap_or(until_ms.saturating_sub(DAY_MS));
     let step_ms = call.optional::<u32>("step")?.map_or(STEP_MS, |seconds| 1000 * u64::from(seconds));
@@ -196,28 +196,29 @@ async fn history(call: Call) -> Answered {
     listing(call.visit.daemon.ask(curve).await?)
 }
 
-async fn events(call: Call) -> Answered {
+async fn events(call: Call) -> HandlerResult {
     let after: u64 = call.optional("after")?.unwrap_or(0);
     listing(load::events(&call.visit).await?.into_iter().filter(|event| event.number > after).collect())
 }
 
-async fn backups(call: Call) -> Answered {
+async fn backups(call: Call) -> HandlerResult {
     listing(call.visit.daemon.ask(Relayed(request::Backups)).await?.items)
 }
 
-async fn explanation(call: Call) -> Answered {
+async fn explanation(call: Call) -> HandlerResult {
     ok(call.visit.daemon.ask(Relayed(request::Explain { service: call.name()? })).await?)
 }
 
-async fn logs(call: Call) -> Answered {
+async fn logs(call: Call) -> HandlerResult {
     const PLAIN: &str = "text/plain; charset=utf-8";
     let service = call.name::<ServiceName>()?;
     let tail = call.optional::<u16>("tail")?.unwrap_or(100).into();
     let is_followed =
         call.values.get("follow").is_some_and(String::is_empty) || call.optional("follow")? == Some(true);
+
     let view = call.visit.daemon.ask(View).await?;
     load::ensure_shown(&crate::screens::Screen::App(service.clone()), &view)?;
-    let ask = |tail, follow| {
+    let logs_request = |tail, follow| {
         Relayed(request::Logs {
             service: service.clone(),
             part: None,
@@ -228,17 +229,16 @@ async fn logs(call: Call) -> Answered {
             timestamps: false,
         })
     };
-    // A refusal must come before the answer's head.
-    let present =
-        call.visit.daemon.follow(ask(if is_followed { 1 } else { tail }, false)).await?.all().await?;
+
+    // A refusal must come before the response's head, so the log is first read without following it.
+    let first_tail = if is_followed { 1 } else { tail };
+    let present = call.visit.daemon.follow(logs_request(first_tail, false)).await?.all().await?;
     if !is_followed {
-        return Ok(typed(
-            StatusCode::OK,
-            PLAIN,
-            present.iter().flat_map(|line| [line, "\n"]).collect::<String>(),
-        ));
+        let text: String = present.iter().flat_map(|line| [line, "\n"]).collect();
+        return Ok(typed(StatusCode::OK, PLAIN, text));
     }
-    let mut lines = call.visit.daemon.follow(ask(tail, true)).await?;
+
+    let mut lines = call.visit.daemon.follow(logs_request(tail, true)).await?;
     Ok(streamed(PLAIN, |out| async move {
         while let Ok(Some(line)) = lines.line().await
             && out.send(line + "\n").await.is_ok()
@@ -246,7 +246,7 @@ async fn logs(call: Call) -> Answered {
     }))
 }
 
-async fn all_metrics(call: Call) -> Answered {
+async fn all_metrics(call: Call) -> HandlerResult {
     let text = metrics::text(&*call.visit.daemon.ask(View).await?);
     Ok(typed(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text))
 }

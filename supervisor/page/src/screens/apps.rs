@@ -14,7 +14,7 @@ use thermidor_api::usage::UsageTexts;
 use thermidor_api::verdict::{Condition, copies, is_unreachable};
 use thermidor_model::ServiceName;
 
-/// An app may publish a range of thousands.
+/// The most ports that are listed. An app may publish a range of thousands.
 const PORTS_MAX: usize = 12;
 
 fn state(scene: &Scene<'_>, line: &ServiceLine) -> Html {
@@ -22,22 +22,23 @@ fn state(scene: &Scene<'_>, line: &ServiceLine) -> Html {
     let (class, word) = match Health::from(condition) {
         Health::Running => ("good", Word::Running),
         Health::Changing => ("idle", Word::Changing),
-        // As the first sentence says it.
+        // The headline calls it stopped too.
         Health::Failing if !scene.home.quorum => ("bad", Word::Stopped),
         Health::Failing => ("bad", Word::Failing),
         Health::Stopped => ("idle", Word::Stopped),
         Health::Unknown => ("idle", Word::Unknown),
     };
+
     let is_exact = scene.is_admin() && scene.locale.language == super::locale::Language::English;
     html! { span.state.(class) { @if is_exact { (capitalized(condition.word())) } @else { (scene.say(word)) } } }
 }
 
-/// It leads an admin to the app's screen, and the family to the app.
+/// Renders a service's row, which leads an admin to the app's screen, and the family to the app.
 pub(super) fn row(scene: &Scene<'_>, line: &ServiceLine) -> Html {
     row_with(scene, line, None)
 }
 
-/// "3 % CPU · 120.0 MiB memory · 2.1 GiB disk"
+/// Returns a text such as "3 % CPU · 120.0 MiB memory · 2.1 GiB disk".
 fn usage(scene: &Scene<'_>, line: &ServiceLine) -> Option<String> {
     let UsageTexts { cpu, memory, disk } = scene.extras.usage.texts(scene.home, &line.name);
     let all = [(cpu, "CPU"), (memory, "memory"), (disk, "disk")];
@@ -45,7 +46,7 @@ fn usage(scene: &Scene<'_>, line: &ServiceLine) -> Option<String> {
     (!known.is_empty()).then(|| known.join(" · "))
 }
 
-/// A link to an app that does not run would lead to an error.
+/// Returns the app's address only while it runs, because a link would otherwise lead to an error.
 fn url_to_open<'s>(scene: &Scene<'s>, line: &ServiceLine) -> Option<&'s String> {
     if Health::from(Condition::of(scene.home, line)) != Health::Running {
         return None;
@@ -59,9 +60,11 @@ fn row_with(scene: &Scene<'_>, line: &ServiceLine, usage: Option<String>) -> Htm
         AppKind::Mail => Some("/mail".to_owned()),
         _ => url_to_open(scene, line).cloned(),
     };
+
     let volumes = scene.home.volumes.iter().filter(|volume| volume.service == line.name && scene.is_admin());
     let copies = volumes.filter_map(|volume| copies(scene.home, volume)).min();
-    let place = line.active.as_deref().filter(|_| scene.home.quorum).map(|name| scene.title(name));
+    let place = if scene.home.quorum { line.active.as_deref().map(|name| scene.title(name)) } else { None };
+
     let content = html! {
         span.tile { (app_icon(scene, &line.name)) }
         span {
@@ -121,6 +124,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &ServiceName) -> Html {
     let declared = scene.view.apps.get(&line.name);
     let url = declared.and_then(|app| app.url.as_ref());
     let UsageTexts { cpu, memory, disk } = scene.extras.usage.texts(scene.home, &line.name);
+
     html! {
         h1 { (scene.title(&line.name)) " " (state(scene, line)) }
         (no_changes(scene))
@@ -169,6 +173,7 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Html {
             && Some(&it.name) != line.active.as_ref()
     };
     let others = Vec::from_iter(scene.home.radiators.iter().filter(is_elsewhere));
+
     html! {
         section #actions .card.deeds {
             h2 { "Actions" }

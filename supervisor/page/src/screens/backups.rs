@@ -52,14 +52,17 @@ fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Html {
     }
 }
 
-/// A day counts for a friend if every service was backed up there.
+/// Renders the summary on Home. A day counts for a friend if every service was backed up there.
 pub(super) fn summary(scene: &Scene<'_>) -> Html {
     let mut friends = BTreeMap::<&str, Vec<&BackupRow>>::new();
     let of_services = scene.view.backups.iter().filter(|row| scene.view.apps.contains_key(&row.line.subject));
-    of_services.clone().for_each(|row| friends.entry(&row.line.friend).or_default().push(row));
+    for row in of_services.clone() {
+        friends.entry(&row.line.friend).or_default().push(row);
+    }
     let tested = of_services.max_by_key(|row| {
         row.line.drill.as_ref().map(|test| (test.failure.is_some(), !test.inconclusive, test.at_ms))
     });
+
     html! {
         @if let Some(tested) = tested {
             section #backups .card.warn[friends.values().flatten().copied().any(has_failed)] lang="en" {
@@ -89,6 +92,7 @@ pub(super) fn screen(scene: &Scene<'_>) -> Html {
         matches!(it.subject, ProblemSubject::Friend { .. })
             || matches!(it.code, ProblemCode::BackupAtRisk | ProblemCode::BackupUntested)
     };
+
     html! {
         h1 { "Backups" }
         (no_changes(scene))

@@ -42,11 +42,11 @@ impl Plot {
         (self.width * along.min(1.0), self.heights.0 + up * (self.heights.1 - self.heights.0))
     }
 
-    /// The path of a line, and that of the area between it and `ground`.
+    /// Returns the path of a line, and the path of the area between that line and `ground`.
     fn paths(&self, points: &[HistoryPoint], value: Value, ground: f64) -> (String, String) {
-        let known = Vec::from_iter(
-            points.iter().filter_map(|point| Some((point.at_ms, self.place(point, value(point)?)))),
-        );
+        let known: Vec<_> =
+            points.iter().filter_map(|point| Some((point.at_ms, self.place(point, value(point)?)))).collect();
+
         let mut line = String::new();
         let mut area = String::new();
         for run in known.chunk_by(|(before_ms, _), (at_ms, _)| at_ms - before_ms <= self.step_ms) {
@@ -59,7 +59,7 @@ impl Plot {
     }
 }
 
-/// The last day of a room's temperature, or of its heat if it has none.
+/// Draws the last day of a room's temperature, or of its heat if it has no temperature.
 pub(super) fn sparkline(points: &[HistoryPoint], now_ms: UnixMs, locale: &Locale) -> Html {
     let step_ms = HOUR_MS / 2;
     let times = (now_ms / step_ms + 1).saturating_sub(48) * step_ms..(now_ms / step_ms + 1) * step_ms;
@@ -68,19 +68,24 @@ pub(super) fn sparkline(points: &[HistoryPoint], now_ms: UnixMs, locale: &Locale
         means.entry(point.at_ms - point.at_ms % step_ms).or_default().add(point, 1.0);
     }
     let points = Vec::from_iter(means.iter().map(|(at_ms, mean)| mean.point(*at_ms)));
+
     let has_temperature = points.iter().any(|point| point.temperature_c.is_some());
     let (value, least_range) = if has_temperature { (TEMPERATURE, 2.0) } else { (HEAT, 20.0) };
-    let Some((low, high)) = extremes(points.iter().filter_map(value)).filter(|_| points.len() > 2) else {
+    let Some((low, high)) = extremes(points.iter().filter_map(value)) else { return html! {} };
+    if points.len() <= 2 {
         return html! {};
-    };
+    }
+
     let margin = (least_range - (high - low)).max(0.0) / 2.0;
     let plot =
         Plot { times, step_ms, values: (low - margin, high + margin), width: 1100.0, heights: (280.0, 50.0) };
     let (line, area) = plot.paths(&points, value, 340.0);
     let last =
         points.iter().rev().find_map(|point| Some(plot.place(point, value(point)?))).unwrap_or_default();
-    let [low, high] =
-        [low, high].map(|it| if has_temperature { locale.degrees(it) } else { locale.watts(it) });
+    let label = |value| if has_temperature { locale.degrees(value) } else { locale.watts(value) };
+    let low = label(low);
+    let high = label(high);
+
     html! {
         svg.day viewBox="-20 0 1480 340" role="img" aria-label=(locale.fill(Word::LastDay, &[&low, &high])) {
             path.under d=(area) {} path.line d=(line) {}
@@ -92,7 +97,8 @@ pub(super) fn sparkline(points: &[HistoryPoint], now_ms: UnixMs, locale: &Locale
 
 /// A room's temperature and target, and below them its heat.
 pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_>) -> Html {
-    let (locale, times) = (scene.locale, span.times(scene.view.now_ms, scene.locale));
+    let locale = scene.locale;
+    let times = span.times(scene.view.now_ms, locale);
     let plot = |values, height| Plot {
         times: times.clone(),
         step_ms: span.step_ms(),
@@ -103,11 +109,13 @@ pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_
     let summary = |word, (low, high), text: &dyn Fn(f64) -> String| {
         locale.fill(Word::FromTo, &[&locale.say(word), &text(low), &text(high)])
     };
+
     let Some(heat_w) = extremes(points.iter().filter_map(HEAT)) else {
         return html! { p.soft { (scene.say(Word::NoHistory)) } };
     };
     let most_w = (heat_w.1 / 10.0).ceil().max(1.0) * 10.0;
     let both = extremes(points.iter().flat_map(|point| [point.temperature_c, point.target_c]).flatten());
+
     html! {
         .chart {
             @if let (Some((low, high)), Some(measured)) = (both, extremes(points.iter().filter_map(TEMPERATURE))) {
@@ -138,7 +146,8 @@ pub(super) fn history(points: &[HistoryPoint], span: ChartSpan, scene: &Scene<'_
     }
 }
 
-/// The share of the present heat that services and jobs use. The history does not tell them from an idle machine.
+/// Returns the share of the present heat that services and jobs use. The history can't tell their heat from that of an
+/// idle machine.
 fn useful_share(home: &HomeStatus) -> Option<f64> {
     let mut useful_w = 0.0_f64;
     let mut all_w = 0.0_f64;
@@ -153,11 +162,13 @@ fn useful_share(home: &HomeStatus) -> Option<f64> {
     (home.quorum && all_w > 0.0).then_some(useful_w / all_w)
 }
 
-/// The heat of all radiators since midnight; nothing before the first reading.
+/// Draws the heat of all radiators since midnight, or nothing before the first reading.
 pub(super) fn today(scene: &Scene<'_>) -> Html {
     let locale = scene.locale;
     let now_ms = scene.view.now_ms;
     let midnight_ms = locale.midnight_before(now_ms);
+
+    // Sum up the energy by hour and by class of heat.
     let mut hours_wh = [[0.0; 4]; 24];
     // The first point after a gap may stand for only a few seconds of its step.
     let pairs = scene.extras.last_day.values().flat_map(|points| points.windows(2));
@@ -166,15 +177,18 @@ pub(super) fn today(scene: &Scene<'_>) -> Html {
         let given = point.given_w;
         let hours = STEP_MS.min(now_ms - point.at_ms) as f64 / HOUR_MS as f64;
         let sums = hours_wh[locale.local(point.at_ms).hour() as usize].iter_mut();
-        sums.zip([given.services, given.useful_work, given.plain_load, given.element])
-            .for_each(|(sum, w)| *sum += w * hours);
+        for (sum, w) in sums.zip([given.services, given.useful_work, given.plain_load, given.element]) {
+            *sum += w * hours;
+        }
     }
+
     let class_wh: [f64; 4] = std::array::from_fn(|class| hours_wh.iter().map(|hour| hour[class]).sum());
     let all_wh = class_wh.iter().sum::<f64>();
     let most_wh = hours_wh.iter().map(|hour| hour.iter().sum()).fold(0.0, f64::max);
     if all_wh <= 0.0 || !scene.home.heats {
         return html! {};
     }
+
     let bars = |class: usize| -> String {
         let top = |hour: &[f64; 4]| (640.0 * hour[..=class].iter().sum::<f64>() / most_wh).round();
         let shown = hours_wh.iter().enumerate().filter(|(_, hour)| hour[class] > 0.0);
@@ -182,6 +196,7 @@ pub(super) fn today(scene: &Scene<'_>) -> Html {
     };
     let price = scene.home.radiators.iter().find_map(|line| line.heat.as_ref()?.price);
     let names = [Word::BaseLoad, Word::UsefulWork, Word::PlainLoad, Word::Element];
+
     html! {
         section #today .card.today {
             div {
@@ -232,7 +247,7 @@ impl ChartSpan {
             .map_or(Self::Day, |it| it.0)
     }
 
-    /// It gives at most 300 points.
+    /// Returns the time between two points, which gives a chart at most 300 of them.
     pub fn step_ms(self) -> u64 {
         match self {
             Self::Day => STEP_MS,
@@ -254,7 +269,8 @@ impl ChartSpan {
         end_ms.saturating_sub(length_ms)..end_ms
     }
 
-    /// For columns of equal width. An hour stands at its column's beginning, a day or a month for all of it.
+    /// Returns the labels for columns of equal width. An hour stands at its column's beginning, a day or a month for
+    /// the whole column.
     pub(super) fn labels(self, times: &Range<UnixMs>, locale: &Locale) -> Vec<String> {
         let columns = [6, 7, 12][self as usize];
         let width_ms = (times.end - times.start) / columns;
@@ -285,6 +301,7 @@ mod tests {
             point(3, Some(1.0)),
             point(7, Some(0.0)),
         ];
+
         let plot = Plot {
             times: 0..10 * STEP_MS,
             step_ms: STEP_MS,

@@ -9,14 +9,19 @@ use thermidor_api::page::YamlDraft;
 use thermidor_api::page::deed::DeedReport;
 use thermidor_api::page::view::HomeView;
 
-/// The button Apply has that of the text whose plan it stands under.
+/// Returns a hash of the text. The button Apply carries the hash of the text whose plan it stands under.
 pub fn fingerprint(draft: &YamlDraft) -> String {
     blake3::hash(draft.text.replace("\r\n", "\n").as_bytes()).to_hex().to_string()
 }
 
-/// `done` is the report of the last step, and whether that was to apply the text.
-pub fn page(view: &HomeView, draft: &YamlDraft, done: Option<(&DeedReport, bool)>, locale: &Locale) -> Html {
-    let content = match done {
+/// Renders the editor. `last_step` is the report of the last step, and whether that step was to apply the text.
+pub fn page(
+    view: &HomeView,
+    draft: &YamlDraft,
+    last_step: Option<(&DeedReport, bool)>,
+    locale: &Locale,
+) -> Html {
+    let content = match last_step {
         Some((report, true)) => html! {
             section.card {
                 h2 { @if report.has_ended { "Saved" } @else { "Saving …" } }
@@ -41,9 +46,9 @@ pub fn page(view: &HomeView, draft: &YamlDraft, done: Option<(&DeedReport, bool)
                         "Here you can change targets, schedules, prices, places, sizes and backups. What runs a program, reads a file or calls a URL needs "
                         code { "thermidor edit" } " on a radiator. Leave each " code { "\"(sealed)\"" } " as it is."
                     }
-                    .do { button.first[done.is_none()] formaction="/edit#plan" { "Show the plan" } }
+                    .do { button.first[last_step.is_none()] formaction="/edit#plan" { "Show the plan" } }
                 }
-                @if let Some((report, _)) = done {
+                @if let Some((report, _)) = last_step {
                     section #plan .card { h2 { "The plan" } (output(report)) .do { button.first name="apply" value=(fingerprint(draft)) { "Apply" } } }
                 }
             }

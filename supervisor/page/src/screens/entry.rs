@@ -1,4 +1,4 @@
-//! The pages of getting in and out.
+//! The pages for logging in and out.
 
 use super::frame::plain;
 use super::house::from_outside;
@@ -39,7 +39,7 @@ pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Html {
     )
 }
 
-/// What a browser keeps of the address `/`. It says nothing about the home, because it may be shown a year later.
+/// Renders what a browser caches for `/`. It says nothing about the home, because it may be shown a year later.
 pub fn shell(site: &SiteFacts, locale: &Locale) -> Html {
     let content = html! {
         h1 #visitor .unseen data-kept { (site.home) }
@@ -124,6 +124,7 @@ pub(super) fn me(scene: &Scene<'_>) -> Html {
         PageRole::Read => scene.say(Word::ReadRole).to_owned(),
         PageRole::Admin => viewer.role.to_string(),
     };
+
     html! {
         .narrow {
             h1 { (scene.say(Word::ThisDevice)) }

@@ -20,7 +20,7 @@ fn heater_may_be_on(problem: &Problem) -> bool {
     problem.code == ProblemCode::HeaterUnwatched && problem.aspect.as_deref() == Some(MAY_BE_ON)
 }
 
-/// Everybody reads this first, whatever has caused it and whatever else is wrong.
+/// Renders the warnings about heaters that may be on. Everybody reads them first, whatever else is wrong.
 pub(super) fn heaters_to_unplug(scene: &Scene<'_>) -> Html {
     let rooms =
         scene.verdict.problems.iter().filter(|it| heater_may_be_on(it)).filter_map(|it| it.subject.name());
@@ -38,11 +38,13 @@ pub(super) fn cards(scene: &Scene<'_>) -> Html {
 }
 
 fn failures(scene: &Scene<'_>) -> Html {
-    let silent = Vec::from_iter(scene.home.radiators.iter().filter(|line| is_unreachable(line)));
-    let names = Vec::from_iter(silent.iter().map(|line| scene.title(&line.name))).join(", ");
+    let silent: Vec<_> = scene.home.radiators.iter().filter(|line| is_unreachable(line)).collect();
+    let titles: Vec<_> = silent.iter().map(|line| scene.title(&line.name)).collect();
+    let names = titles.join(", ");
     let rooms = silent.iter().filter(|line| line.heats != RadiatorUse::Witness);
     let urgent = urgent(scene);
     let admin = scene.say(if scene.view.notifies { Word::AdminIsTold } else { Word::TellTheAdmin });
+
     html! {
         @if !scene.home.quorum && !silent.is_empty() {
             @let switch_on = scene.locale.fill(Word::SwitchOn, &[&names]);

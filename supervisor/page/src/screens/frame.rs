@@ -12,7 +12,7 @@ use thermidor_api::page::{Right, SiteFacts};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_model::name::UnixMs;
 
-/// Each with its path and its media type.
+/// The static files, each with its path, its media type and its content.
 pub const ASSETS: [(&str, &str, &str); 3] = [
     ("/page.css", "text/css; charset=utf-8", include_str!("../../assets/page.css")),
     ("/page.js", "text/javascript; charset=utf-8", include_str!("../../assets/page.js")),
@@ -74,7 +74,7 @@ fn brand(home: &str) -> Html {
     html! { a.name href="/" { (icon("logo")) span { (home) } } }
 }
 
-/// With `site` the script keeps the screen up to date.
+/// Renders the header. If `site` is given, the script keeps the screen up to date.
 pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, locale: &Locale) -> Html {
     let viewer = &view.viewer;
     let has_mail = view.apps.values().any(|app| app.kind == AppKind::Mail);
@@ -86,8 +86,9 @@ pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, l
         ("/backups", "safe", Word::Backups, is_admin),
         ("/system", "more", Word::System, is_admin),
     ];
-    let places = Vec::from_iter(places.into_iter().filter(|place| place.3));
+    let places: Vec<_> = places.into_iter().filter(|(.., is_shown)| *is_shown).collect();
     let initial: String = viewer.person.chars().take(1).flat_map(char::to_uppercase).collect();
+
     html! {
         header {
             (brand(&view.status.home))
@@ -118,6 +119,7 @@ fn lost_contact(view: &HomeView, site: &SiteFacts, locale: &Locale) -> Html {
         expected.filter_map(|line| Some((line, line.address.as_ref()?.parse::<SocketAddr>().ok()?.ip())));
     let has_mail = view.apps.values().any(|app| app.kind == AppKind::Mail);
     let unknown = if has_mail { Word::StateIsUnknown } else { Word::AppsMayBeDown };
+
     html! {
         aside #lost .card.warn hidden aria-label=(locale.say(Word::NoAnswer)) data-since=(locale.say(Word::NoContact)) {
             p role="alert" {}
@@ -127,7 +129,7 @@ fn lost_contact(view: &HomeView, site: &SiteFacts, locale: &Locale) -> Html {
             ul.rows.loose {
                 @for (line, ip) in computers {
                     li data-ping={ (site.plain_url(ip)) "/ping" } {
-                        // No link: a login holds only at the address where it was made.
+                        // This is no link, because a login holds only at the address where it was made.
                         div {
                             b { (title(view, &line.name)) }
                             span.state.bad.off { (locale.say(Word::NoAnswer)) } span.state.on { (locale.say(Word::Answers)) }

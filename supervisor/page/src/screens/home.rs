@@ -8,8 +8,9 @@ use maud::{Html, html};
 use thermidor_api::page::view::{AppKind, Health};
 use thermidor_api::verdict::Condition;
 
-/// An admin finds the others under System and Apps.
+/// The most problems on Home. An admin finds the others under System.
 const PROBLEMS_MAX: usize = 3;
+/// The most apps on an admin's Home. The others are under Apps.
 const APPS_MAX: usize = 6;
 
 pub(super) fn screen(scene: &Scene<'_>) -> Html {
@@ -44,6 +45,7 @@ fn app_list(scene: &Scene<'_>) -> Html {
         (is_well, scene.kind(&line.name) != AppKind::Mail, scene.kind(&line.name) == AppKind::Background)
     });
     let shown = if scene.is_admin() { APPS_MAX } else { usize::MAX };
+
     html! {
         section #apps .card {
             .top {

@@ -33,7 +33,7 @@ pub(super) struct Setting {
     pub range_c: (f64, f64),
     pub is_held: bool,
     pub has_steps: bool,
-    /// The mode that comes before it.
+    /// The home's mode, if that overrules the target.
     overruled_by: Option<Word>,
     pub is_allowed: bool,
     ends: String,
@@ -62,13 +62,14 @@ pub(super) fn may_set(scene: &Scene<'_>, line: &RadiatorLine) -> bool {
     scene.is_admin() || (scene.view.viewer.has(Right::Heat) && line.heats != RadiatorUse::Water)
 }
 
-/// `None` if nothing there could follow a target.
+/// Returns a room's target, or `None` if nothing there could follow one.
 pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting> {
     let view = scene.view;
     let is_tank = line.heats == RadiatorUse::Water;
     let plan = view.rooms.get(&line.name).filter(|plan| plan.has_sensor && line.has_filler == Some(true))?;
     let minute = minute_of_week(scene.locale.local(view.now_ms).datetime());
     let celsius = plan.held_c.or(plan.comfort.as_ref().map(|comfort| comfort.target_at(minute)))?;
+
     let next_step = plan.comfort.as_ref().and_then(|comfort| comfort.next_step_in(minute));
     let until = |at_ms| scene.locale.until(at_ms, view.now_ms);
     let ends = match (plan.held_c, line.target_until_ms, next_step) {
@@ -77,14 +78,18 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
         (None, _, Some(minutes)) => until(view.now_ms + 60_000 * u64::from(minutes)),
         (None, _, None) => scene.say(Word::AllDay).to_owned(),
     };
+    let range_c = if !scene.is_admin() {
+        view.settings.family_range_c
+    } else if is_tank {
+        (20.0, 75.0)
+    } else {
+        (5.0, 30.0)
+    };
+
     Some(Setting {
         deed: Deed::Target { radiator: line.name.parse().ok()?, celsius, until: None },
         celsius,
-        range_c: match (scene.is_admin(), is_tank) {
-            (false, _) => view.settings.family_range_c,
-            (true, false) => (5.0, 30.0),
-            (true, true) => (20.0, 75.0),
-        },
+        range_c,
         is_held: plan.held_c.is_some(),
         has_steps: next_step.is_some(),
         overruled_by: overruling_mode(view, line),
@@ -102,6 +107,7 @@ fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Html {
     if !setting.is_allowed || why_no_target(scene.view, line).is_some() {
         return html! { p.step.fixed { b { (locale.degrees(setting.celsius)) } small { (setting.ends) } } };
     }
+
     let button = |change_k: f64, picture, label| {
         let next = (setting.celsius + change_k).clamp(lowest, highest);
         // `disabled` would take the keyboard's focus away.
@@ -123,23 +129,26 @@ fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Html {
 
 fn heat_w(line: &RadiatorLine) -> Option<f64> {
     let element_w = line.heat.as_ref().map_or(0.0, |heat| heat.given.element);
-    line.power_w.filter(|_| !is_unreachable(line)).map(|computer_w| computer_w + element_w)
+    if is_unreachable(line) {
+        return None;
+    }
+    line.power_w.map(|computer_w| computer_w + element_w)
 }
 
-fn last_sign(scene: &Scene<'_>, line: &RadiatorLine, last: Option<&HistoryPoint>) -> String {
+fn last_contact_text(scene: &Scene<'_>, line: &RadiatorLine, last: Option<&HistoryPoint>) -> String {
     let ago = |ms| scene.view.now_ms.saturating_sub(ms);
     // A new leader counts from its election. That is the time of the failure only if the history ends then too.
     let is_at_end_of_history = |at_ms: &u64| last.is_some_and(|point| *at_ms <= point.at_ms + 2 * STEP_MS);
-    let heard_ms = line.silent_ms.map(ago).or(line.unheard_ms.map(ago).filter(is_at_end_of_history));
-    match (heard_ms, last) {
+    let last_contact_ms = line.silent_ms.map(ago).or(line.unheard_ms.map(ago).filter(is_at_end_of_history));
+    match (last_contact_ms, last) {
         (Some(at_ms), _) => scene.locale.fill(Word::LastHeard, &[&scene.moment(at_ms)]),
         (None, Some(point)) => scene.locale.fill(Word::LastReading, &[&scene.moment(point.at_ms)]),
         (None, None) => scene.say(Word::NotKnownNow).to_owned(),
     }
 }
 
-/// One line about the room.
-fn words(
+/// Returns one line about the room.
+fn status_text(
     scene: &Scene<'_>,
     line: &RadiatorLine,
     plan: Option<&RoomPlan>,
@@ -148,17 +157,13 @@ fn words(
     let word = match (&line.state, heat_w(line)) {
         (RadiatorState::Expected, ..) => Word::NotJoined,
         (RadiatorState::PoweredOff | RadiatorState::Off, ..) => Word::SwitchedOff,
-        (_, None) => return last_sign(scene, line, last),
+        (_, None) => return last_contact_text(scene, line, last),
         _ if !scene.home.heats => Word::Running,
         _ if !plan.is_some_and(|plan| plan.has_sensor) => Word::NoSensor,
         _ if line.temperature_c.is_none() => Word::SensorSilent,
         _ => {
-            return forecast::heat_words(
-                line,
-                plan.map_or(0.0, |it| it.element_w),
-                scene.view.now_ms,
-                scene.locale,
-            );
+            let element_w = plan.map_or(0.0, |it| it.element_w);
+            return forecast::heat_text(line, element_w, scene.view.now_ms, scene.locale);
         }
     };
     scene.say(word).to_owned()
@@ -171,20 +176,23 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
     let heat_w = heat_w(line);
     let is_tank = line.heats == RadiatorUse::Water;
     let setting = setting(scene, line);
+
     let most_w = line.declared_w.unwrap_or(100.0) + plan.map_or(0.0, |plan| plan.element_w);
-    let shown_w = heat_w.filter(|_| scene.home.heats);
+    let shown_w = if scene.home.heats { heat_w } else { None };
     let fins = (FINS as f64 * shown_w.unwrap_or(0.0) / most_w).ceil().clamp(0.0, FINS as f64) as usize;
     let celsius =
         if heat_w.is_some() { line.temperature_c } else { day.last().and_then(|point| point.temperature_c) };
     let has_sensor = plan.is_some_and(|plan| plan.has_sensor);
     let is_in_watts = celsius.is_none() && shown_w.is_some() && !has_sensor;
     let mark = if line.is_estimated() { "~" } else { "" };
+
     let is_shown = |name: &str| scene.is_admin() || scene.kind(name) != AppKind::Background;
     let is_here = |active: &Option<String>| {
         active.as_ref() == Some(&line.name) && heat_w.is_some() && scene.home.quorum
     };
     let here =
         Vec::from_iter(scene.home.services.iter().filter(|it| is_here(&it.active) && is_shown(&it.name)));
+
     html! {
         article.room.{ "glow" (fins) }.water[is_tank].silent[heat_w.is_none()].held[setting.as_ref().is_some_and(|it| it.is_held)] #{ "room-" (line.name) } {
             h2 { a href={ "/rooms/" (line.name) } { (scene.title(&line.name)) } }
@@ -204,7 +212,7 @@ pub(super) fn room(scene: &Scene<'_>, line: &RadiatorLine) -> Html {
                     (None, _) => "–",
                 }
             }
-            p.say { (words(scene, line, plan, day.last())) }
+            p.say { (status_text(scene, line, plan, day.last())) }
             @if is_unreachable(line) {
                 a.gone href="/#problems" { (icon("warn")) (scene.say(Word::NoAnswer)) }
             } @else if let Some(setting) = setting.as_ref().filter(|_| line.state == RadiatorState::On) {
@@ -235,7 +243,7 @@ fn modes(scene: &Scene<'_>) -> Html {
     }
 }
 
-/// It stands below the first sentence, because the mode's buttons are beyond a phone's first screen.
+/// Shows a mode other than Home below the headline, because the mode's buttons are beyond a phone's first screen.
 pub(super) fn mode_in_force(scene: &Scene<'_>) -> Html {
     let word =
         MODES.into_iter().find(|(it, _)| *it != Mode::Home && *it == mode(scene)).map(|(_, word)| word);
@@ -274,7 +282,7 @@ fn roof() -> Html {
     }
 }
 
-/// For those who are not logged in. It always looks the same, so it tells nothing.
+/// Draws the house for those who are not logged in. It always looks the same, so it reveals nothing.
 pub(super) fn from_outside() -> Html {
     html! { .scene.front aria-hidden="true" { (trees()) .house { .roof { (roof()) } .wall { i {} b {} i {} } } .ground {} } }
 }
@@ -286,6 +294,7 @@ pub(super) fn house(scene: &Scene<'_>) -> Html {
     let heats_w = Vec::from_iter(rooms.iter().filter_map(|line| heat_w(line)));
     let outdoor_c = radiators.iter().find_map(|line| line.heat.as_ref()?.outdoor_c);
     let has_targets = rooms.iter().any(|line| setting(scene, line).is_some()) || mode(scene) != Mode::Home;
+
     html! {
         section #house .scene aria-label=(scene.say(Word::Rooms)) {
             @if let Some(celsius) = outdoor_c {

@@ -28,10 +28,10 @@ impl Language {
         ["English", "Français", "Deutsch"][self as usize]
     }
 
-    /// The best of those in a header `Accept-Language`.
-    pub fn preferred(wishes: &str) -> Self {
-        let weighed = wishes.rsplit(',').filter_map(|wish| {
-            let (tag, weight) = wish.split_once(';').unwrap_or((wish, "q=1"));
+    /// Returns the known language with the highest weight in a header `Accept-Language`, or else English.
+    pub fn preferred(accepted: &str) -> Self {
+        let weighed = accepted.rsplit(',').filter_map(|entry| {
+            let (tag, weight) = entry.split_once(';').unwrap_or((entry, "q=1"));
             let code = tag.trim().split('-').next()?;
             let language = Self::ALL.into_iter().find(|it| it.code().eq_ignore_ascii_case(code))?;
             Some((language, weight.trim().strip_prefix("q=")?.parse::<f64>().ok().filter(|q| *q > 0.0)?))
@@ -43,12 +43,12 @@ impl Language {
 #[derive(Debug, Clone)]
 pub struct Locale {
     pub language: Language,
-    /// The home's, in which its schedules count.
+    /// The home's time zone, in which its schedules count.
     pub zone: TimeZone,
 }
 
 impl Locale {
-    /// For what only an admin sees.
+    /// Returns this locale in English, for what only an admin sees.
     pub(super) fn in_english(&self) -> Self {
         Self { language: Language::English, zone: self.zone.clone() }
     }
@@ -69,7 +69,7 @@ impl Locale {
         if self.language == Language::English { text } else { text.replace('.', ",") }
     }
 
-    /// `21°`, `20.5°`
+    /// Formats a temperature as `21°` or `20.5°`.
     pub(super) fn degrees(&self, celsius: f64) -> String {
         self.number(celsius, usize::from((10.0 * celsius).round() % 10.0 != 0.0)) + "°"
     }
@@ -107,7 +107,7 @@ impl Locale {
         self.say(Word::Months).split(' ').nth(self.local(at_ms).month() as usize - 1).unwrap_or_default()
     }
 
-    /// With as much of the date as it takes.
+    /// Formats a moment with as much of the date as it takes.
     pub(super) fn moment(&self, at_ms: UnixMs, now_ms: UnixMs) -> String {
         let at = self.local(at_ms);
         let apart_ms = at_ms.abs_diff(now_ms);
@@ -125,7 +125,7 @@ impl Locale {
         self.fill(Word::Date, &[&self.local(at_ms).day(), &self.month_at(at_ms)])
     }
 
-    /// French has another word before a date.
+    /// Formats "until" with a moment. French has another word before a date.
     pub(super) fn until(&self, at_ms: UnixMs, now_ms: UnixMs) -> String {
         let is_date = at_ms.abs_diff(now_ms) / DAY_MS >= WEEKDAY_DAYS;
         self.fill(if is_date { Word::UntilDate } else { Word::Until }, &[&self.moment(at_ms, now_ms)])
@@ -138,8 +138,8 @@ mod tests {
 
     #[test]
     fn the_browsers_first_wish_that_is_known_counts() {
-        let wishes = ["de-CH,de;q=0.9,en;q=0.8", "nl, en;q=0.5, fr;q=0.7", "fr, de", "es", "", "de;q=0"];
-        assert_eq!(wishes.map(|it| Language::preferred(it).code()), ["de", "fr", "fr", "en", "en", "en"]);
+        let accepted = ["de-CH,de;q=0.9,en;q=0.8", "nl, en;q=0.5, fr;q=0.7", "fr, de", "es", "", "de;q=0"];
+        assert_eq!(accepted.map(|it| Language::preferred(it).code()), ["de", "fr", "fr", "en", "en", "en"]);
     }
 
     #[test]

@@ -52,6 +52,7 @@ fn set_up(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
     let locale = scene.locale;
     let own = mailbox.own.as_ref();
     let row = |word, value: Html| html! { div { dt { (scene.say(word)) } dd { (value) } } };
+
     html! {
         section.card #{ "set-up-" (mailbox.service) } {
             .top { h2 { (scene.say(Word::SetUpDevice)) } @if let Some(space) = own.and_then(|own| space(scene, own)) { p { (space) } } }
@@ -86,6 +87,7 @@ fn passwords(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
             }
         }
     };
+
     html! {
         section.card #{ "app-passwords-" (mailbox.service) } {
             h2 { (scene.say(Word::AppPasswords)) }
@@ -103,6 +105,7 @@ fn passwords(scene: &Scene<'_>, mailbox: &MailboxView) -> Html {
 fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<AliasLine>>) -> Html {
     let names =
         Vec::from_iter(mailbox.accounts.iter().filter_map(|account| account.address.split('@').next()));
+
     html! {
         section.card #{ "accounts-" (mailbox.service) } lang="en" {
             .top { h2 { "Accounts" } code { "thermidor mail account ls" } }

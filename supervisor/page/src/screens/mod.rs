@@ -77,12 +77,12 @@ impl Screen {
         }
     }
 
-    /// The one whose log it shows.
+    /// Returns the service whose log this screen shows.
     pub(crate) fn service(&self) -> Option<&ServiceName> {
         if let Self::App(name) = self { Some(name) } else { None }
     }
 
-    /// Its place in the navigation.
+    /// Returns this screen's section in the navigation.
     fn section(&self) -> Word {
         match self {
             Self::Home | Self::Room(..) => Word::Home,
@@ -95,10 +95,11 @@ impl Screen {
     }
 }
 
-/// The element `main`, which an open page gets again whenever it changes.
+/// Renders the element `main`, which an open page gets again whenever it changes.
 pub fn main(screen: &Screen, view: &HomeView, extras: &Extras, site: &SiteFacts, locale: &Locale) -> Html {
     let english = locale.in_english();
     let scene = Scene::new(view, extras, if screen.needs() == Right::Manage { &english } else { locale });
+
     let content = match screen {
         Screen::Home => home::screen(&scene),
         Screen::Room(name, span) => room::screen(&scene, name, *span),

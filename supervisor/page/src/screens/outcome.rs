@@ -9,20 +9,20 @@ use thermidor_api::page::deed::DeedReport;
 use thermidor_api::page::logins::PageInvitation;
 use thermidor_api::page::{Right, SiteFacts, Viewer};
 
-/// For what must not vanish.
-pub fn page(said: Html, back: &str, site: &SiteFacts, locale: &Locale) -> Html {
+/// Renders an outcome on a page of its own, where it does not vanish.
+pub fn page(message: Html, back: &str, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Home),
         site,
         locale,
         html! {
             h1.unseen { (site.home) }
-            section.card { (said) .do { a.button href=(back) { (locale.say(Word::Back)) } } }
+            section.card { (message) .do { a.button href=(back) { (locale.say(Word::Back)) } } }
         },
     )
 }
 
-/// The family sees a new target on the room itself.
+/// Renders an action's report, for an admin only. The family sees a new target on the room itself.
 pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer) -> Html {
     html! {
         @if viewer.has(Right::Manage) {
@@ -40,14 +40,14 @@ pub(super) fn output(report: &DeedReport) -> Html {
     html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
 }
 
-pub fn of_invitation(person: &str, made: &PageInvitation, locale: &Locale) -> Html {
+pub fn of_invitation(person: &str, invitation: &PageInvitation, locale: &Locale) -> Html {
     let locale = &locale.in_english();
     html! {
         div lang="en" {
             h2 { "A link for " (person) }
-            p { "It logs one device in, and works until " (made.expires_ms.map(|ms| locale.local(ms).strftime("%Y-%m-%d %H:%M").to_string()).unwrap_or_default()) "." }
-            @if let Some(link) = made.plain_link() { (qr_code(&link, locale)) p { (copyable(&link, locale)) } }
-            @if let Some(link) = made.secure_link() {
+            p { "It logs one device in, and works until " (invitation.expires_ms.map(|ms| locale.local(ms).strftime("%Y-%m-%d %H:%M").to_string()).unwrap_or_default()) "." }
+            @if let Some(link) = invitation.plain_link() { (qr_code(&link, locale)) p { (copyable(&link, locale)) } }
+            @if let Some(link) = invitation.secure_link() {
                 p.soft { "That one shows the rooms and the mail settings. To change mail passwords too, the device must trust the " a href="/trust" { "home’s certificate" } " and use this one instead:" }
                 p { (copyable(&link, locale)) }
             }

@@ -18,7 +18,7 @@ pub(super) fn urgent<'s>(scene: &'s Scene<'_>) -> Vec<&'s Problem> {
     scene.verdict.causes().into_iter().filter(|it| it.needs_a_person()).collect()
 }
 
-/// How mail and apps are, and why if the home has no majority.
+/// Describes the state of mail and apps, and adds the reason if the home has no majority.
 pub(super) fn first_sentence(glance: &HomeGlance, locale: &Locale) -> String {
     let stands_still =
         |health| if !glance.quorum && health == Health::Failing { Health::Stopped } else { health };
@@ -37,28 +37,36 @@ pub(super) fn first_sentence(glance: &HomeGlance, locale: &Locale) -> String {
         Health::Running => Word::AppsRunning,
         Health::Stopped => Word::AppsStopped,
     });
+
     let words = match (of_mail, of_apps) {
         (Some(Word::MailRunning), Some(Word::AppsRunning)) => vec![Word::AllRunning],
         (Some(Word::MailStopped), Some(Word::AppsStopped)) => vec![Word::AllStopped],
         (None, None) if glance.quorum => vec![Word::HomeIsReady],
         _ => of_mail.into_iter().chain(of_apps).collect(),
     };
+
     let failing = glance.apps.map_or(0, |(_, count)| count);
-    let mut sentences = Vec::from_iter(words.into_iter().map(|word| match word {
-        Word::AppsFailing => locale.fill(word, &[&failing]),
-        _ => locale.say(word).to_owned(),
-    }));
-    sentences.extend((!glance.quorum).then(|| match glance.unreachable {
-        0 => locale.say(Word::Electing).to_owned(),
-        1 => locale.fill(Word::OneIsSilent, &[&glance.machines]),
-        many => locale.fill(Word::ManyAreSilent, &[&many, &glance.machines]),
-    }));
+    let mut sentences: Vec<_> = words
+        .into_iter()
+        .map(|word| match word {
+            Word::AppsFailing => locale.fill(word, &[&failing]),
+            _ => locale.say(word).to_owned(),
+        })
+        .collect();
+    if !glance.quorum {
+        sentences.push(match glance.unreachable {
+            0 => locale.say(Word::Electing).to_owned(),
+            1 => locale.fill(Word::OneIsSilent, &[&glance.machines]),
+            many => locale.fill(Word::ManyAreSilent, &[&many, &glance.machines]),
+        });
+    }
     sentences.join(" ")
 }
 
 pub(super) fn headline(scene: &Scene<'_>) -> Html {
     let urgent = urgent(scene);
-    let look = urgent.first().filter(|_| scene.home.quorum).map(|first| match &first.subject {
+    let first_urgent = if scene.home.quorum { urgent.first() } else { None };
+    let warning = first_urgent.map(|first| match &first.subject {
         ProblemSubject::Radiator { name } | ProblemSubject::Service { name }
             if urgent.iter().all(|it| it.subject == first.subject) =>
         {
@@ -66,10 +74,11 @@ pub(super) fn headline(scene: &Scene<'_>) -> Html {
         }
         _ => scene.say(Word::SomethingNeedsALook).to_owned(),
     });
+
     html! {
         h1 #headline aria-live="polite" {
             (first_sentence(&scene.view.glance(), scene.locale))
-            @if let Some(look) = look { " " a href="#problems" { (look) } }
+            @if let Some(warning) = warning { " " a href="#problems" { (warning) } }
         }
     }
 }
@@ -80,6 +89,7 @@ pub(super) fn plugs(scene: &Scene<'_>) -> Html {
         scene.locale.fill(word, &[&Vec::from_iter(names.iter().map(|name| scene.title(name))).join(", ")])
     };
     let Some(plugs) = &scene.verdict.plugs else { return html! {} };
+
     let (heading, spare) = match &plugs.spare[..] {
         [one, other] if plugs.armed => {
             (scene.locale.fill(Word::SwitchOneOff, &[&scene.title(one), &scene.title(other)]), None)
@@ -92,6 +102,7 @@ pub(super) fn plugs(scene: &Scene<'_>) -> Html {
     } else {
         scene.home.tie_breaker.is_some().then_some(Word::NotArmed)
     };
+
     html! {
         section #plugs .card {
             h2 { (icon("info")) (heading) }
@@ -101,7 +112,7 @@ pub(super) fn plugs(scene: &Scene<'_>) -> Html {
     }
 }
 
-/// The button that may fix it, with its label and with advice that names it.
+/// Returns the button that may fix a problem: its label, advice that refers to it, and its action.
 fn remedy(problem: &Problem) -> Option<(&'static str, &'static str, Deed)> {
     let (ProblemSubject::Radiator { name } | ProblemSubject::Service { name }) = &problem.subject else {
         let advice = "check the address that the details name, then send a test";
@@ -137,7 +148,7 @@ fn remedy(problem: &Problem) -> Option<(&'static str, &'static str, Deed)> {
     })
 }
 
-/// A room or an app is called as on its card.
+/// Returns a problem's title, in which a room or an app is called as on its card.
 pub(super) fn title(scene: &Scene<'_>, problem: &Problem, language: Language) -> String {
     let name = problem.subject.name().map(|name| match problem.subject {
         ProblemSubject::Secret { .. } => name.to_owned(),
@@ -146,13 +157,14 @@ pub(super) fn title(scene: &Scene<'_>, problem: &Problem, language: Language) ->
     titles(&problem.code, name.as_deref())[language as usize].clone()
 }
 
-/// The cards of the problems that are meant, or that have caused one that is.
-pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&Problem) -> bool) -> Html {
-    let is_shown = |it: &&Problem| is_meant(it) || scene.verdict.consequences(it).into_iter().any(&is_meant);
+/// Renders the cards of the problems that match, or that have caused one that does.
+pub(super) fn cards(scene: &Scene<'_>, is_wanted: impl Fn(&Problem) -> bool) -> Html {
+    let is_shown =
+        |it: &&Problem| is_wanted(it) || scene.verdict.consequences(it).into_iter().any(&is_wanted);
     html! { @for problem in scene.verdict.causes().into_iter().filter(is_shown) { (card(scene, problem)) } }
 }
 
-/// For an admin.
+/// Renders a problem's card, for an admin.
 pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
     let service = problem.service().filter(|name| scene.view.apps.contains_key(*name));
     if matches!(problem.code, ProblemCode::RestoreStuck | ProblemCode::BackupMayBeNewer)
@@ -166,6 +178,7 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
             }
         };
     }
+
     let more = match (&problem.code, service) {
         (ProblemCode::BackupAtRisk, _) => ("/backups".to_owned(), "Show the backups"),
         (_, Some(name)) => (format!("/apps/{name}"), "Show its log"),
@@ -176,6 +189,7 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
         (None, true) => "`thermidor doctor` checks the home, and says how to fix each fault",
         (None, false) => "nothing needs to be done now",
     };
+
     let consequences = scene.verdict.consequences(problem);
     let is_alike = |it: &&ProblemSubject| discriminant(*it) == discriminant(&problem.subject);
     let others = Vec::from_iter(
@@ -186,6 +200,7 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
     let is_for_terminal =
         |deed: &Deed| marked_command(hint).is_some_and(|command| deed.command().starts_with(command));
     let advice = remedy.as_ref().filter(|(.., deed)| is_for_terminal(deed)).map(|(_, advice, _)| *advice);
+
     html! {
         section.card.problem.warn[problem.needs_a_person()] lang="en" data-problem=(problem.id()) {
             h2 { (icon(if problem.needs_a_person() { "warn" } else { "info" })) span { (title(scene, problem, Language::English)) } }

@@ -38,7 +38,7 @@ impl From<CommandError> for FormError {
     }
 }
 
-/// Only an admin reads the home's own sentences, which are English.
+/// Renders a refusal. Only an admin reads the home's own sentences, which are English.
 pub(super) fn explained(refused: &FormError, is_admin: bool, locale: &Locale) -> Html {
     let (error, field, output) = match refused {
         FormError::Input { field, word, values } => {
@@ -47,8 +47,8 @@ pub(super) fn explained(refused: &FormError, is_admin: bool, locale: &Locale) ->
         }
         FormError::Home { error, field, output } => (error, field.as_deref(), output),
     };
-    if let Some(worded) = error.refusal.as_deref().and_then(|refusal| of_value(refusal, field, locale)) {
-        return worded;
+    if let Some(message) = error.refusal.as_deref().and_then(|refusal| translated(refusal, field, locale)) {
+        return message;
     }
 
     let problem = error.problem();
@@ -74,14 +74,14 @@ pub(super) fn explained(refused: &FormError, is_admin: bool, locale: &Locale) ->
     }
 }
 
-/// The refusals that the page has its own words for. `field` is the one that the form's route has named.
-fn of_value(refusal: &Refusal, field: Option<&str>, locale: &Locale) -> Option<Html> {
+/// Renders the refusals that the page has its own texts for. `field` is the field that the form's route has named.
+fn translated(refusal: &Refusal, field: Option<&str>, locale: &Locale) -> Option<Html> {
     let at = |field, text: &str| Some(framed(field, text, html! {}));
     let range = |lowest, highest| {
         locale.fill(Word::ChooseBetween, &[&locale.degrees(lowest), &locale.degrees(highest)])
     };
     match refusal {
-        Refusal::Setting(why) => match **why {
+        Refusal::Setting(reason) => match **reason {
             SettingRefusal::ModeEndsInPast(_) => at("until", locale.say(Word::ChooseLaterDay)),
             SettingRefusal::TargetOutOfRange { .. } => {
                 at("celsius", &range(TARGET_RANGE_C.0, TARGET_RANGE_C.1))
@@ -89,7 +89,7 @@ fn of_value(refusal: &Refusal, field: Option<&str>, locale: &Locale) -> Option<H
             SettingRefusal::HomeModeHasNoEnd => at("until", locale.say(Word::HomeModeHasNoEnd)),
             SettingRefusal::MakesNoHeat(_) => at("", locale.say(Word::NoLongerThere)),
         },
-        Refusal::Page(why) => match &**why {
+        Refusal::Page(reason) => match &**reason {
             PageRefusal::NoLink => at("", locale.say(Word::DeadLink)),
             PageRefusal::NoLogin | PageRefusal::TankIsForAdmin(_) => at("", locale.say(Word::NotAllowed)),
             PageRefusal::TooMany => at("", locale.say(Word::TooManyLogins)),

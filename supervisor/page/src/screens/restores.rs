@@ -1,5 +1,5 @@
-//! Restores: the forms that begin one, and what one waits for. The page has its own words for that, because those of the
-//! command line name options that a reader here can't give.
+//! Restores: the forms that begin one, and what one waits for. The page has its own texts for that, because those of
+//! the command line name options that a reader here can't give.
 
 use super::scene::Scene;
 use super::widgets::{action, action_with, sentence};
@@ -21,7 +21,8 @@ fn backup_text(scene: &Scene<'_>, backup: &RestoreSource) -> String {
     format!("the backup at {} ({})", backup.friend, scene.when(Some(backup.made_ms)))
 }
 
-/// What the restore of a service waits for, or why the service is held; `None` if it waits for nothing.
+/// Describes what the restore of a service waits for, or why the service is held. Returns `None` if it waits for
+/// nothing.
 pub(super) fn waiting_text(scene: &Scene<'_>, service: &str) -> Option<String> {
     if let Some(question) = scene.view.backup_questions.get(service) {
         return Some(question_text(scene, question));
@@ -45,7 +46,7 @@ pub(super) fn waiting_text(scene: &Scene<'_>, service: &str) -> Option<String> {
 }
 
 fn question_text(scene: &Scene<'_>, question: &Question) -> String {
-    let why = match question {
+    let reason = match question {
         Question::Unasked { places, .. } => {
             format!(
                 "{} may have newer data. Once that is connected, it goes on by itself",
@@ -68,23 +69,23 @@ fn question_text(scene: &Scene<'_>, question: &Question) -> String {
             format!("{} is newer, but an earlier restore still keeps files aside", backup_text(scene, backup))
         }
     };
-    format!("it is stopped, because {why}")
+    format!("it is stopped, because {reason}")
 }
 
-/// The cards of all restores and held services for which `is_meant` holds.
-pub(super) fn cards(scene: &Scene<'_>, is_meant: impl Fn(&str) -> bool) -> Html {
+/// The cards of all restores and held services for which `is_wanted` holds.
+pub(super) fn cards(scene: &Scene<'_>, is_wanted: impl Fn(&str) -> bool) -> Html {
     html! {
-        @for (service, question) in scene.view.backup_questions.iter().filter(|(name, _)| is_meant(name.as_str())) {
+        @for (service, question) in scene.view.backup_questions.iter().filter(|(name, _)| is_wanted(name.as_str())) {
             (question_card(scene, service, question))
         }
-        @for line in scene.home.restores.iter().filter(|line| is_meant(&line.service)) {
+        @for line in scene.home.restores.iter().filter(|line| is_wanted(&line.service)) {
             @if let Ok(service) = line.service.parse() { (card(scene, service, line)) }
         }
     }
 }
 
 fn question_card(scene: &Scene<'_>, service: &ServiceName, question: &Question) -> Html {
-    let backup = question.backup().filter(|_| !matches!(question, Question::FilesSetAside(_)));
+    let backup = if matches!(question, Question::FilesSetAside(_)) { None } else { question.backup() };
     html! {
         section.card.warn #{ "held-" (service) } lang="en" {
             h2 { "Which data should " (scene.title(service.as_str())) " have?" }
@@ -100,7 +101,7 @@ fn question_card(scene: &Scene<'_>, service: &ServiceName, question: &Question) 
 
 fn card(scene: &Scene<'_>, service: ServiceName, line: &RestoreLine) -> Html {
     let pending = scene.view.pending_restores.get(&service);
-    let waiting = waiting_text(scene, service.as_str()).filter(|_| !line.trouble.is_empty());
+    let waiting = if line.trouble.is_empty() { None } else { waiting_text(scene, service.as_str()) };
     html! {
         section.card.warn[waiting.is_some()] #{ "restore-" (service) } lang="en" {
             h2 { "Restore of " (scene.title(service.as_str())) @if let Some(pending) = pending { ": " (pending.part) } }
@@ -128,7 +129,7 @@ fn cancel_label(pending: &PendingRestore, line: &RestoreLine) -> &'static str {
     }
 }
 
-/// Such a restore only adds files, so the form asks nothing.
+/// Renders a form that begins a restore. Such a restore only adds files, so the form asks for no confirmation.
 fn form(scene: &Scene<'_>, label: &str, service: &ServiceName, fields: Html) -> Html {
     let deed =
         Deed::Restore { service: service.clone(), path: String::new(), as_of: None, deleted_since: None };

@@ -20,6 +20,7 @@ pub(super) fn screen(scene: &Scene<'_>, name: &RadiatorName, span: ChartSpan) ->
         return html! {};
     };
     let plan = scene.view.rooms.get(&line.name);
+
     html! {
         h1 { (scene.title(&line.name)) }
         (no_changes(scene))
@@ -88,16 +89,16 @@ fn change(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine, setting: 
     }
 }
 
-/// Days with the same steps share a row.
+/// Renders the week's schedule, in which consecutive days with the same steps share a row.
 fn schedule(scene: &Scene<'_>, line: &RadiatorLine, comfort: &ComfortSpec) -> Html {
     let steps_of = |day: u16| {
-        let mut steps = Vec::from_iter(
-            (0..DAY_MINUTES).map(|minute| (minute, comfort.target_at(day * DAY_MINUTES + minute))),
-        );
+        let mut steps: Vec<_> =
+            (0..DAY_MINUTES).map(|minute| (minute, comfort.target_at(day * DAY_MINUTES + minute))).collect();
         steps.dedup_by(|later, earlier| later.1 == earlier.1);
         (usize::from(day), steps)
     };
     let days = Vec::from_iter((0..7).map(steps_of));
+
     html! {
         section #schedule .card {
             .top {
@@ -157,6 +158,7 @@ fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html
     let element_w = scene.view.rooms.get(&line.name).map(|plan| plan.element_w).filter(|watts| *watts > 0.0);
     let learned = heat.and_then(|heat| heat.loss_w_per_k.zip(heat.capacity_kj_per_k));
     let is_heat_off = heat.is_some_and(|heat| heat.heat_off);
+
     html! {
         section #radiator .card.deeds lang="en" {
             h2 { "The radiator" }
@@ -177,7 +179,7 @@ fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html
 fn switch_off_progress(scene: &Scene<'_>, line: &RadiatorLine) -> String {
     let needed = scene.verdict.plugs.as_ref().filter(|plugs| plugs.keep_on.contains(&line.name));
     match (not_off_yet(scene.home, &line.name, true, &[]), needed) {
-        (Some(why), _) => format!("Leave it plugged in for now: {why}."),
+        (Some(reason), _) => format!("Leave it plugged in for now: {reason}."),
         (None, Some(plugs)) => plugs.text(),
         (None, None) => format!(
             "It can be unplugged{}. To bring it back, plug it in and switch it on here.",
@@ -191,6 +193,7 @@ fn power_card(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Ht
     let off = |power_off| Deed::Off { radiator: name.clone(), power_off };
     let has_heater = scene.view.rooms.get(&line.name).is_some_and(|plan| plan.element_w > 0.0);
     let is_prepared = line.state == RadiatorState::PoweredOff;
+
     html! {
         section #power .card.deeds lang="en" {
             h2 { "On and off" }

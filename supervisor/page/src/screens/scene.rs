@@ -25,7 +25,7 @@ pub(super) struct Scene<'s> {
     pub verdict: Verdict,
 }
 
-/// What `page.titles` calls it, or its name as a word: `living-room` is "Living room".
+/// Returns the title that `page.titles` gives a name, or else the name as a word: `living-room` is "Living room".
 pub(super) fn title(view: &HomeView, name: &str) -> String {
     view.settings.titles.get(name).cloned().unwrap_or_else(|| capitalized(&name.replace(['-', '_'], " ")))
 }
@@ -54,7 +54,7 @@ impl<'s> Scene<'s> {
         title(self.view, name)
     }
 
-    /// What stands before a figure of the whole home's heat.
+    /// Returns the mark before a figure of the whole home's heat: `~` if any radiator's heat is estimated.
     pub fn estimate_mark(&self) -> &'static str {
         if self.home.radiators.iter().any(RadiatorLine::is_estimated) { "~" } else { "" }
     }
@@ -71,7 +71,7 @@ impl<'s> Scene<'s> {
         self.locale.moment(at_ms, self.view.now_ms)
     }
 
-    /// The same in English, for what only an admin sees.
+    /// Formats a moment in English, for what only an admin sees.
     pub fn when(&self, at_ms: Option<UnixMs>) -> String {
         at_ms.map_or_else(
             || "never".to_owned(),
@@ -80,7 +80,7 @@ impl<'s> Scene<'s> {
     }
 }
 
-/// By radiator.
+/// The history of the last day, by radiator.
 pub type DayCurves = BTreeMap<String, Vec<HistoryPoint>>;
 
 pub(super) type Loaded<T> = Result<T, CommandError>;
@@ -91,7 +91,7 @@ pub struct Extras {
     pub last_day: Arc<DayCurves>,
     pub curve: Option<Loaded<Vec<HistoryPoint>>>,
     pub mailboxes: Vec<MailboxView>,
-    /// For an admin, of each of `mailboxes`.
+    /// The aliases and the queue of each of `mailboxes`. They are loaded only for an admin.
     pub aliases_and_queues: Vec<(Loaded<Vec<AliasLine>>, Loaded<MailQueue>)>,
     pub energy: Option<Loaded<EnergyReport>>,
     pub usage: HomeUsage,

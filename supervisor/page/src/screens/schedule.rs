@@ -26,6 +26,7 @@ fn degrees_field(view: &HomeView, name: &str, celsius: Option<f64>, is_required:
 fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Locale) -> Html {
     let (from, until) = span.map_or(NEW_PERIOD_HOURS, |it| (it.from_minute, it.until_minute));
     let days = span.and_then(|it| it.days);
+
     html! {
         fieldset.card.period {
             legend { @if span.is_some() { (locale.fill(Word::PeriodNumber, &[&(row + 1)])) } @else { (locale.say(Word::NewPeriod)) } }
@@ -62,6 +63,7 @@ pub fn page(view: &HomeView, name: &str, comfort: &ComfortSpec, locale: &Locale)
             .do { button.first { (locale.say(Word::SaveSchedule)) } a.button href={ "/rooms/" (name) } { (locale.say(Word::Back)) } }
         }
     };
+
     let header = frame::header(view, Word::Home, None, locale);
     frame::document(&title, &view.status.home, locale, header, frame::main(locale, content))
 }

@@ -11,30 +11,30 @@ use thermidor_api::page::deed::DeedReport;
 use thermidor_api::page::view::HomeView;
 use thermidor_api::store::{AppOrder, StoreListing, StoreOffer, StoreQuestion};
 
-/// Begins the names of the fields for an entry's own questions.
+/// The prefix of the names of the fields for an entry's own questions.
 pub const ANSWER_PREFIX: &str = "answer.";
 
-/// The button that adds the app has that of the order whose plan it stands under.
+/// Returns a hash of the order. The button that adds the app carries the hash of the order whose plan it stands under.
 pub fn fingerprint(order: &AppOrder) -> String {
     blake3::hash(serde_json::json!(order).to_string().as_bytes()).to_hex().to_string()
 }
 
-pub fn listing(view: &HomeView, words: &str, found: &StoreListing, locale: &Locale) -> Html {
+pub fn listing(view: &HomeView, query: &str, results: &StoreListing, locale: &Locale) -> Html {
     let content = html! {
         .stack {
             form.card.stack method="get" action="/add" role="search" {
-                label { "Name or purpose" input type="search" name="search" value=(words); }
+                label { "Name or purpose" input type="search" name="search" value=(query); }
                 .do { button.first { "Search" } }
                 p.soft { "These apps come from a store in Runtipi’s format. Thermidor has not tested them." }
             }
             section.card {
-                @if found.apps.is_empty() { p { "No app matches." } }
+                @if results.apps.is_empty() { p { "No app matches." } }
                 ul.rows {
-                    @for app in &found.apps {
+                    @for app in &results.apps {
                         li { a href={ "/add/" (app.id) } { span.tile { (icon("apps")) } span { b { (app.title) } small { (app.summary) } } } }
                     }
                 }
-                @if found.total > found.apps.len() { p.soft { "These are the first of " (found.total) " apps. Search to find the others." } }
+                @if results.total > results.apps.len() { p.soft { "These are the first of " (results.total) " apps. Search to find the others." } }
             }
         }
     };
@@ -45,6 +45,7 @@ fn field(question: &StoreQuestion, order: &AppOrder) -> Html {
     let name = format!("{ANSWER_PREFIX}{}", question.variable);
     let typed = order.answers.get(&question.variable);
     let (kind, completion) = if question.is_secret { ("password", "new-password") } else { ("text", "off") };
+
     html! {
         label {
             (question.label) @if !question.is_required && question.default.is_empty() { " (optional)" }
@@ -136,6 +137,7 @@ pub fn removal(view: &HomeView, name: &str, report: &DeedReport, is_applied: boo
         (true, false) => "The home is still removing the app",
     };
     let is_offered = !is_applied && report.has_ended;
+
     let content = html! {
         form #plan .card method="post" action={ "/apps/" (name) "/remove" } {
             h2 { (heading) }

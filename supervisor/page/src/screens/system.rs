@@ -107,7 +107,7 @@ fn energy(scene: &Scene<'_>) -> Html {
     }
 }
 
-/// The home notes a login's use only once a day.
+/// Describes a login's last use. It is vague because the home records a use only once a day.
 fn last_use(scene: &Scene<'_>, seen_ms: Option<UnixMs>) -> String {
     match seen_ms {
         None => "Never used".to_owned(),

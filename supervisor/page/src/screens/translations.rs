@@ -1,4 +1,5 @@
-//! Every text that the family sees, in English, French and German. `{}` stands for a value, in the same order in all three.
+//! Every text that the family sees, in English, French and German. `{}` stands for a value, in the same order in all
+//! three.
 
 macro_rules! words {
     ($($word:ident: $english:literal, $french:literal, $german:literal;)*) => {
@@ -291,12 +292,14 @@ mod tests {
                 others.iter().all(|text| text.matches("{}").count() == english.matches("{}").count()),
                 "{word:?}"
             );
+
             let jargon = ["quorum", "epoch", "replica", "lease", "generation"];
             assert!(
                 english.to_lowercase().split(' ').all(|said| jargon.iter().all(|it| !said.starts_with(it))),
                 "{word:?}"
             );
         }
+
         assert_eq!(Word::Weekdays.texts().map(|all| all.split(' ').count()), [7; 3]);
         assert_eq!(Word::Months.texts().map(|all| all.split(' ').count()), [12; 3]);
     }

@@ -32,28 +32,28 @@ pub(super) fn app_icon(scene: &Scene<'_>, service: &str) -> Html {
     })
 }
 
-/// A sentence of the home, in which backticks mark commands.
+/// Renders a text of the home, in which backticks mark commands.
 pub(super) fn marked(text: &str) -> Html {
     html! {
-        @for (at, piece) in text.split('`').enumerate() {
-            @if at % 2 == 1 { code { (piece) } } @else { (piece) }
+        @for (at, part) in text.split('`').enumerate() {
+            @if at % 2 == 1 { code { (part) } } @else { (part) }
         }
     }
 }
 
-/// The same with a capital and a full stop.
+/// Renders a text like [`marked`], with a capital and a full stop.
 pub(super) fn sentence(text: &str) -> Html {
     html! { (marked(&capitalized(text))) @if !text.ends_with(['.', '?']) { "." } }
 }
 
-/// What a form sends, so that its other fields can fill it in.
+/// Renders the hidden field with a form's action, which the form's other fields can fill in.
 pub(super) fn deed_field(deed: &Deed) -> Html {
     html! { input type="hidden" name="deed" value=(serde_json::json!(deed)); }
 }
 
 /// An admin's button, with its command.
 pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
-    // Mail goes down for everybody, or data are replaced.
+    // These actions take something away from everybody or replace data, so the script asks first.
     let is_drastic = matches!(
         deed,
         Deed::Stop { .. }
@@ -67,6 +67,7 @@ pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
             | Deed::Revoke { .. }
     );
     let question = is_drastic.then(|| format!("{label}?\n\n{}", deed.command()));
+
     html! {
         form.action method="post" action="/do" data-ask=[question] {
             (deed_field(deed)) (button(scene, label, deed)) code { (deed.command()) }
@@ -97,7 +98,7 @@ pub(super) fn facts(rows: impl IntoIterator<Item = (&'static str, Option<String>
     html! { dl.facts { @for (label, value) in rows { @if let Some(value) = value { div { dt { (label) } dd { (marked(&value)) } } } } } }
 }
 
-/// The script shows the button.
+/// Renders a text with a button that copies it. The script makes the button visible.
 pub(super) fn copyable(text: &str, locale: &Locale) -> Html {
     html! { span.copy { code { (text) } button type="button" aria-label={ (locale.say(Word::Copy)) ": " (text) } { (locale.say(Word::Copy)) } } }
 }
@@ -109,6 +110,7 @@ pub(super) fn qr_code(text: &str, locale: &Locale) -> Html {
     let dark = colors.iter().enumerate().filter(|(_, color)| **color == Color::Dark);
     let path: String =
         dark.map(|(at, _)| format!("M{} {}h1v1h-1z", at % width + 4, at / width + 4)).collect();
+
     html! {
         svg.qr viewBox={ "0 0 " (width + 8) " " (width + 8) } role="img" aria-label=(locale.say(Word::QrCode)) { path d=(path) {} }
     }

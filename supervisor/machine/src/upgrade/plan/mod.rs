@@ -15,34 +15,36 @@ use thermidor_model::{NodeId, ServiceName};
 use thermidor_raft::version::{Standing, Version};
 
 /// How long the other participants may take to record the services. All of them still run meanwhile.
-const ARMED_MAX: Duration = Duration::from_secs(60);
+const ARMED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the home may take to begin with the new version.
-const TRIAL_MAX: Duration = Duration::from_secs(30);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// What the switcher has found out about the home in one poll.
 #[derive(Debug, Clone)]
-pub struct Sight {
+pub struct Observation {
     pub me: NodeId,
     pub is_witness: bool,
-    /// With this member.
-    pub members: BTreeMap<NodeId, MemberSight>,
+    /// The members that were polled, including this one.
+    pub members: BTreeMap<NodeId, MemberObservation>,
     pub names: BTreeMap<NodeId, String>,
-    /// `None`: this machine's daemon does not show it.
+    /// The home's state, or `None` if this machine's daemon does not show it.
     pub home: Option<HomeView>,
     /// The version that this disk has as committed, if its daemon can't be asked.
     pub committed: Option<Version>,
-    /// How long this switcher has been in its phase, and by which factor the home's machines are slow.
+    /// How long this switcher has been in its phase.
     pub waited: Duration,
+    /// The factor by which timeouts are stretched for the home's machines.
     pub slowness: u32,
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct MemberSight {
-    /// `None`: it does not answer, or it runs 0.2.0.
+pub struct MemberObservation {
+    /// `None` if the member does not answer, or runs 0.2.0.
     pub standing: Option<Standing>,
-    /// `None`: it does not answer.
+    /// `None` if the member does not answer.
     pub software: Option<Software>,
-    /// It has not answered for a while.
+    /// Whether the member has not answered for a while.
     pub is_off: bool,
 }
 
@@ -87,45 +89,51 @@ impl std::fmt::Display for GiveUp {
     }
 }
 
-pub fn next_step(record: &SwitchRecord, sight: &Sight) -> Step {
-    let case = Case { record, sight };
+pub fn next_step(record: &SwitchRecord, observed: &Observation) -> Step {
+    let planner = Planner { record, observed };
     let phase = &record.progress.phase;
-    if let Some(version) = case.begun_version().filter(|_| *phase != Phase::Starting) {
+    if let Some(version) = planner.begun_version()
+        && *phase != Phase::Starting
+    {
         return Step::GoForward(version);
     }
+
     match phase {
-        Phase::Rehearsing if record.runs_already => case.after_trial(),
+        Phase::Rehearsing if record.runs_already => planner.after_trial(),
         Phase::Rehearsing => Step::Rehearse,
-        Phase::Ready if sight.is_witness => case.as_witness(),
-        Phase::Ready => case.participants().map_or_else(Step::Blocked, Step::Arm),
-        Phase::Armed | Phase::Stopping => case.before_trial(),
-        Phase::Trial => case.on_trial(),
-        Phase::Starting | Phase::Returning { .. } => case.after_trial(),
+        Phase::Ready if observed.is_witness => planner.as_witness(),
+        Phase::Ready => match planner.participants() {
+            Ok(participants) => Step::Arm(participants),
+            Err(obstacle) => Step::Blocked(obstacle),
+        },
+        Phase::Armed | Phase::Stopping => planner.before_trial(),
+        Phase::Trial => planner.on_trial(),
+        Phase::Starting | Phase::Returning { .. } => planner.after_trial(),
         Phase::Done | Phase::Failed { .. } => Step::Wait,
     }
 }
 
-struct Case<'a> {
+struct Planner<'a> {
     record: &'a SwitchRecord,
-    sight: &'a Sight,
+    observed: &'a Observation,
 }
 
-impl Case<'_> {
+impl Planner<'_> {
     fn name(&self, member: NodeId) -> String {
-        self.sight.names.get(&member).cloned().unwrap_or_else(|| format!("member {member}"))
+        self.observed.names.get(&member).cloned().unwrap_or_else(|| format!("member {member}"))
     }
 
     fn has_waited(&self, usual: Duration) -> bool {
-        self.sight.waited > usual * self.sight.slowness
+        self.observed.waited > usual * self.observed.slowness
     }
 
     /// A member's progress, if it is about this member's staged program.
-    fn progress(&self, member: &MemberSight) -> Option<Progress> {
+    fn progress(&self, member: &MemberObservation) -> Option<Progress> {
         member.software.as_ref()?.progress().filter(|it| it.release.matches(&self.record.progress.release))
     }
 
     /// A member's standing, if its daemon runs this member's staged program as a later version.
-    fn new_standing(&self, member: &MemberSight) -> Option<Standing> {
+    fn new_standing(&self, member: &MemberObservation) -> Option<Standing> {
         let running = member.software.as_ref()?.running.as_ref()?;
         member
             .standing
@@ -133,41 +141,41 @@ impl Case<'_> {
     }
 
     fn begun_version(&self) -> Option<Version> {
-        let standings = self.sight.members.values().filter_map(|member| self.new_standing(member));
-        let heard = standings.filter(|standing| standing.has_begun).map(|standing| standing.version);
-        heard.chain(self.sight.committed.filter(|version| *version >= self.record.to)).max()
+        let standings = self.observed.members.values().filter_map(|member| self.new_standing(member));
+        let begun = standings.filter(|standing| standing.has_begun).map(|standing| standing.version);
+        begun.chain(self.observed.committed.filter(|version| *version >= self.record.to)).max()
     }
 
-    fn is_on_trial(&self, member: &MemberSight) -> bool {
+    fn is_on_trial(&self, member: &MemberObservation) -> bool {
         self.new_standing(member).is_some_and(|standing| standing.version == self.record.to)
     }
 
     fn is_witness(&self, member: NodeId) -> bool {
-        let known = self.sight.home.as_ref().and_then(|home| home.state.members.get(&member));
+        let known = self.observed.home.as_ref().and_then(|home| home.state.members.get(&member));
         known.is_some_and(|it| it.role == Role::Witness)
     }
 
-    fn other_participants(&self) -> impl Iterator<Item = (NodeId, &MemberSight)> {
-        let members = self.sight.members.iter().map(|(id, member)| (*id, member));
-        members.filter(|(id, _)| *id != self.sight.me && self.record.participants.contains(id))
+    fn other_participants(&self) -> impl Iterator<Item = (NodeId, &MemberObservation)> {
+        let members = self.observed.members.iter().map(|(id, member)| (*id, member));
+        members.filter(|(id, _)| *id != self.observed.me && self.record.participants.contains(id))
     }
 
     /// Whether a member is on trial without a switcher, as after a replacement by hand. It only waits for the others.
-    fn is_ahead(&self, member: &MemberSight) -> bool {
+    fn is_ahead(&self, member: &MemberObservation) -> bool {
         self.is_on_trial(member) && self.progress(member).is_none_or(|it| !it.phase.is_under_way())
     }
 
-    /// The members that are on, were not left out and have yet to switch, with this one.
+    /// Returns this member, and the others that are on, were not left out and have yet to switch.
     fn awaited_members(&self) -> BTreeSet<NodeId> {
-        let members = self.sight.members.iter();
+        let members = self.observed.members.iter();
         let on = members.filter(|(_, member)| !member.is_off && !self.is_ahead(member)).map(|(id, _)| *id);
         let awaited = on.filter(|id| !self.record.progress.left_out.contains(&self.name(*id)));
-        awaited.chain([self.sight.me]).collect()
+        awaited.chain([self.observed.me]).collect()
     }
 
     /// A witness may not stop services, and 0.2.0 shows it nothing. So it follows the first radiator.
     fn as_witness(&self) -> Step {
-        if self.sight.members.values().any(|member| self.is_on_trial(member) && !self.is_ahead(member)) {
+        if self.observed.members.values().any(|member| self.is_on_trial(member) && !self.is_ahead(member)) {
             return Step::Try(self.awaited_members());
         }
         Step::Wait
@@ -178,7 +186,7 @@ impl Case<'_> {
         let participants = self.awaited_members();
         self.ensure_all_ready(&participants)?;
 
-        let home = self.sight.home.as_ref().filter(|home| home.has_quorum).ok_or(Obstacle::NoMajority)?;
+        let home = self.observed.home.as_ref().filter(|home| home.has_quorum).ok_or(Obstacle::NoMajority)?;
         let voters = participants.iter().filter(|id| home.voters.contains(&self.name(**id)));
         if 2 * voters.count() <= home.voters.len() {
             return Err(Obstacle::NoMajority);
@@ -197,8 +205,11 @@ impl Case<'_> {
         let mut not_staged = Vec::new();
         let mut failed = Vec::new();
         let mut not_ready = Vec::new();
-        let others =
-            self.sight.members.iter().filter(|(id, _)| **id != self.sight.me && participants.contains(id));
+        let others = self
+            .observed
+            .members
+            .iter()
+            .filter(|(id, _)| **id != self.observed.me && participants.contains(id));
         for (id, member) in others {
             let is_unknown = member.software.as_ref().is_none_or(Software::is_installing);
             let list = match self.progress(member) {
@@ -211,6 +222,7 @@ impl Case<'_> {
             };
             list.push(self.name(*id));
         }
+
         if !failed.is_empty() {
             return Err(Obstacle::FailedOn(failed));
         }
@@ -235,7 +247,7 @@ impl Case<'_> {
         if let Some(failure) = self.failure_elsewhere() {
             return Step::GoBack(failure);
         }
-        // It has seen every service stopped, and the old version may have lost its majority with it.
+        // A member on trial has seen every service stopped, and the old version may have lost its majority with it.
         if self.other_participants().any(|(_, member)| self.is_on_trial(member)) {
             return trial;
         }
@@ -244,31 +256,36 @@ impl Case<'_> {
         }
 
         if self.record.progress.phase == Phase::Armed {
-            let mut lagging = self.other_participants().filter(|(id, member)| !self.is_armed(*id, member));
-            // A radiator that restarts with the new program would be taken for lost.
-            let has_round = self.sight.home.as_ref().is_some_and(|home| home.state.tie_round.is_some());
-            return match lagging.next() {
-                None if has_round && self.has_waited(ARMED_MAX) => Step::GoBack(GiveUp::TieBreakerStays),
-                None if has_round => Step::Wait,
-                None => Step::BeginStopping,
-                Some((id, _)) if self.has_waited(ARMED_MAX) => {
-                    Step::GoBack(GiveUp::DroppedOut(self.name(id)))
-                }
-                Some(_) => Step::Wait,
-            };
+            return self.while_armed();
         }
 
         let running = self.running_services();
         if running.is_empty() {
             return trial;
         }
-        if self.sight.waited > Duration::from_secs(self.record.patience_s) {
+        if self.observed.waited > Duration::from_secs(self.record.patience_s) {
             return Step::GoBack(GiveUp::StillRunning(running.iter().map(ToString::to_string).collect()));
         }
         self.stop_next(running)
     }
 
-    fn is_armed(&self, id: NodeId, member: &MemberSight) -> bool {
+    /// Stopping begins once every other participant is armed and the tie-breaker is disarmed.
+    fn while_armed(&self) -> Step {
+        let mut lagging = self.other_participants().filter(|(id, member)| !self.is_armed(*id, member));
+        // With an armed tie-breaker, a radiator that restarts with the new program would be taken for lost.
+        let has_round = self.observed.home.as_ref().is_some_and(|home| home.state.tie_round.is_some());
+        match lagging.next() {
+            None if has_round && self.has_waited(ARMED_TIMEOUT) => Step::GoBack(GiveUp::TieBreakerStays),
+            None if has_round => Step::Wait,
+            None => Step::BeginStopping,
+            Some((id, _)) if self.has_waited(ARMED_TIMEOUT) => {
+                Step::GoBack(GiveUp::DroppedOut(self.name(id)))
+            }
+            Some(_) => Step::Wait,
+        }
+    }
+
+    fn is_armed(&self, id: NodeId, member: &MemberObservation) -> bool {
         self.progress(member).is_some_and(|progress| match progress.phase {
             Phase::Armed | Phase::Stopping | Phase::Trial => true,
             Phase::Ready => self.is_witness(id),
@@ -279,7 +296,7 @@ impl Case<'_> {
     /// The recorded services that are not known to have ended.
     fn running_services(&self) -> Vec<ServiceName> {
         let has_ended = |service: &ServiceName| {
-            self.sight.home.as_ref().is_some_and(|HomeView { state, .. }| {
+            self.observed.home.as_ref().is_some_and(|HomeView { state, .. }| {
                 let stays_down =
                     state.overrides.stopped.contains(service) || !state.services.contains_key(service);
                 stays_down && !state.is_active(service)
@@ -290,12 +307,14 @@ impl Case<'_> {
 
     /// Mail stops only when all else has, and while every participant answers.
     fn stop_next(&self, mut running: Vec<ServiceName>) -> Step {
-        let Some(home) = &self.sight.home else { return Step::Wait };
+        let Some(home) = &self.observed.home else { return Step::Wait };
         let is_mail = |service: &ServiceName| self.record.services.get(service).is_some_and(|it| it.is_mail);
+
         if !running.iter().all(is_mail) {
             running.retain(|service| !is_mail(service));
         }
         running.retain(|service| !home.state.overrides.stopped.contains(service));
+
         if running.is_empty() || self.other_participants().any(|(id, member)| !self.is_armed(id, member)) {
             return Step::Wait;
         }
@@ -306,11 +325,12 @@ impl Case<'_> {
         if let Some(failure) = self.failure_elsewhere() {
             return Step::GoBack(failure);
         }
-        if !self.has_waited(TRIAL_MAX) {
+        if !self.has_waited(TRIAL_TIMEOUT) {
             return Step::Wait;
         }
+
         let is_up = |id: &NodeId| {
-            let standing = self.sight.members.get(id).and_then(|member| self.new_standing(member));
+            let standing = self.observed.members.get(id).and_then(|member| self.new_standing(member));
             standing.is_some_and(|standing| standing.is_ready)
         };
         let missing = self.record.participants.iter().filter(|id| !is_up(id));
@@ -319,27 +339,31 @@ impl Case<'_> {
 
     /// Without a quorum the old version has not won: its next leader may still commit the new version's beginning.
     fn after_trial(&self) -> Step {
-        if !self.sight.home.as_ref().is_some_and(|home| home.has_quorum) {
+        if !self.observed.home.as_ref().is_some_and(|home| home.has_quorum) {
             return Step::Wait;
         }
-        let may_still_stop = |member: &MemberSight| match &member.software {
+
+        let may_still_stop = |member: &MemberObservation| match &member.software {
             None => !member.is_off,
             Some(_) => {
                 self.progress(member).is_some_and(|it| matches!(it.phase, Phase::Armed | Phase::Stopping))
             }
         };
+
         // A witness starts no service, and 0.2.0 would not tell it how far the others are.
-        let must_wait = self.record.progress.phase.failure().is_some() && !self.sight.is_witness;
+        let must_wait = self.record.progress.phase.failure().is_some() && !self.observed.is_witness;
         if must_wait && self.other_participants().any(|(_, member)| may_still_stop(member)) {
             return Step::Wait;
         }
         Step::Finish(self.services_to_start())
     }
 
-    /// Mail first. A member that was off since the switch must not start what a person has stopped in the meantime.
+    /// Returns the services to start, mail first. A member that was off since the switch must not start what a person
+    /// has stopped in the meantime.
     fn services_to_start(&self) -> Vec<ServiceName> {
-        let Some(HomeView { state, .. }) = &self.sight.home else { return Vec::new() };
-        let has_finished = |member: &MemberSight| {
+        let Some(HomeView { state, .. }) = &self.observed.home else { return Vec::new() };
+
+        let has_finished = |member: &MemberObservation| {
             member.software.is_some() && self.progress(member).is_none_or(|it| !it.phase.is_under_way())
         };
         let were_started =

@@ -32,7 +32,7 @@ fn returning() -> Phase {
 /// Salon's view of a home of three that runs mail and a calendar, with all members in one phase.
 struct Scene {
     record: SwitchRecord,
-    sight: Sight,
+    observed: Observation,
 }
 
 impl Scene {
@@ -67,7 +67,7 @@ impl Scene {
         };
         home.state.volumes.insert("mail".into(), volume);
 
-        let sight = Sight {
+        let observed = Observation {
             me: 1,
             is_witness: false,
             members: BTreeMap::new(),
@@ -77,15 +77,17 @@ impl Scene {
             waited: Duration::ZERO,
             slowness: 1,
         };
-        NAMES.iter().fold(Self { record, sight }, |scene, (id, _)| scene.member(*id, Some(phase.clone())))
+        NAMES.iter().fold(Self { record, observed }, |scene, (id, _)| scene.member(*id, Some(phase.clone())))
     }
 
-    /// A member that runs the old version.
+    /// Sets a member that runs the old version.
     fn member(mut self, id: NodeId, phase: Option<Phase>) -> Self {
         let software =
             Software { running: Some(release("1")), switch: phase.map(progress), ..Software::default() };
         let standing = Some(Standing { version: OLD, is_ready: true, has_begun: true });
-        self.sight.members.insert(id, MemberSight { standing, software: Some(software), is_off: false });
+        self.observed
+            .members
+            .insert(id, MemberObservation { standing, software: Some(software), is_off: false });
         self
     }
 
@@ -93,22 +95,24 @@ impl Scene {
         let switch = Some(progress(if has_begun { Phase::Starting } else { Phase::Trial }));
         let software = Software { running: Some(release(package)), switch, ..Software::default() };
         let standing = Some(Standing { version, is_ready: true, has_begun });
-        self.sight.members.insert(id, MemberSight { standing, software: Some(software), is_off: false });
+        self.observed
+            .members
+            .insert(id, MemberObservation { standing, software: Some(software), is_off: false });
         self
     }
 
     fn silent(mut self, id: NodeId) -> Self {
-        self.sight.members.insert(id, MemberSight::default());
+        self.observed.members.insert(id, MemberObservation::default());
         self
     }
 
     fn off(mut self, id: NodeId) -> Self {
-        self.sight.members.insert(id, MemberSight { is_off: true, ..MemberSight::default() });
+        self.observed.members.insert(id, MemberObservation { is_off: true, ..MemberObservation::default() });
         self
     }
 
     fn home(mut self, change: impl FnOnce(&mut HomeView)) -> Self {
-        change(self.sight.home.as_mut().unwrap());
+        change(self.observed.home.as_mut().unwrap());
         self
     }
 
@@ -123,18 +127,18 @@ impl Scene {
         })
     }
 
-    fn with(mut self, change: impl FnOnce(&mut SwitchRecord, &mut Sight)) -> Self {
-        change(&mut self.record, &mut self.sight);
+    fn with(mut self, change: impl FnOnce(&mut SwitchRecord, &mut Observation)) -> Self {
+        change(&mut self.record, &mut self.observed);
         self
     }
 
     fn after_s(self, seconds: u64) -> Self {
-        self.with(|_, sight| sight.waited = Duration::from_secs(seconds))
+        self.with(|_, observed| observed.waited = Duration::from_secs(seconds))
     }
 
     #[track_caller]
     fn leads_to(self, step: Step) {
-        assert_eq!(next_step(&self.record, &self.sight), step);
+        assert_eq!(next_step(&self.record, &self.observed), step);
     }
 }
 
@@ -192,7 +196,7 @@ fn nothing_stops_before_all_have_recorded_the_services_and_mail_stops_last() {
     stopping().stopped("calendar").stopped("mail").leads_to(Step::Try([1, 2, 3].into()));
     stopping()
         .runs(2, "2", NEW, false)
-        .with(|_, sight| sight.home = None)
+        .with(|_, observed| observed.home = None)
         .leads_to(Step::Try([1, 2, 3].into()));
 }
 
@@ -203,24 +207,26 @@ fn a_witness_is_not_awaited_and_follows_the_first_radiator() {
         .member(3, Some(Phase::Ready))
         .home(make_witness)
         .leads_to(Step::BeginStopping);
-    let witness = || Scene::in_phase(Phase::Ready).with(|_, sight| sight.is_witness = true);
+
+    let witness = || Scene::in_phase(Phase::Ready).with(|_, observed| observed.is_witness = true);
     witness().leads_to(Step::Wait);
     witness().runs(2, "2", NEW, false).silent(3).leads_to(Step::Try([1, 2, 3].into()));
 }
 
 #[test]
 fn a_member_whose_program_was_replaced_by_hand_holds_nobody_back_and_draws_no_witness_along() {
-    let without_switcher = |_: &mut SwitchRecord, sight: &mut Sight| {
-        sight.members.get_mut(&3).unwrap().software.as_mut().unwrap().switch = None
+    let without_switcher = |_: &mut SwitchRecord, observed: &mut Observation| {
+        observed.members.get_mut(&3).unwrap().software.as_mut().unwrap().switch = None
     };
     let scene = || Scene::in_phase(Phase::Ready).runs(3, "2", NEW, false).with(without_switcher);
+
     scene().leads_to(Step::Arm([1, 2].into()));
-    scene().with(|_, sight| sight.is_witness = true).leads_to(Step::Wait);
+    scene().with(|_, observed| observed.is_witness = true).leads_to(Step::Wait);
 }
 
 #[test]
 fn a_witness_that_goes_back_waits_for_no_member_that_refuses_it() {
-    let scene = Scene::in_phase(returning()).silent(2).with(|_, sight| sight.is_witness = true);
+    let scene = Scene::in_phase(returning()).silent(2).with(|_, observed| observed.is_witness = true);
     scene.leads_to(Step::Finish(Vec::new()));
 }
 
@@ -229,7 +235,7 @@ fn a_trial_ends_with_its_time_or_with_another_members_failure() {
     let trial = || Scene::in_phase(Phase::Trial).runs(1, "2", NEW, false).runs(2, "2", NEW, false).silent(3);
     trial().after_s(29).leads_to(Step::Wait);
     trial().after_s(31).leads_to(Step::GoBack(GiveUp::NotUp(cave())));
-    trial().after_s(31).with(|_, sight| sight.slowness = 2).leads_to(Step::Wait);
+    trial().after_s(31).with(|_, observed| observed.slowness = 2).leads_to(Step::Wait);
     trial()
         .member(3, Some(returning()))
         .leads_to(Step::GoBack(GiveUp::FailedOn { member: "cave".into(), why: "x".into() }));
@@ -241,10 +247,10 @@ fn a_version_that_has_begun_wins_in_every_phase() {
     for phase in [Phase::Rehearsing, Phase::Ready, Phase::Armed, Phase::Stopping, Phase::Trial, returning()] {
         let scene = || Scene::in_phase(phase.clone()).after_s(1000);
         scene().runs(2, "2", later, true).leads_to(Step::GoForward(later));
-        scene().silent(1).with(|_, sight| sight.committed = Some(NEW)).leads_to(Step::GoForward(NEW));
+        scene().silent(1).with(|_, observed| observed.committed = Some(NEW)).leads_to(Step::GoForward(NEW));
 
         let other_program = scene().runs(2, "3", NEW, true);
-        assert!(!matches!(next_step(&other_program.record, &other_program.sight), Step::GoForward(_)));
+        assert!(!matches!(next_step(&other_program.record, &other_program.observed), Step::GoForward(_)));
     }
 }
 
@@ -268,7 +274,7 @@ fn services_start_again_once_nobody_stops_them_but_not_those_that_a_person_has_s
 
 #[test]
 fn nothing_is_stopped_before_the_tie_breaker_is_disarmed() {
-    let step = |scene: Scene| next_step(&scene.record, &scene.sight);
+    let step = |scene: Scene| next_step(&scene.record, &scene.observed);
     let armed =
         || Scene::in_phase(Phase::Armed).home(|home| home.state.tie_round = Some(serde::de::IgnoredAny));
     assert!(armed().record.disarms_tie_breaker());
