@@ -7,7 +7,7 @@ pub(crate) fn not_on_a_witness() -> CommandError {
     CommandError::advised("a witness only votes", ": ", "run this on a radiator")
 }
 
-/// The error of an order to a volume's process. The command has named the volume already.
+/// Converts the error of an order to a volume's process. The command has named the volume already.
 pub(crate) fn order_error(error: ControlError) -> CommandError {
     match error {
         ControlError::Refused { why: Refused::Advised { text, hint }, .. } => {

@@ -26,8 +26,8 @@ use tokio_util::codec::{Framed, LinesCodec};
 /// How long a command may wait for a majority.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the caller may take to accept a line of an answer.
-const TAKE_MAX: Duration = Duration::from_secs(30);
+/// How long the caller may take to accept a line of a response.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn member(state: &State, name: &RadiatorName) -> Result<NodeId, CommandError> {
     state.node(name).ok_or_else(|| CommandError::from(state.unknown_radiator(name)))
@@ -50,25 +50,25 @@ pub async fn ensure_clock_agrees(node: &Node, option: &str) -> Result<(), Comman
     Err(CommandError::new(text).with_hint("`thermidor doctor` shows which clock to set"))
 }
 
-/// The state with what was agreed on a moment ago.
+/// Returns the state, including what was agreed on a moment ago.
 pub async fn current_state(node: &Node) -> Result<Arc<State>, CommandError> {
     node.current_state(within(COMMAND_TIMEOUT)).await.map_err(|_| no_quorum(node))
 }
 
-/// Proposes a command and reports the result in words.
+/// Proposes a command, and turns its outcome into a message for a person.
 pub async fn propose_command(node: &Node, command: Command) -> Result<Done, CommandError> {
     propose_command_at(node, unix_ms(), command).await
 }
 
-/// The same with another time than that of this machine's clock.
+/// Like [`propose_command`], but with another time than that of this machine's clock.
 pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) -> Result<Done, CommandError> {
     match node.propose_once_at(at_ms, command, within(COMMAND_TIMEOUT)).await {
         Ok(outcome) => outcome.try_into(),
         Err(e @ ProposeError::Unknown(_)) => {
-            let why = missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
+            let error = missing_voters(node).map_or_else(|| e.to_string(), |missing| missing.error().text);
             let unknown = Problem::new(
                 ProblemCode::OutcomeUnknown,
-                format!("{why}. The command may have taken effect"),
+                format!("{error}. The command may have taken effect"),
             );
             Err(unknown.advise(": ", "check with `thermidor status` before you try again").into())
         }
@@ -80,7 +80,7 @@ pub async fn propose_command_at(node: &Node, at_ms: UnixMs, command: Command) ->
 /// Proposes a command of the daemon's own. A refusal is an error too.
 pub async fn record(node: &Node, command: Command) -> anyhow::Result<()> {
     match node.propose(command, within(COMMAND_TIMEOUT)).await? {
-        Outcome::Refused(why) => anyhow::bail!("{why}"),
+        Outcome::Refused(error) => anyhow::bail!("{error}"),
         _ => Ok(()),
     }
 }
@@ -90,8 +90,8 @@ pub async fn record(node: &Node, command: Command) -> anyhow::Result<()> {
 pub async fn record_event(node: &Node, fact: impl Into<Fact>) -> bool {
     let fact = fact.into();
     let recorded = propose_command(node, Command::Record { fact: Box::new(fact.clone()) }).await;
-    if let Err(why) = &recorded {
-        tracing::warn!("can't record the event \"{}\": {why}", Wording::of(&fact));
+    if let Err(error) = &recorded {
+        tracing::warn!("can't record the event \"{}\": {error}", Wording::of(&fact));
     }
     recorded.is_ok()
 }
@@ -99,9 +99,9 @@ pub async fn record_event(node: &Node, fact: impl Into<Fact>) -> bool {
 /// The connection of one command.
 pub type ApiConnection = Framed<UnixStream, LinesCodec>;
 
-pub async fn send_reply(line: &mut ApiConnection, reply: Reply) -> anyhow::Result<()> {
-    let sent = line.send(serde_json::to_string(&reply)?);
-    Ok(timeout(TAKE_MAX, sent).await.context("it does not read its answer")??)
+pub async fn send_reply(connection: &mut ApiConnection, reply: Reply) -> anyhow::Result<()> {
+    let sending = connection.send(serde_json::to_string(&reply)?);
+    Ok(timeout(SEND_TIMEOUT, sending).await.context("it does not read its answer")??)
 }
 
 /// The voters that this member can't reach, if the others are no majority.
@@ -109,7 +109,7 @@ pub fn missing_voters(node: &Node) -> Option<MissingVoters> {
     MissingVoters::of(&node.state().borrow(), voting_members(node), &node.unreachable_voters())
 }
 
-/// How many members vote. The stand-in of a tie-breaker is none.
+/// How many members vote. The stand-in of a tie-breaker does not count.
 pub fn voting_members(node: &Node) -> usize {
     node.leadership().borrow().voters.iter().filter(|voter| round_of(**voter).is_none()).count()
 }
@@ -137,8 +137,8 @@ pub fn needs_others(request: &Request) -> bool {
     )
 }
 
-/// Restarts a service in place, so that its volumes are attached again. `None`: the service does not run here, or is
-/// stopping already.
+/// Returns the command that restarts a service in place, so that its volumes are attached again. Returns `None` if the
+/// service does not run here, or is stopping already.
 pub fn restart_here(
     state: &State,
     here: NodeId,

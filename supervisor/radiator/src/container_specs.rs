@@ -24,14 +24,14 @@ use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 /// The configuration of each declared service's container, or why there is none.
 pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, Failure>>;
 
-/// The same for each app. An app is not in [`ContainerPlans`].
+/// The configuration of each app, or why there is none. An app is not in [`ContainerPlans`].
 pub type AppPlans = BTreeMap<ServiceName, Result<AppPlan, Failure>>;
 
 /// What the configurations depend on beside the state: [`BuildContexts::changes`], and for a web server the LAN.
-type PlanGround = (u64, Option<BTreeSet<LanPrefix>>);
+type PlanInputs = (u64, Option<BTreeSet<LanPrefix>>);
 
 /// The configurations for one applied state.
-type PlansOfState = (Arc<State>, PlanGround, Arc<ContainerPlans>, Arc<AppPlans>);
+type CachedPlans = (Arc<State>, PlanInputs, Arc<ContainerPlans>, Arc<AppPlans>);
 
 /// Writes the files that the container of a recipe reads, into a folder.
 pub type WriteFiles = dyn Fn(&State, &ServiceName, &RecipeSpec, &Path) -> anyhow::Result<()> + Send + Sync;
@@ -43,7 +43,7 @@ pub struct ContainerSpecs {
     pub(super) paths: Paths,
     pub build_contexts: BuildContexts,
     pub sealed: SealedDeclaration,
-    plans: Arc<Mutex<Option<PlansOfState>>>,
+    plans: Arc<Mutex<Option<CachedPlans>>>,
     roots: Arc<Mutex<WrittenRoots>>,
     trials: Arc<ImageTrials>,
     write_files: Arc<WriteFiles>,
@@ -75,23 +75,24 @@ impl ContainerSpecs {
         self.all_plans().0
     }
 
-    /// Those of the apps.
+    /// The configurations of the apps for the present state.
     pub(crate) fn app_plans(&self) -> Arc<AppPlans> {
         self.all_plans().1
     }
 
-    /// Both, of the same state.
+    /// The configurations of the services and of the apps, both for the same state.
     pub(super) fn all_plans(&self) -> (Arc<ContainerPlans>, Arc<AppPlans>) {
         let state = self.node.state().borrow();
-        let mut kept = self.plans.lock();
-        // Writing the web server's files reports a failure.
+        let mut cached = self.plans.lock();
+        // An error is ignored here, because writing the web server's files reports it.
         let lan = state.spec().and_then(|home| home.web_server()).and_then(|_| lan_prefixes().ok());
         let changes = (self.build_contexts.changes(), lan);
         if let Some((_, _, plans, apps)) =
-            kept.as_ref().filter(|(of, at, ..)| Arc::ptr_eq(of, &state) && *at == changes)
+            cached.as_ref().filter(|(of, at, ..)| Arc::ptr_eq(of, &state) && *at == changes)
         {
             return (plans.clone(), apps.clone());
         }
+
         let mut plans = ContainerPlans::new();
         let mut apps = AppPlans::new();
         for (name, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
@@ -101,13 +102,15 @@ impl ContainerSpecs {
                 plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| failure_of(&e)));
             }
         }
+
         if !apps.is_empty() {
             let roots = self.roots.lock().folder(&state, || roots_for_parts(&self.node, &state, &self.paths));
             apps.values_mut().flatten().for_each(|plan| plan.trusted_roots.clone_from(&roots));
         }
+
         let plans = Arc::new(plans);
         let apps = Arc::new(apps);
-        *kept = Some((state, changes, plans.clone(), apps.clone()));
+        *cached = Some((state, changes, plans.clone(), apps.clone()));
         (plans, apps)
     }
 
@@ -134,6 +137,7 @@ impl ContainerSpecs {
         for folder in folders.filter_map(|folder| state.declared_service(folder)) {
             places.extend(self.places(folder)?);
         }
+
         let mut plan = self.app_plan_on(state, name, spec, &places, [&config, &run])?;
         plan.leave_out_subnets(|network| state.network_awaits_import(name, network));
         let project = state.spec().and_then(|home| home.unique_project(spec.app.as_deref()?));
@@ -156,7 +160,8 @@ impl ContainerSpecs {
         for hash in app.all_parts().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
             packed.insert(hash, self.build_contexts.for_build(state, hash)?);
         }
-        let ground = ResolveInputs {
+
+        let inputs = ResolveInputs {
             volumes,
             config,
             run,
@@ -165,7 +170,7 @@ impl ContainerSpecs {
             context: &|hash| packed.get(hash).cloned().flatten(),
         };
         let version = |part: &str, image: &str| state.part_version(name, part, image).map(str::to_owned);
-        Ok(recipe::app::resolve(name, spec, app, &ground, &version)?)
+        Ok(recipe::app::resolve(name, spec, app, &inputs, &version)?)
     }
 
     fn plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<ContainerSpec> {
@@ -176,6 +181,7 @@ impl ContainerSpecs {
         if matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
             std::fs::create_dir_all(&run).with_context(|| run.display().to_string())?;
         }
+
         if let Some(recipe) = &spec.recipe {
             self.write_files(state, name, recipe, &config)?;
         }
@@ -207,7 +213,8 @@ impl ContainerSpecs {
             Some(hash) => self.build_contexts.for_build(state, hash)?,
             None => None,
         };
-        let ground = ResolveInputs {
+
+        let inputs = ResolveInputs {
             volumes,
             config,
             run,
@@ -215,7 +222,8 @@ impl ContainerSpecs {
             secret: &|secret| self.secret(state, secret),
             context: &|_| packed.clone(),
         };
-        let mut plan = recipe::resolve(name, spec, &ground)?;
+        let mut plan = recipe::resolve(name, spec, &inputs)?;
+
         // A vault reads the home's name only at its start, so a renamed home needs another container.
         if matches!(spec.recipe, Some(RecipeSpec::Vault(_)))
             && let Some(home) = &state.home
@@ -227,6 +235,7 @@ impl ContainerSpecs {
         if let Some(rewound) = state.mail_rewound(name) {
             plan.environment.insert("THERMIDOR_REWOUND".into(), rewound.to_string());
         }
+
         let version = state.image_version(name, &plan.image.name()).map(str::to_owned);
         plan.image = plan.image.at_version(version);
         if self.image_trial(name).is_some_and(|trial| trial.why_rejected(&plan.image).is_some()) {
@@ -239,7 +248,7 @@ impl ContainerSpecs {
         self.trials.get(service)
     }
 
-    /// It blocks.
+    /// Stores or ends a service's trial, and discards the cached configurations. Blocks.
     pub(crate) fn set_image_trial(&self, service: &ServiceName, trial: Option<ImageTrial>) {
         self.trials.set(service, trial);
         *self.plans.lock() = None;

@@ -37,25 +37,25 @@ use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
 /// How often the engine is asked, beside its events and changes of the home's state.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How often each container is inspected while none runs; in between the engine is only asked which there are.
-const STANDBY_EVERY: Duration = Duration::from_secs(30);
+const STANDBY_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How often the engine is asked while it does not answer.
-const TROUBLE_EVERY: Duration = Duration::from_millis(500);
+const ENGINE_DOWN_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Least time between two requests after changes of the state: a busy home applies hundreds of commands a second.
-const APPLIED_EVERY: Duration = Duration::from_millis(200);
+/// The least time between two requests after changes of the state: a busy home applies hundreds of commands a second.
+const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
-/// How far back events are requested when the connection for them is opened again, s.
+/// How far back events are requested when the connection for them is opened again.
 const EVENTS_BACK_S: u64 = 1;
 
 /// How long to wait before the events are requested again.
-const EVENTS_AGAIN: Duration = Duration::from_secs(1);
+const EVENTS_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How long killing through the control group may take before the engine is asked to kill.
-pub(super) const KILL_MAX: Duration = Duration::from_millis(500);
+pub(super) const KILL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The containers of this radiator's services. Cheap to clone.
 #[derive(Clone)]
@@ -75,9 +75,10 @@ pub struct Containers {
 
 impl Containers {
     /// Stores what the engine has answered to a start, so that clients get through before other containers have started.
+    #[deprecated = "note_started=>record_started"]
     pub async fn note_started(&self, started: &ContainerStatus) {
-        let runs = self.shared.lock().note_running(started, Instant::now());
-        if runs { self.announce_change() } else { self.refresh().await }
+        let is_running = self.shared.lock().note_running(started, Instant::now());
+        if is_running { self.announce_change() } else { self.refresh().await }
     }
 
     /// Decides again about the parts of the apps that are active here.
@@ -103,14 +104,16 @@ impl Containers {
     }
 
     /// Stores that the engine does not answer, and what still runs according to the kernel.
-    pub fn note_engine_failure(&self, why: &EngineError) {
+    #[deprecated = "note_engine_failure=>record_engine_failure"]
+    pub fn note_engine_failure(&self, error: &EngineError) {
         if self.shared.lock().containers().is_empty() {
             let registered = self.registered_containers();
             self.shared.lock().assume_containers(registered);
         }
+
         let state = self.node.state().borrow();
-        let is_alive = |found: &ContainerStatus| self.lives(&state, found);
-        if self.shared.lock().note_engine_failure(why.to_string(), Instant::now(), is_alive) {
+        let is_alive = |found: &ContainerStatus| self.is_alive(&state, found);
+        if self.shared.lock().note_engine_failure(error.to_string(), Instant::now(), is_alive) {
             self.announce_change();
         }
     }
@@ -172,12 +175,12 @@ impl Worker for ContainerMonitor {
     }
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
-        let rested_at = within(APPLIED_EVERY);
+        let earliest_refresh = within(REFRESH_INTERVAL_MIN);
         tokio::select! {
             () = until_refresh_is_due(&self.containers) => {}
             changed = self.states.changed() => {
                 changed?;
-                sleep_until(rested_at).await;
+                sleep_until(earliest_refresh).await;
             }
         }
         Ok(())
@@ -188,12 +191,17 @@ impl Worker for ContainerMonitor {
 async fn until_refresh_is_due(containers: &Containers) {
     let began = Instant::now();
     loop {
-        let troubled = containers.shared.lock().is_engine_down();
-        let every = if troubled { TROUBLE_EVERY } else { slowness::stretched_less(LOOK_EVERY) };
-        sleep_until(next_tick(every)).await;
+        let is_engine_down = containers.shared.lock().is_engine_down();
+        let interval =
+            if is_engine_down { ENGINE_DOWN_POLL_INTERVAL } else { slowness::stretched_less(POLL_INTERVAL) };
+        sleep_until(next_tick(interval)).await;
+
         let state = containers.node.state().borrow();
         let standbys = containers.shared.lock().standbys(&state, containers.node.id());
-        let Some(standbys) = standbys.filter(|_| began.elapsed() < STANDBY_EVERY) else { return };
+        let Some(standbys) = standbys else { return };
+        if began.elapsed() >= STANDBY_POLL_INTERVAL {
+            return;
+        }
         match containers.engine.services().await {
             Ok(listed) if listed == standbys => {}
             Ok(_) => return,
@@ -240,14 +248,14 @@ impl Worker for EngineEventFollower {
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         let containers = &self.containers;
         if let Some(events) = self.events.take() {
-            let why = list_after_events(events, || containers.refresh()).await;
+            let error = list_after_events(events, || containers.refresh()).await;
             containers.shared.lock().note_event_stream(false);
-            debug!("lost the engine's event stream: {why}");
+            debug!("lost the engine's event stream: {error}");
             // The engine may have stopped, and its containers with it.
             containers.refresh().await;
         }
 
-        tokio::time::sleep(EVENTS_AGAIN).await;
+        tokio::time::sleep(EVENTS_RETRY_DELAY).await;
         Ok(())
     }
 }
@@ -272,7 +280,7 @@ pub type StopRequest<'a> = BoxFuture<'a, Option<Duration>>;
 /// What features do when a service starts or stops, or its volumes are detached. The daemon passes these hooks in.
 #[derive(Clone, Copy)]
 pub struct ServiceHooks {
-    /// Its last argument starts the containers.
+    /// Wraps the start of a service. The last argument starts the containers.
     pub around_start:
         for<'a> fn(&'a Paths, &'a SharedObserved, &'a State, &'a ServiceName, HookWork<'a>) -> HookWork<'a>,
     /// May ask a service to shut down before it gets a signal. The last argument is the id of its first process.

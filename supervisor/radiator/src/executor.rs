@@ -1,13 +1,13 @@
 //! Carries out one step. Decides nothing: the step and its epoch come from the reconciler.
 
-use super::containers::{Containers, KILL_MAX};
+use super::containers::{Containers, KILL_TIMEOUT};
 use super::networks;
 use crate::apps::app_steps;
 use crate::ingress::held_replies;
 use crate::volumes::{VolumeError, Volumes};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_fence::ServiceClock;
 use thermidor_host::slowness;
@@ -18,18 +18,18 @@ use thermidor_model::{Command, Outcome, ServiceName, VolumeName};
 use thermidor_raft::Node;
 use thermidor_services::docker::{EngineError, cgroup_of, ignores_sigterm};
 
-/// Time limit for a command to the home.
-const PROPOSE_MAX: Duration = Duration::from_secs(2);
+/// The time limit for a command to the home.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the engine may take to report an end once the process is gone, and how often it is asked.
-const ENGINE_TELLS_MAX: Duration = Duration::from_secs(1);
-const ENGINE_TELLS_EVERY: Duration = Duration::from_millis(20);
+const END_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const END_REPORT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How often a move checks whether the container has ended.
-const ENDED_EVERY: Duration = Duration::from_millis(10);
+const CGROUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long to wait after a lease was given back before the service's next step.
-const GIVE_BACK_REST: Duration = Duration::from_millis(200);
+const GIVE_BACK_DELAY: Duration = Duration::from_millis(200);
 
 /// If an image here cannot prove that it is up to date, the other members of its volume must be reachable before it is
 /// attached. The leader is asked first who they are: the record here may be as old as the disk.
@@ -38,16 +38,17 @@ async fn refresh_in_sync_set(
     volumes: &BTreeMap<VolumeName, u64>,
 ) -> anyhow::Result<()> {
     let unproved: Vec<VolumeName> = {
-        let found = containers.shared.lock();
-        let proves_nothing = |name: &&VolumeName| found.replicas().get(*name).is_none_or(|r| r.unproved);
+        let observed = containers.shared.lock();
+        let proves_nothing = |name: &&VolumeName| observed.replicas().get(*name).is_none_or(|r| r.unproved);
         volumes.keys().filter(proves_nothing).cloned().collect()
     };
     if unproved.is_empty() {
         return Ok(());
     }
+
     let state = containers
         .node
-        .current_state(within(slowness::stretched(PROPOSE_MAX)))
+        .current_state(within(slowness::stretched(PROPOSE_TIMEOUT)))
         .await
         .context("asking the leader which replicas are in sync")?;
     let has_others =
@@ -71,11 +72,13 @@ pub async fn execute(
         Step::Prepare => containers.prepare(service).await?,
         Step::Attach { epoch, volumes: wanted } => {
             refresh_in_sync_set(containers, wanted).await?;
+
             let mut attaching = Vec::new();
             for (volume, volume_epoch) in wanted {
                 attaching.push(volumes.attach(volume, *volume_epoch, *epoch));
             }
             let outcomes = join_all(attaching).await;
+
             // A process knows that it was attached in this epoch before: something crashed after that.
             if outcomes.iter().any(|outcome| outcome.as_ref().is_err_and(VolumeError::is_spent_epoch)) {
                 return give_back(containers, service, *epoch).await;
@@ -115,19 +118,7 @@ pub async fn execute(
             }
         }
         Step::Detach { volumes: unwanted, force } => {
-            if !force {
-                end_unlisted(containers, service).await?;
-                for volume in unwanted {
-                    held_replies::wait_until_sent(&containers.paths, volume).await;
-                }
-            }
-            for volume in unwanted {
-                if !force && let Err(e) = (containers.hooks.before_detach)(&containers.paths, volume).await {
-                    tracing::warn!(%service, "can't uncover the folders of its restore: {e:#}");
-                }
-                let detached = volumes.detach(volume, *force).await;
-                detached.with_context(|| format!("detaching {volume}"))?;
-            }
+            detach(containers, volumes, service, unwanted, *force).await?
         }
         Step::TellStopped { epoch } => {
             end_unlisted(containers, service).await?;
@@ -139,6 +130,32 @@ pub async fn execute(
         Step::GiveBack { epoch } => give_back(containers, service, *epoch).await?,
     }
     containers.shared.wake_reconciler();
+
+    Ok(())
+}
+
+/// Detaches a service's volumes. Without `force`, it first ends what still runs and waits for held replies.
+async fn detach(
+    containers: &Containers,
+    volumes: &Volumes,
+    service: &ServiceName,
+    unwanted: &BTreeSet<VolumeName>,
+    force: bool,
+) -> anyhow::Result<()> {
+    if !force {
+        end_unlisted(containers, service).await?;
+        for volume in unwanted {
+            held_replies::wait_until_sent(&containers.paths, volume).await;
+        }
+    }
+
+    for volume in unwanted {
+        if !force && let Err(e) = (containers.hooks.before_detach)(&containers.paths, volume).await {
+            tracing::warn!(%service, "can't uncover the folders of its restore: {e:#}");
+        }
+        let detached = volumes.detach(volume, force).await;
+        detached.with_context(|| format!("detaching {volume}"))?;
+    }
     Ok(())
 }
 
@@ -151,7 +168,7 @@ async fn end_unlisted(containers: &Containers, service: &ServiceName) -> anyhow:
 async fn give_back(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     containers.guard.release(service, epoch).await.context("handing the service over")?;
     // The leader learns it from the guard's next request.
-    tokio::time::sleep(GIVE_BACK_REST).await;
+    tokio::time::sleep(GIVE_BACK_DELAY).await;
     Ok(())
 }
 
@@ -167,11 +184,13 @@ async fn start(
 ) -> anyhow::Result<()> {
     networks::before_start(containers, service).await?;
     containers.shared.lock().begin_start(service);
+
     // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
     containers
         .register_container(service, epoch)
         .await
         .context("registering the container with the guard")?;
+
     containers.shared.lock().note_start_request(service);
     let started =
         containers.engine.start_leased(service, epoch, || containers.has_lease(service, epoch)).await;
@@ -180,34 +199,36 @@ async fn start(
         Ok(started) => containers.note_started(started).await,
         Err(_) => containers.refresh().await,
     }
+
     if let Err(refused @ EngineError::Refused { .. }) = &started {
-        let mut found = containers.shared.lock();
-        found.note_refused_start(service, epoch, refused.to_string(), Instant::now());
+        let mut observed = containers.shared.lock();
+        observed.note_refused_start(service, epoch, refused.to_string(), Instant::now());
     }
     started.context("starting the container")?;
     tracing::info!(%service, epoch, ms = elapsed_ms(began), "started its container");
-    let expected = containers.register_cgroup(service, epoch).await;
-    if expected.is_err() && !ended_by_itself(containers, service, epoch).await {
+
+    let registered = containers.register_cgroup(service, epoch).await;
+    if registered.is_err() && !ended_by_itself(containers, service, epoch).await {
         // The lease ended during the start: nothing else would stop the container now.
         kill(containers, service).await?;
     }
-    expected.context("registering the container with the guard")
+    registered.context("registering the container with the guard")
 }
 
 /// Whether the container that was just started has ended without being killed. The engine reports an end later than the
 /// kernel, and an end that looks like ours would not be counted, so this waits for the report, unless the lease is
 /// lost.
 async fn ended_by_itself(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
-    let until = Instant::now() + ENGINE_TELLS_MAX;
+    let deadline = Instant::now() + END_REPORT_TIMEOUT;
     loop {
         containers.refresh().await;
         if !containers.shared.lock().is_running(service) {
             return true;
         }
-        if !containers.has_lease(service, epoch) || Instant::now() >= until {
+        if !containers.has_lease(service, epoch) || Instant::now() >= deadline {
             return false;
         }
-        tokio::time::sleep(ENGINE_TELLS_EVERY).await;
+        tokio::time::sleep(END_REPORT_POLL_INTERVAL).await;
     }
 }
 
@@ -217,7 +238,8 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     let grace = Duration::from_secs(spec.map_or(10, |s| s.stop_grace_s));
     containers.shared.lock().begin_stop(service);
     tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());
-    // Asked before the first signal: a program that is ending may have no handler any more.
+
+    // The process is inspected before the first signal: a program that is ending may have no handler any more.
     let pid = containers.shared.lock().container(service).and_then(|c| c.found.pid);
     let grace = match spec.zip(pid) {
         Some((spec, pid)) => {
@@ -225,7 +247,8 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
         }
         None => grace,
     };
-    let grace_alone = if pid.is_some_and(ignores_sigterm) { Duration::ZERO } else { grace };
+    let grace_without_engine = if pid.is_some_and(ignores_sigterm) { Duration::ZERO } else { grace };
+
     let phase = state.services.get(service).map(|placed| &placed.phase);
     let is_moving = matches!(phase, Some(Phase::Stop { next: Some(next) }) if *next != containers.node.id());
     let stopped = tokio::select! {
@@ -236,21 +259,23 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
             return Ok(());
         }
     };
-    let Err(why) = stopped else {
+    let Err(error) = stopped else {
         containers.refresh().await;
         return Ok(());
     };
+
     let stopped = match pid {
         Some(pid) => {
-            tracing::warn!(%service, epoch, "stopping it without the engine: {why}");
+            tracing::warn!(%service, epoch, "stopping it without the engine: {error}");
             let clock = ServiceClock::new(&containers.paths.run, service.as_str());
-            stop_without_engine(pid, clock.sleep(grace_alone))
+            stop_without_engine(pid, clock.sleep(grace_without_engine))
                 .await
                 .context("stopping the container without the engine")
         }
-        None => Err(anyhow::anyhow!("stopping the container: {why}")),
+        None => Err(anyhow::anyhow!("stopping the container: {error}")),
     };
-    if !why.is_temporary() {
+
+    if !error.is_temporary() {
         containers.refresh().await;
         return stopped;
     }
@@ -258,15 +283,15 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
         containers.shared.lock().set_ended(service);
     }
     // Asking the engine again would only take time.
-    containers.note_engine_failure(&why);
+    containers.note_engine_failure(&error);
     stopped
 }
 
-/// Waits until the container's control group is empty. `None`: only the engine can tell.
+/// Waits until the container's control group is empty. Returns `None` if only the engine can tell.
 async fn until_ended(pid: Option<u32>) -> Option<()> {
     let cgroup = cgroup_of(pid?).ok()?;
     while !thermidor_fence::is_empty(cgroup.folder()).ok()? {
-        tokio::time::sleep(ENDED_EVERY).await;
+        tokio::time::sleep(CGROUP_POLL_INTERVAL).await;
     }
     Some(())
 }
@@ -280,25 +305,26 @@ async fn stop_without_engine(pid: u32, grace: impl Future<Output = ()>) -> anyho
 async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
     containers.shared.lock().begin_stop(service);
     let pid = containers.shared.lock().container(service).and_then(|c| c.found.pid);
-    // Through the control group first: the engine may hang, and a process that writes must not wait for it.
+    // The control group is killed first: the engine may hang, and a process that writes must not wait for it.
     if let Some(pid) = pid {
         let fenced = tokio::task::spawn_blocking(move || {
-            anyhow::Ok(thermidor_fence::kill(cgroup_of(pid)?.folder(), slowness::stretched(KILL_MAX))?)
+            anyhow::Ok(thermidor_fence::kill(cgroup_of(pid)?.folder(), slowness::stretched(KILL_TIMEOUT))?)
         });
         if let Err(e) = fenced.await? {
             tracing::warn!(%service, "can't kill it through its control group, asking the engine: {e:#}");
         }
     }
+
     let killed = containers.engine.kill(service).await;
     containers.refresh().await;
     killed.context("killing the container")
 }
 
 async fn propose(node: &Node, command: Command) -> anyhow::Result<()> {
-    match node.propose(command, within(slowness::stretched(PROPOSE_MAX))).await? {
+    match node.propose(command, within(slowness::stretched(PROPOSE_TIMEOUT))).await? {
         // Reported already, or out of date: the next applied state shows which.
-        Outcome::Refused(why) if why.is_stale() => {
-            tracing::debug!("{why}");
+        Outcome::Refused(error) if error.is_stale() => {
+            tracing::debug!("{error}");
             Ok(())
         }
         Outcome::Refused(refusal) => bail!("{refusal}"),

@@ -24,19 +24,19 @@ use tokio::sync::{Mutex, watch};
 use tracing::warn;
 
 /// How often the daemon asks for the status when nothing has happened.
-const STATUS_EVERY: Duration = Duration::from_millis(500);
+const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The same while the floating address is drained: new clients wait for its move.
-const DRAIN_EVERY: Duration = Duration::from_millis(25);
+/// How often the status is requested while the floating address is drained: new clients wait for its move.
+const DRAIN_STATUS_INTERVAL: Duration = Duration::from_millis(25);
 
 /// How many signs of life the daemon sends within the time for which the guard does without one.
-const HELLOS: u64 = 30;
+const HELLOS_PER_TIMEOUT: u64 = 30;
 
 /// How soon a guard that did not answer is asked again.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// How long the guard may take to answer for the first time before that is a trouble.
-const FIRST_ANSWER_MAX: Duration = Duration::from_secs(5);
+/// How long the guard may take to respond for the first time before that is a problem.
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long frozen services stay paused without a guard. One that only restarts is back sooner.
 const GUARD_RETURN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,24 +48,30 @@ const NO_ANSWER: &str = "the guard does not answer";
 pub struct GuardConnection {
     run_dir: PathBuf,
     shared: SharedObserved,
-    line: Arc<Mutex<Option<GuardClient>>>,
-    expected: Arc<Mutex<BTreeMap<ServiceName, Call>>>,
+    client: Arc<Mutex<Option<GuardClient>>>,
+    registrations: Arc<Mutex<BTreeMap<ServiceName, Call>>>,
     address: Arc<Mutex<Option<Call>>>,
 }
 
 impl GuardConnection {
     /// Connects at the first call.
     pub fn new(run_dir: PathBuf, shared: SharedObserved) -> Self {
-        Self { run_dir, shared, line: Arc::default(), expected: Arc::default(), address: Arc::default() }
+        Self {
+            run_dir,
+            shared,
+            client: Arc::default(),
+            registrations: Arc::default(),
+            address: Arc::default(),
+        }
     }
 
     /// Makes one call. On a new connection it first repeats every registration.
     async fn call(&self, call: &Call) -> anyhow::Result<GuardReply> {
-        let mut line = self.line.lock().await;
-        if let Some(mut open) = line.take() {
+        let mut client = self.client.lock().await;
+        if let Some(mut open) = client.take() {
             match open.call(call).await {
                 Ok(reply) => {
-                    *line = Some(open);
+                    *client = Some(open);
                     return Ok(reply);
                 }
                 Err(e) if e.kind() == std::io::ErrorKind::TimedOut => return Err(e).context(NO_ANSWER),
@@ -73,20 +79,22 @@ impl GuardConnection {
                 Err(e) => tracing::debug!("connecting to the guard again: {e}"),
             }
         }
+
         let mut fresh = GuardClient::connect(&self.run_dir).await.context(NO_ANSWER)?;
-        let known = self.expected.lock().await.values().cloned().collect::<Vec<_>>();
+        let known = self.registrations.lock().await.values().cloned().collect::<Vec<_>>();
         let address = self.address.lock().await.clone();
-        for again in known.iter().chain(&address) {
-            if let GuardReply::Refused { why } = fresh.call(again).await.context(NO_ANSWER)? {
-                warn!(?again, "the guard refuses to register this again: {why}");
+        for registration in known.iter().chain(&address) {
+            if let GuardReply::Refused { why } = fresh.call(registration).await.context(NO_ANSWER)? {
+                warn!(again = ?registration, "the guard refuses to register this again: {why}");
             }
         }
+
         let reply = fresh.call(call).await.context(NO_ANSWER)?;
-        *line = Some(fresh);
+        *client = Some(fresh);
         Ok(reply)
     }
 
-    async fn done(&self, call: &Call) -> anyhow::Result<()> {
+    async fn execute(&self, call: &Call) -> anyhow::Result<()> {
         match self.call(call).await? {
             GuardReply::Refused { why } => bail!("the guard refused: {why}"),
             GuardReply::Done | GuardReply::Status(_) => Ok(()),
@@ -100,7 +108,7 @@ impl GuardConnection {
         epoch: u64,
         container: String,
     ) -> anyhow::Result<()> {
-        self.watch_over(service, Call::Starting { service: service.clone(), epoch, container }).await
+        self.register(service, Call::Starting { service: service.clone(), epoch, container }).await
     }
 
     /// Registers what to kill when the lease of this epoch ends, once the container runs.
@@ -111,12 +119,12 @@ impl GuardConnection {
         cgroup: PathBuf,
         pid: Option<u32>,
     ) -> anyhow::Result<()> {
-        self.watch_over(service, Call::Register { service: service.clone(), epoch, cgroup, pid }).await
+        self.register(service, Call::Register { service: service.clone(), epoch, cgroup, pid }).await
     }
 
-    async fn watch_over(&self, service: &ServiceName, call: Call) -> anyhow::Result<()> {
-        self.done(&call).await?;
-        self.expected.lock().await.insert(service.clone(), call);
+    async fn register(&self, service: &ServiceName, call: Call) -> anyhow::Result<()> {
+        self.execute(&call).await?;
+        self.registrations.lock().await.insert(service.clone(), call);
         Ok(())
     }
 
@@ -128,26 +136,27 @@ impl GuardConnection {
             let run_dir = self.run_dir.clone();
             let name = service.clone();
             tokio::task::spawn_blocking(move || end_unguarded(&run_dir, &name, epoch)).await??;
-            self.expected.lock().await.remove(service);
+            self.registrations.lock().await.remove(service);
             if self.shared.lock().note_end_unguarded(service, epoch) {
                 self.shared.request_report();
             }
             bail!("the guard does not answer");
         }
-        self.done(&Call::Release { service: service.clone(), epoch }).await?;
-        self.expected.lock().await.remove(service);
+
+        self.execute(&Call::Release { service: service.clone(), epoch }).await?;
+        self.registrations.lock().await.remove(service);
         Ok(())
     }
 
     /// Ends a service's lease if it is paused: a process that waits for its volume can't die before.
     pub async fn end_pause(&self, service: &ServiceName) {
         let Some(lease) = self.shared.lock().service(service).paused_lease() else { return };
-        if let Err(e) = self.done(&Call::GiveUp { service: service.clone(), epoch: lease.epoch }).await {
+        if let Err(e) = self.execute(&Call::GiveUp { service: service.clone(), epoch: lease.epoch }).await {
             warn!(%service, "can't end its pause: {e:#}");
         }
     }
 
-    /// The reconciler then kills the services.
+    /// Ends paused leases while the guard is missing. The reconciler then kills their services.
     fn end_pauses_without_guard(&self, missing_for: Duration) {
         match end_pauses(&self.run_dir, missing_for < stretched_less(GUARD_RETURN_TIMEOUT)) {
             Ok(ended) if ended.is_empty() => {}
@@ -162,7 +171,7 @@ impl GuardConnection {
         if self.address.lock().await.as_ref() == Some(&call) {
             return Ok(());
         }
-        self.done(&call).await?;
+        self.execute(&call).await?;
         *self.address.lock().await = Some(call);
         Ok(())
     }
@@ -188,7 +197,7 @@ impl GuardConnection {
         self.shared.announce_leaving_address(leaving);
         let Some(epoch) = due else { return Ok(()) };
         tracing::info!(epoch, ?drain, "giving the floating address back");
-        self.done(&Call::ReleaseAddress { epoch }).await
+        self.execute(&Call::ReleaseAddress { epoch }).await
     }
 }
 
@@ -247,13 +256,14 @@ impl GuardMonitor {
 
         // The rules are repeated, because a guard may have lost them.
         if self.sent_rules.as_ref() != Some(&rules) || Instant::now() >= self.hello_at {
-            self.guard.done(&Call::PauseRules(rules.clone())).await?;
+            self.guard.execute(&Call::PauseRules(rules.clone())).await?;
             self.sent_rules = Some(rules);
         }
+
         if hello == Call::Ask || Instant::now() >= self.hello_at {
-            self.guard.done(&hello).await?;
+            self.guard.execute(&hello).await?;
             let absent_max_ms = self.states.borrow().timing.daemon_absent_max_ms;
-            self.hello_at = Instant::now() + Duration::from_millis(absent_max_ms / HELLOS);
+            self.hello_at = Instant::now() + Duration::from_millis(absent_max_ms / HELLOS_PER_TIMEOUT);
         }
         self.known_rights = rights;
         self.known_leader = leader.or(self.known_leader);
@@ -261,7 +271,7 @@ impl GuardMonitor {
         let status = self.guard.status().await?;
         let home = self.states.borrow();
         for call in lost_pauses(&home, self.node, &status.paused) {
-            self.guard.done(&call).await?;
+            self.guard.execute(&call).await?;
         }
         self.guard.release_address_if_due(&mut self.release, &home, self.node, &status).await?;
         Ok(status)
@@ -269,8 +279,8 @@ impl GuardMonitor {
 
     fn handle_missing_guard(&self, error: &anyhow::Error) {
         self.guard.end_pauses_without_guard(self.answered_at.elapsed());
-        let why = format!("{error:#}. Without it nothing runs here: `{START_GUARD}` starts it");
-        if self.guard.shared.lock().note_missing_guard(why) {
+        let message = format!("{error:#}. Without it nothing runs here: `{START_GUARD}` starts it");
+        if self.guard.shared.lock().note_missing_guard(message) {
             self.guard.shared.wake_reconciler();
             self.guard.shared.request_report();
         }
@@ -290,7 +300,7 @@ impl Worker for GuardMonitor {
 
     /// After a failure the registrations are still missing, so the next attempt waits for nothing else.
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: AGAIN, max: AGAIN })
+        Some(Backoff { first: RETRY_DELAY, max: RETRY_DELAY })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -302,7 +312,8 @@ impl Worker for GuardMonitor {
             }
             Err(error) => {
                 // After a boot, the guard and the daemon start at the same time.
-                let may_be_starting = self.known_leader.is_none() && self.began.elapsed() < FIRST_ANSWER_MAX;
+                let may_be_starting =
+                    self.known_leader.is_none() && self.began.elapsed() < FIRST_RESPONSE_TIMEOUT;
                 if !may_be_starting {
                     self.handle_missing_guard(&error);
                 }
@@ -314,8 +325,11 @@ impl Worker for GuardMonitor {
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         let has_other_rights = |s: &Arc<State>| Rights::of(s, self.node) != self.known_rights;
         let has_other_leader = |l: &Leadership| l.leader.is_some() && l.leader != self.known_leader;
-        let due =
-            if self.release.leaving().is_some() { within(DRAIN_EVERY) } else { next_tick(STATUS_EVERY) };
+        let due = if self.release.leaving().is_some() {
+            within(DRAIN_STATUS_INTERVAL)
+        } else {
+            next_tick(STATUS_INTERVAL)
+        };
 
         // A lease is requested or given back at once: a client waits for it.
         tokio::select! {
@@ -348,7 +362,7 @@ fn lost_pauses(state: &State, node: NodeId, paused: &BTreeMap<String, u64>) -> V
     paused.iter().filter_map(lost).collect()
 }
 
-/// What the applied state entitles a radiator to: epochs of services and of the address.
+/// The epochs of services and of the address to which the applied state entitles a radiator.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Rights(BTreeMap<String, u64>);
 
@@ -397,8 +411,10 @@ mod tests {
         ] {
             let mut state = serving_home(3, 1);
             let placed = state.services.get_mut(&mail()).unwrap();
-            (placed.epoch, placed.active) = (epoch, holder);
-            (state.address.epoch, state.address.holder) = (epoch, holder);
+            placed.epoch = epoch;
+            placed.active = holder;
+            state.address.epoch = epoch;
+            state.address.holder = holder;
             let expected = if is_over { both.clone() } else { Vec::new() };
             assert_eq!(lost_pauses(&state, 1, &paused), expected, "{epoch} {holder:?}");
         }
@@ -433,7 +449,7 @@ mod tests {
             }
         });
         let guard = GuardConnection::new(dir.path().into(), SharedObserved::default());
-        guard.done(&Call::Hello).await.unwrap();
-        guard.done(&Call::Hello).await.unwrap();
+        guard.execute(&Call::Hello).await.unwrap();
+        guard.execute(&Call::Hello).await.unwrap();
     }
 }

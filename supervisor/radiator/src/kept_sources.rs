@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use thermidor_api::sources::{SOURCES_MAX_BYTES, SourceFiles};
 use thermidor_model::spec::HomeSpec;
 
-/// A script may apply several times while an update waits.
+/// How many earlier sets of files are kept. A script may apply several times while an update waits.
 const EARLIER_MAX: usize = 3;
 
 #[derive(Serialize, Deserialize)]
 pub struct KeptSources {
     last: AppliedFiles,
-    /// The most needed first, each with its text of home.yaml. The last one's text is in the state.
+    /// The earlier files, the most needed first, each with its text of home.yaml. The text of `last` is in the state.
     earlier: Vec<(AppliedFiles, String)>,
     #[serde(default)]
     pub removed: RemovedProjects,
@@ -20,7 +20,7 @@ pub struct KeptSources {
 
 #[derive(Serialize, Deserialize)]
 struct AppliedFiles {
-    /// The hash of the declaration that they have made.
+    /// The hash of the declaration that these files have made.
     declaration: String,
     sources: SourceFiles,
 }
@@ -44,8 +44,10 @@ impl KeptSources {
         let in_force = hash_of(in_force);
         self.earlier = [(before.last, text)].into_iter().chain(before.earlier).collect();
         self.earlier.sort_by_key(|(files, _)| files.declaration != in_force);
+
         let mut seen = BTreeSet::new();
         self.earlier.retain(|(files, _)| seen.len() < EARLIER_MAX && seen.insert(files.declaration.clone()));
+
         // Removed projects have a limit of their own.
         let fits = |it: &Self| {
             serde_json::to_vec(&(&it.last, &it.earlier)).is_ok_and(|json| json.len() <= SOURCES_MAX_BYTES)
@@ -53,7 +55,8 @@ impl KeptSources {
         while !fits(self) && self.earlier.pop().is_some() {}
     }
 
-    /// The files that make this declaration, or else the last ones; with their text of home.yaml if they are earlier ones.
+    /// Returns the files that make this declaration, or else the last ones. Earlier files come with their text of
+    /// home.yaml.
     pub fn of(self, opened: &HomeSpec) -> (SourceFiles, Option<String>) {
         let wanted = (!self.earlier.is_empty()).then(|| hash_of(opened));
         let is_wanted = |files: &AppliedFiles| Some(&files.declaration) == wanted.as_ref();
@@ -84,6 +87,7 @@ mod tests {
             let before = std::mem::replace(&mut kept, KeptSources::new(&failing, its_sources));
             kept.add_earlier(before, format!("text {}", tag - 1), &running);
         }
+
         assert_eq!(kept.earlier.len(), EARLIER_MAX);
         assert_eq!(kept.of(&running), (sources, Some("text 0".into())));
     }
@@ -93,6 +97,7 @@ mod tests {
         let half = "a".repeat(SOURCES_MAX_BYTES / 2);
         let (running, sources) = version(0);
         let (next, _) = version(1);
+
         let mut kept = KeptSources::new(&next, SourceFiles::default());
         kept.removed.entry(mail()).or_default().app.project.clone_from(&half);
         kept.add_earlier(KeptSources::new(&running, sources), half, &running);

@@ -64,10 +64,10 @@ impl Worker for LateSealer {
         if state.declared.as_ref().is_some_and(has_clear_values) {
             self.log_may_have_values = true;
             if !self.declaration.is_witness()
-                && let Err(why) = seal(&self.declaration, &state).await
+                && let Err(error) = seal(&self.declaration, &state).await
             {
                 // Usually another radiator has been faster.
-                debug!("the stored declaration was not sealed here: {why:#}");
+                debug!("the stored declaration was not sealed here: {error:#}");
                 tokio::time::sleep(RETRY_DELAY).await;
                 return Ok(());
             }
@@ -79,6 +79,7 @@ impl Worker for LateSealer {
                 .context("can't drop old entries of the home's log yet")?;
             self.log_may_have_values = false;
         }
+
         self.handled.clone_from(&state.declared);
         Ok(())
     }
@@ -127,6 +128,7 @@ mod tests {
                 let values = crate::home_keys::seal(&home.node, name, &serde_json::to_vec(&values).unwrap());
                 sealed.insert(name.to_owned(), values.unwrap());
             }
+
             home.apply(command).await;
             assert!(is_on_disk(&home));
 

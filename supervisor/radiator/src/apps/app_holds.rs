@@ -11,17 +11,17 @@ use thermidor_raft::{Node, StateWatch};
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 
-/// The pause after holds were released, or that has failed.
-const AGAIN: Duration = Duration::from_millis(500);
+/// The delay before the next round, after an attempt to release holds.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Cheap to clone.
+/// Takes holds on apps, and tracks which of them are in use. Cheap to clone.
 #[derive(Clone)]
 pub struct AppHolds {
     node: Node,
     in_use: watch::Sender<BTreeSet<u64>>,
 }
 
-/// The hold lasts until this is dropped, or somebody runs `thermidor service stop`.
+/// A hold on an app. It lasts until this is dropped, or somebody runs `thermidor service stop`.
 pub struct HeldApp {
     id: u64,
     in_use: watch::Sender<BTreeSet<u64>>,
@@ -88,7 +88,7 @@ impl Worker for HoldReleaser {
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            () = tokio::time::sleep(AGAIN), if self.had_unused => {}
+            () = tokio::time::sleep(RETRY_DELAY), if self.had_unused => {}
             changed = self.states.changed() => changed?,
             changed = self.in_use.changed() => changed?,
         }

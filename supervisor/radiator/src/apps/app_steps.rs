@@ -18,17 +18,17 @@ use thermidor_services::docker::{AppPlan, ContainerStatus, EngineError, cgroup_o
 use tracing::{info, warn};
 
 /// How often a start that takes long asks whether the app is still wanted.
-const WANTED_EVERY: Duration = Duration::from_millis(200);
+const WANTED_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The grace period of an app that is no longer declared.
-const GRACE_S: u64 = 10;
+const DEFAULT_GRACE_S: u64 = 10;
 
-/// What is due now in this epoch, and whether no part has started yet.
+/// Returns what is due now in this epoch, and whether no part has started yet.
 fn decision(containers: &Containers, service: &ServiceName, epoch: u64) -> Option<(AppDecision, bool)> {
     containers.follow_apps();
-    let found = containers.shared.lock();
-    let run = found.apps().run(service).filter(|run| run.epoch() == epoch)?;
-    Some((found.apps().decisions().get(service)?.clone(), !run.has_started()))
+    let observed = containers.shared.lock();
+    let run = observed.apps().run(service).filter(|run| run.epoch() == epoch)?;
+    Some((observed.apps().decisions().get(service)?.clone(), !run.has_started()))
 }
 
 /// Starts the parts that are due, at the same time.
@@ -37,11 +37,12 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     let plans = containers.specs.app_plans();
     let plan = match plans.get(service) {
         Some(Ok(plan)) => plan,
-        Some(Err(why)) => bail!("{why}"),
+        Some(Err(error)) => bail!("{error}"),
         None => bail!("it is not declared in home.yaml"),
     };
     let due = decision(containers, service, epoch).filter(|(decided, _)| !decided.start.is_empty());
     let Some((mut decided, is_first)) = due else { return Ok(()) };
+
     if is_first {
         if is_outdated(containers, plan).await {
             return Ok(());
@@ -51,14 +52,17 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     if running_parts(containers, service).is_empty() {
         app_files::deliver(containers, service).await?;
     }
+
     app_files::skip_completed_jobs(containers, plan, epoch, &mut decided.start).await?;
     if decided.start.is_empty() {
         return Ok(());
     }
+
     prepare_shared_folders(containers, service).await?;
     networks::before_start(containers, service).await?;
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
+
     containers.shared.lock().note_start_request(service);
     decided.start.iter().for_each(|part| part_gates::close(containers, service, part));
     let started = join_all(decided.start.iter().map(|part| start_part(containers, plan, part, epoch))).await;
@@ -66,18 +70,13 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     containers.refresh().await;
     containers.follow_apps();
     app_files::watch_jobs(containers, service, &decided.start);
+
     let mut failures = Vec::new();
     for (part, started) in decided.start.iter().zip(started) {
         match started {
             Ok(()) => info!(%service, epoch, ms = began.elapsed().as_millis() as u64, "started {part}"),
             Err(e) => {
-                // After a failed hook the part has started, and `restart` decides whether it does again.
-                if !e.is_temporary()
-                    && !matches!(
-                        e.without_output(),
-                        EngineError::Hook { .. } | EngineError::LeaseEnded { .. }
-                    )
-                {
+                if is_refusal(&e) {
                     let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
                     containers.shared.lock().note_in_app_run(service, refused);
                 }
@@ -89,7 +88,15 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     if failures.is_empty() { Ok(()) } else { bail!("{}", failures.join("; ")) }
 }
 
-/// The end of an import lets an app start and gives it its subnets at once, so the last list may be of the former plan.
+/// Whether an error means that the engine has refused to start a part. After a failed hook the part has started, and
+/// `restart` decides whether it starts again.
+fn is_refusal(error: &EngineError) -> bool {
+    !error.is_temporary()
+        && !matches!(error.without_output(), EngineError::Hook { .. } | EngineError::LeaseEnded { .. })
+}
+
+/// Whether the app's stopped containers belong to a former plan. The end of an import lets an app start and gives it
+/// its subnets at once, so the last list may be too old.
 async fn is_outdated(containers: &Containers, plan: &AppPlan) -> bool {
     let service = &plan.service;
     let hash = plan.hash();
@@ -100,7 +107,7 @@ async fn is_outdated(containers: &Containers, plan: &AppPlan) -> bool {
     containers.shared.lock().container(service).is_some_and(|seen| !seen.current && !seen.found.running)
 }
 
-/// Once the container has started only `post_start:` is left, for which no stop waits.
+/// Starts one part. Once its container has started only `post_start:` is left, for which no stop waits.
 async fn start_part(
     containers: &Containers,
     plan: &AppPlan,
@@ -111,15 +118,16 @@ async fn start_part(
     let last_start =
         || containers.shared.lock().container(service)?.found.parts.get(part)?.started_at.clone();
     let before = last_start();
-    let is_in_the_way = async {
+    let until_unwanted = async {
         while last_start() == before || is_wanted(containers, service, epoch) {
-            tokio::time::sleep(WANTED_EVERY).await;
+            tokio::time::sleep(WANTED_POLL_INTERVAL).await;
         }
     };
+
     let has_lease = || containers.has_lease(service, epoch) && shared_folders_are_open(containers, service);
     tokio::select! {
         started = containers.engine.start_leased_part(plan, part, epoch, has_lease) => started.map(drop),
-        () = is_in_the_way => Ok(()),
+        () = until_unwanted => Ok(()),
     }
 }
 
@@ -147,6 +155,7 @@ pub async fn register_group(
         }
         None => containers.register_container(service, epoch).await,
     };
+
     if registered.is_err() && !containers.has_lease(service, epoch) {
         // The lease ended during the start: nothing else may stop these parts now.
         kill(containers, service).await?;
@@ -155,8 +164,8 @@ pub async fn register_group(
 }
 
 pub fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap<PartName, ContainerStatus> {
-    let found = containers.shared.lock();
-    let parts = found.container(service).into_iter().flat_map(|seen| &seen.found.parts);
+    let observed = containers.shared.lock();
+    let parts = observed.container(service).into_iter().flat_map(|seen| &seen.found.parts);
     parts.filter(|(_, part)| part.running).map(|(name, part)| (name.clone(), part.clone())).collect()
 }
 
@@ -164,8 +173,9 @@ pub fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap
 pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let Some((decided, _)) = decision(containers, service, epoch) else { return Ok(()) };
     let state = containers.node.state().borrow();
-    let note = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.note_part_stop(part));
-    containers.shared.lock().note_in_app_run(service, note);
+    let record_stops = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.note_part_stop(part));
+    containers.shared.lock().note_in_app_run(service, record_stops);
+
     let app = containers.specs.sealed.app(&state, service);
     let app = app.as_ref();
     let stopped =
@@ -177,7 +187,7 @@ pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u
     Ok(())
 }
 
-fn note_stop(containers: &Containers, service: &ServiceName) {
+fn record_stop(containers: &Containers, service: &ServiceName) {
     containers.shared.lock().begin_app_stop(service);
 }
 
@@ -185,22 +195,25 @@ fn note_stop(containers: &Containers, service: &ServiceName) {
 pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let state = containers.node.state().borrow();
     let app = containers.specs.sealed.app(&state, service);
-    note_stop(containers, service);
+    record_stop(containers, service);
     info!(%service, epoch, "stopping its parts");
-    let Err(why) = containers.engine.stop_app(service, app.as_ref()).await else {
+
+    let Err(error) = containers.engine.stop_app(service, app.as_ref()).await else {
         containers.refresh().await;
         return Ok(());
     };
-    warn!(%service, epoch, "stopping it without the engine: {why}");
-    let grace_s = state.declared_service(service).map_or(GRACE_S, |spec| spec.stop_grace_s);
+
+    warn!(%service, epoch, "stopping it without the engine: {error}");
+    let grace_s = state.declared_service(service).map_or(DEFAULT_GRACE_S, |spec| spec.stop_grace_s);
     let stopped = stop_without_engine(containers, service, Duration::from_secs(grace_s)).await;
     let stopped = stopped.context("stopping the app without the engine");
-    if !why.is_temporary() {
+
+    if !error.is_temporary() {
         containers.refresh().await;
         return stopped;
     }
-    // It asks the kernel what still runs.
-    containers.note_engine_failure(&why);
+    // This also asks the kernel what still runs.
+    containers.note_engine_failure(&error);
     stopped
 }
 
@@ -220,8 +233,8 @@ async fn stop_without_engine(
 }
 
 pub async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
-    note_stop(containers, service);
-    // Through the control group first: the engine may hang, and a process that writes must not wait for it.
+    record_stop(containers, service);
+    // The control group is killed first: the engine may hang, and a process that writes must not wait for it.
     if let Err(e) = containers.kill_registered(service).await {
         warn!(%service, "can't kill it through its control group, asking the engine: {e:#}");
     }
@@ -245,11 +258,12 @@ pub async fn prepare_shared_folders(containers: &Containers, app: &ServiceName) 
     Ok(())
 }
 
-/// To be asked last before a container starts, and after the start was noted: then either this sees that a folder has
+/// Whether all of an app's shared folders are open. Check this last before a container starts, and after the start was
+/// recorded: then either this sees that a folder has closed, or the folder sees its user.
 /// closed, or the folder sees its user.
 pub fn shared_folders_are_open(containers: &Containers, app: &ServiceName) -> bool {
     let state = containers.node.state().borrow();
-    let found = containers.shared.lock();
-    let mut folders = found.container(app).into_iter().flat_map(|seen| &seen.found.folders);
-    folders.all(|folder| found.is_folder_open(&state, containers.node.id(), folder))
+    let observed = containers.shared.lock();
+    let mut folders = observed.container(app).into_iter().flat_map(|seen| &seen.found.folders);
+    folders.all(|folder| observed.is_folder_open(&state, containers.node.id(), folder))
 }

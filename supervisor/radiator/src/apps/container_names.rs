@@ -11,7 +11,7 @@ use thermidor_model::{ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{Engine, EngineError};
 
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize, Deserialize)]
 pub struct ContainerNamesRequest {
@@ -24,21 +24,23 @@ impl MemberCall for ContainerNamesRequest {
     type Answer = BTreeMap<PartName, String>;
 }
 
+#[deprecated = "answer=>handle_request"]
 pub async fn answer(
     engine: &Engine,
-    ask: ContainerNamesRequest,
+    request: ContainerNamesRequest,
 ) -> Result<BTreeMap<PartName, String>, EngineError> {
-    let lookups: Vec<_> = ask.parts.iter().map(|part| engine.present_name(&ask.app, part)).collect();
+    let lookups: Vec<_> = request.parts.iter().map(|part| engine.present_name(&request.app, part)).collect();
     let names = try_join_all(lookups).await?;
-    Ok(ask.parts.iter().cloned().zip(names).collect())
+    Ok(request.parts.iter().cloned().zip(names).collect())
 }
 
-/// Empty if the app has no active radiator, or if that does not answer: a guess could name somebody else's container.
+/// Asks the active radiator for the names of an app's containers. Returns none if there is no such radiator, or if it
+/// does not respond: a guess could name somebody else's container.
 pub async fn on_active(node: &Node, state: &State, app: &ServiceName) -> BTreeMap<PartName, String> {
     let active = state.active_radiator(app);
     let Some((active, declared)) = active.zip(state.declared_app(app)) else { return BTreeMap::new() };
-    let ask = ContainerNamesRequest { app: app.clone(), parts: declared.parts.keys().cloned().collect() };
-    call(node, active, &ask, slowness::stretched(ANSWER_MAX)).await.unwrap_or_else(|e| {
+    let request = ContainerNamesRequest { app: app.clone(), parts: declared.parts.keys().cloned().collect() };
+    call(node, active, &request, slowness::stretched(RESPONSE_TIMEOUT)).await.unwrap_or_else(|e| {
         tracing::warn!(%app, "can't get the names of its containers from {}: {e}", state.name_of(active));
         BTreeMap::new()
     })

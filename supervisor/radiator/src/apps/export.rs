@@ -32,7 +32,9 @@ pub struct ExportedProject {
 }
 
 impl ContainerSpecs {
-    /// `current` is the state that the leader has confirmed. Without a majority, the data must still get out.
+    /// Responds to an export request. `current` is the state that the leader has confirmed. Without a majority `local`
+    /// is used, because the data must still get out.
+    #[deprecated = "answer_export=>handle_export"]
     pub async fn answer_export(
         &self,
         current: Option<&State>,
@@ -46,6 +48,7 @@ impl ContainerSpecs {
         if let Some(radiator) = still_ending_on(state, name) {
             return Ok(ExportAnswer::Ending { radiator });
         }
+
         match self.export_plan(state, name).await {
             Ok(plan) => Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current: current.is_some() }),
             Err(e) => Err(CommandError::from(e).context(format!("can't export {name}"))),
@@ -58,21 +61,11 @@ impl ContainerSpecs {
             Some(spec) => self.project(state, name, spec)?,
             None => self.sealed.removed_projects(state)?.remove(name),
         };
-        let mut warnings = Vec::new();
-        match (declared, &project) {
-            (Some(_), _) if !state.overrides.stopped.contains(name) => warnings.push(format!(
-                "{name} is not stopped, so the export lacks its later writes. To move it out for good, run \
-                 `thermidor stop {name}` and export it again"
-            )),
-            (None, None) => warnings.push(format!(
-                "the home has kept only the data of {name}, so the export has no Compose file, secrets or image \
-                 versions. If it was an app, put it back into home.yaml and export it again"
-            )),
-            _ => {}
-        }
-        warnings.extend(project.iter().flat_map(|it| it.sites.clone()));
+
+        let mut warnings = project_warnings(state, name, declared, project.as_ref());
         let project = project.map(|it| it.app);
-        // The data would not fit the images.
+
+        // In the middle of an update, the data would not fit the images.
         ensure!(
             !state.awaits_snapshot(name),
             CommandError::advised(
@@ -81,9 +74,10 @@ impl ContainerSpecs {
                 format!("wait for that, or run `thermidor update {name} --cancel`")
             )
         );
-        if let Some(why) = state.blocked_by_update(name) {
-            bail!(CommandError::advised(format!("it {why}"), ": ", "wait until that is done"));
+        if let Some(reason) = state.blocked_by_update(name) {
+            bail!(CommandError::advised(format!("it {reason}"), ": ", "wait until that is done"));
         }
+
         let mut owners = project.as_ref().map(AppSpec::shared_folders).unwrap_or_default();
         owners.insert(name);
         let home = state.home.clone().context("this home is not created yet")?;
@@ -102,6 +96,7 @@ impl ContainerSpecs {
                 volumes.insert(volume.clone(), self.source(state, &home, volume, record).await?);
             }
         }
+
         let radiator = RadiatorName::new(state.name_of(self.node.id()))?;
         Ok(ExportPlan { home, radiator, volumes, project, warnings })
     }
@@ -120,11 +115,13 @@ impl ContainerSpecs {
             let text = format!("this radiator has no up-to-date copy of volume {name}");
             bail!(CommandError::advised(text, ": ", format!("run this on {holders}")));
         }
+
         if !volume.driver.is_folder() {
             return Ok(ExportSource::Snapshot {
                 idle_epoch: volume.active.is_none().then_some(volume.epoch),
             });
         }
+
         if volume.active.is_some() {
             let text = format!("volume {name} is in use, and only replicated volumes have snapshots");
             bail!(CommandError::advised(
@@ -133,13 +130,15 @@ impl ContainerSpecs {
                 format!("run `thermidor stop {}` first", volume.service)
             ));
         }
+
         let folder =
             Folder::new(self.paths.volume(name.as_str()), home.clone(), name.clone(), &volume.driver);
         folder.check(false).await?.usable?;
         Ok(ExportSource::Folder { path: folder.path(), epoch: volume.epoch })
     }
 
-    /// Those that the home keeps once `new` is declared. No failure here may keep a person from applying it.
+    /// Returns the removed projects that the home keeps once `new` is declared. No failure here may keep a person from
+    /// applying `new`.
     pub fn removed_after(&self, state: &State, new: &HomeSpec) -> RemovedProjects {
         let is_kept =
             |name: &ServiceName| !new.services.contains_key(name) && state.volumes_of(name).next().is_some();
@@ -148,6 +147,7 @@ impl ContainerSpecs {
             .inspect_err(|e| warn!("can't open the projects of removed apps: {e:#}"))
             .unwrap_or_default();
         all.retain(|name, _| is_kept(name));
+
         for (name, spec) in
             state.spec().into_iter().flat_map(|home| &home.services).filter(|(name, _)| is_kept(name))
         {
@@ -166,7 +166,8 @@ impl ContainerSpecs {
         all
     }
 
-    /// A recipe has none, because its container needs the daemon. Nor has a shared folder.
+    /// Returns a service as a Compose project. A recipe has none, because its container needs the daemon. Nor has a
+    /// shared folder.
     fn project(
         &self,
         state: &State,
@@ -176,15 +177,19 @@ impl ContainerSpecs {
         if spec.recipe.is_some() || spec.app.as_ref().is_some_and(|app| app.is_folder) {
             return Ok(None);
         }
+
         let mut app = self.planned_app(name, spec)?;
         // An app can be removed before its new images have ever run.
         for (part, ran) in state.not_yet_replaced(name).into_iter().flat_map(|former| &former.versions) {
             let part = if part == WHOLE_SERVICE { name.as_str() } else { part };
-            if let Some(part) = app.parts.get_mut(part).filter(|_| ran.version.starts_with("sha256:")) {
+            if let Some(part) = app.parts.get_mut(part)
+                && ran.version.starts_with("sha256:")
+            {
                 part.image =
                     Some(pinned(&ImageSource::pull(&ran.image).at_version(Some(ran.version.clone()))));
             }
         }
+
         let sites = spec.web.iter().map(|site| {
             let part = site.part.as_deref().unwrap_or(name.as_str());
             format!("the site {} is left out: it leads to port {} of {part}", site.name, site.port)
@@ -195,9 +200,10 @@ impl ContainerSpecs {
     fn planned_app(&self, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppSpec> {
         let Some(app) = &spec.app else {
             let container = planned(&self.plans(), name)?;
-            let part = as_it_runs(service_as_part(spec, &container), container);
+            let part = with_runtime_settings(service_as_part(spec, &container), container);
             return Ok(AppSpec { parts: [(name.to_string(), part)].into(), ..AppSpec::default() });
         };
+
         let plan = planned(&self.app_plans(), name)?;
         let mut project = AppSpec { contents: BTreeMap::new(), ..AppSpec::clone(app) };
         for (all, plans) in [(&mut project.parts, plan.parts), (&mut project.on_demand, plan.on_demand)] {
@@ -207,11 +213,34 @@ impl ContainerSpecs {
                         *at = format!("{name}/{at}");
                     }
                 }
-                all.insert(part_name, as_it_runs(part.spec, part.container));
+                all.insert(part_name, with_runtime_settings(part.spec, part.container));
             }
         }
         Ok(project)
     }
+}
+
+/// The warnings about what the export of a service lacks.
+fn project_warnings(
+    state: &State,
+    name: &ServiceName,
+    declared: Option<&ServiceSpec>,
+    project: Option<&ExportedProject>,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    match (declared, project) {
+        (Some(_), _) if !state.overrides.stopped.contains(name) => warnings.push(format!(
+            "{name} is not stopped, so the export lacks its later writes. To move it out for good, run \
+             `thermidor stop {name}` and export it again"
+        )),
+        (None, None) => warnings.push(format!(
+            "the home has kept only the data of {name}, so the export has no Compose file, secrets or image \
+             versions. If it was an app, put it back into home.yaml and export it again"
+        )),
+        _ => {}
+    }
+    warnings.extend(project.iter().flat_map(|it| it.sites.clone()));
+    warnings
 }
 
 /// The radiator on which a stopped or removed service may still write. It stays the active until it has detached the
@@ -239,7 +268,7 @@ fn pinned(image: &ImageSource) -> String {
     }
 }
 
-fn as_it_runs(mut part: PartSpec, container: ContainerSpec) -> PartSpec {
+fn with_runtime_settings(mut part: PartSpec, container: ContainerSpec) -> PartSpec {
     part.image = Some(pinned(&container.image));
     part.environment =
         container.environment.into_iter().map(|(name, value)| (name, EnvValue::Plain(value))).collect();
@@ -250,7 +279,7 @@ fn as_it_runs(mut part: PartSpec, container: ContainerSpec) -> PartSpec {
     part
 }
 
-/// What may be sealed in `spec` comes from `container`.
+/// Describes a plain service as a part of an app. The values that may be sealed in `spec` come from `container`.
 fn service_as_part(spec: &ServiceSpec, container: &ContainerSpec) -> PartSpec {
     let ports =
         spec.ports.iter().map(|it| AppPort { published: it.published, target: it.target, udp: false });
@@ -314,6 +343,7 @@ mod tests {
             contexts,
             Arc::new(|_, _, _, _| Ok(())),
         );
+
         home.apply(declare(&home.state(), parsed(NOTES))).await;
         let mut state = State::clone(&home.state());
         let me = home.node.id();
@@ -322,19 +352,23 @@ mod tests {
             (me, VolumeDriver::Local, "stop notes"),
         ] {
             let volume = state.volumes.get_mut("text").unwrap();
-            (volume.epoch, volume.active, volume.in_sync, volume.driver) =
-                (1, Some(holder), [holder].into(), driver);
+            volume.epoch = 1;
+            volume.active = Some(holder);
+            volume.in_sync = [holder].into();
+            volume.driver = driver;
             assert!(
                 specs.export_plan(&state, &notes).await.is_err_and(|e| e.to_string().contains(why)),
                 "{why}"
             );
         }
+
         state.volumes.get_mut("text").unwrap().driver = VolumeDriver::Replicated;
         for (active, idle_epoch) in [(None, Some(1)), (Some(me), None)] {
             state.volumes.get_mut("text").unwrap().active = active;
             let plan = specs.export_plan(&state, &notes).await.unwrap();
             assert_eq!(plan.volumes["text"].idle_epoch(), idle_epoch);
         }
+
         let project = specs.export_plan(&state, &notes).await.unwrap().project.unwrap();
         assert_eq!(project.parts["notes"].environment["PW"], EnvValue::Plain("warm".into()));
         assert_eq!(
@@ -372,6 +406,7 @@ mod tests {
             why: Default::default(),
             applied: Some(AppliedChange { images: vec![], rolls_back: true, former: Some(Box::new(former)) }),
         };
+
         for (stage, why) in [(UpdateStage::Swapping, "is put back"), (UpdateStage::Fetching, "--cancel")] {
             updating.updates.insert(notes.clone(), Update { stage, ..update.clone() });
             assert!(
@@ -386,6 +421,7 @@ mod tests {
         state.declared.as_mut().unwrap().spec = without.clone();
         let by_earlier_version = specs.export_plan(&state, &notes).await.unwrap();
         assert!(by_earlier_version.warnings[0].contains("only the data"));
+
         state.secrets = specs
             .sealed
             .seal(&state, &mut String::new(), &mut without, Some(&Default::default()), &removed)
@@ -393,6 +429,7 @@ mod tests {
         let plan = specs.export_plan(&state, &notes).await.unwrap();
         assert_eq!(plan.project, Some(project));
         assert_eq!(plan.warnings, ["the site notes.lan is left out: it leads to port 80 of notes"]);
+
         state.volumes.clear();
         assert!(specs.removed_after(&state, &without).is_empty());
     }

@@ -12,34 +12,36 @@ use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::{MountSource, Restart};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
-/// A sleeping disk has spun up by then.
+/// How long a folder may be unresponsive before that is reported. A sleeping disk has spun up by then.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub struct MountWatch {
-    /// As of the last round.
+    /// The value of `silent_since` at the end of the last round.
     was_silent_since: BTreeMap<ServiceName, Instant>,
     silent_since: BTreeMap<ServiceName, Instant>,
     problems: Vec<Problem>,
 }
 
 impl MountWatch {
-    /// `looks` has all folders of an app that runs here; `None`: they have not answered.
+    /// Checks the mounts of an app that runs here. `observations` has all its folders, or is `None` if they have not
+    /// responded.
     pub async fn check(
         &mut self,
         containers: &Containers,
         state: &State,
         app: &ServiceName,
-        looks: Option<&BTreeMap<String, Option<FolderLook>>>,
+        observations: Option<&BTreeMap<String, Option<FolderLook>>>,
     ) {
         if containers.shared.lock().service(app).is_stopping() {
             return;
         }
+
         let problem = |text| Problem::new(ProblemCode::DeviceMissing, text).about(app);
         let least = state.least_in_host_folders(app, containers.node.id());
         let paths = Vec::from_iter(least.keys().cloned());
         let mounts = containers.engine.mounts_of_folders(app, paths.clone()).await.ok();
-        let Some((looks, mounts)) = looks.zip(mounts) else {
+        let Some((observations, mounts)) = observations.zip(mounts) else {
             let since = self.was_silent_since.get(app).copied().unwrap_or_else(Instant::now);
             self.silent_since.insert(app.clone(), since);
             if since.elapsed() >= SILENCE_TIMEOUT {
@@ -49,21 +51,23 @@ impl MountWatch {
             }
             return;
         };
+
         // An app that could not start again is better left running.
-        let could_start = looks.iter().all(|(path, look)| {
-            look.as_ref()
+        let could_start = observations.iter().all(|(path, observation)| {
+            observation
+                .as_ref()
                 .zip(least[path].as_ref())
-                .is_some_and(|(look, least)| look.lack(least, path).is_none())
+                .is_some_and(|(observation, least)| observation.lack(least, path).is_none())
         });
         if could_start && let Some((path, policy)) = replaced_mount(containers, state, app, &mounts) {
-            let why = format!("{app} still has an earlier mount of {path}");
+            let message = format!("{app} still has an earlier mount of {path}");
             let is_paused = containers.shared.lock().service(app).is_paused();
             if policy != Restart::No && !is_paused {
                 let cause = RestartCause::StaleMount { path: path.to_owned() };
                 restart(&containers.node, &containers.shared, state, app.clone(), cause).await;
             }
             if !containers.shared.lock().service(app).needs_restart() {
-                self.problems.push(problem(why).advise(": ", format!("run `thermidor restart {app}`")));
+                self.problems.push(problem(message).advise(": ", format!("run `thermidor restart {app}`")));
             }
         }
     }
@@ -88,6 +92,7 @@ fn replaced_mount<'a>(
         part.mounts.iter().find_map(|mount| {
             let MountSource::Host { path, .. } = &mount.source else { return None };
             let outside = of_radiator.get(path)?.as_ref()?;
+
             // The part may have mounted something of its own on top.
             let mut inside = of_part.iter().filter(|it| it.point == Path::new(&mount.path)).peekable();
             inside.peek()?;

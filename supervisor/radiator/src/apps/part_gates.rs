@@ -11,21 +11,25 @@ use thermidor_model::app_start::PartState;
 use thermidor_model::spec::{AppSpec, HomeSpec, PartName, PartNetwork};
 use thermidor_services::recipe::publications::publications;
 
-/// A part may never open the port that it exposes.
-const CLOSED_MAX: Duration = Duration::from_secs(20);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// How long a gate stays closed at most. A part may never open the port that it exposes.
+const GATE_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Called before a part starts. The gate opens by itself.
+/// Closes the gate of a part that is about to start. The gate opens by itself.
 pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
     let state = containers.node.state().borrow();
     let Some(home) = state.spec() else { return };
     let Some(spec) = home.services.get(service) else { return };
     let has_clients = publications(spec).iter().any(|port| port.part == Some(part));
-    let Some(app) = spec.app.clone().filter(|_| has_clients) else { return };
+    if !has_clients {
+        return;
+    }
+    let Some(app) = spec.app.clone() else { return };
     let neighbours = neighbours(home, service, &app, part);
     if app.parts.len() == 1 && neighbours.is_empty() {
         return;
     }
+
     let containers = containers.clone();
     let gate = (service.clone(), part.clone());
     let turn = rand::random();
@@ -40,27 +44,36 @@ pub fn close(containers: &Containers, service: &ServiceName, part: &PartName) {
                 if awaited.is_empty() {
                     break;
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
+            // Then wait for the other apps on the part's networks.
             for (name, theirs) in &neighbours {
-                awaited = awaited_ports(&containers, name, theirs, None).await;
-                while !awaited.is_empty() && is_starting(&containers, name, theirs) {
-                    // It may still be stopping on its former radiator.
-                    let is_here = containers.shared.lock().apps().decisions().contains_key(name);
-                    awaited.retain(|other, ports| {
-                        !is_here || is_coming_up(&containers, name, theirs, other, ports)
-                    });
-                    if !awaited.is_empty() {
-                        tokio::time::sleep(LOOK_EVERY).await;
-                    }
-                }
+                wait_for_neighbour(&containers, name, theirs, &mut awaited).await;
             }
         };
-        if tokio::time::timeout(slowness::stretched_less(CLOSED_MAX), waiting).await.is_err() {
+        if tokio::time::timeout(slowness::stretched_less(GATE_TIMEOUT), waiting).await.is_err() {
             tracing::info!(%service, "clients reach {part} now, although nothing listens at {awaited:?}");
         }
         containers.shared.open_gate(service, turn);
     });
+}
+
+/// Waits while a neighbour is starting and its parts don't listen yet. `awaited` has the ports that are still closed.
+async fn wait_for_neighbour(
+    containers: &Containers,
+    name: &ServiceName,
+    app: &AppSpec,
+    awaited: &mut BTreeMap<PartName, BTreeSet<u16>>,
+) {
+    *awaited = awaited_ports(containers, name, app, None).await;
+    while !awaited.is_empty() && is_starting(containers, name, app) {
+        // It may still be stopping on its former radiator.
+        let is_here = containers.shared.lock().apps().decisions().contains_key(name);
+        awaited.retain(|other, ports| !is_here || is_coming_up(containers, name, app, other, ports));
+        if !awaited.is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
 }
 
 /// The other apps on this part's networks.
@@ -74,6 +87,7 @@ fn neighbours(
     else {
         return Vec::new();
     };
+
     let shared: BTreeSet<&str> =
         joined.keys().filter_map(|key| app.networks.get(key)?.shared.as_deref()).collect();
     let apps = home.services.iter().filter_map(|(name, it)| Some((name, it.app.as_deref()?)));
@@ -90,13 +104,15 @@ fn is_starting(containers: &Containers, name: &ServiceName, app: &AppSpec) -> bo
             || state.awaits_data(it)
             || state.blocked_by_restore(it).is_some()
     });
-    let found = containers.shared.lock();
+
+    let observed = containers.shared.lock();
     !is_held_back
-        && !found.service(name).has_failed_preparation()
-        && !found.has_run_for(name, slowness::stretched_less(CLOSED_MAX))
+        && !observed.service(name).has_failed_preparation()
+        && !observed.has_run_for(name, slowness::stretched_less(GATE_TIMEOUT))
 }
 
-/// The parts that may serve this one, or else another app, each with the ports of which it is expected to open one.
+/// Returns the parts that may serve `part`, or another app if that is `None`. Each comes with the ports of which it is
+/// expected to open one.
 pub(super) async fn awaited_ports(
     containers: &Containers,
     service: &ServiceName,
@@ -108,6 +124,7 @@ pub(super) async fn awaited_ports(
         if part.is_some_and(|part| name == part || app.needed_by(name).contains(part)) {
             continue;
         }
+
         let published = other.ports.iter().filter(|port| !port.udp).map(|port| port.target);
         let mut ports: BTreeSet<u16> = published.chain(other.inner_ports.iter().copied()).collect();
         if !app.is_worker(name) {
@@ -116,7 +133,9 @@ pub(super) async fn awaited_ports(
                 Err(e) => tracing::debug!(%service, "the ports of the image of {name} are unknown: {e}"),
             }
         }
-        all.extend((!ports.is_empty()).then(|| (name.clone(), ports)));
+        if !ports.is_empty() {
+            all.insert(name.clone(), ports);
+        }
     }
     all
 }
@@ -128,16 +147,17 @@ pub(super) fn is_coming_up(
     part: &str,
     ports: &BTreeSet<u16>,
 ) -> bool {
-    let found = containers.shared.lock();
-    let report = found.apps().decisions().get(service).and_then(|decided| decided.parts.get(part));
+    let observed = containers.shared.lock();
+    let report = observed.apps().decisions().get(service).and_then(|decided| decided.parts.get(part));
     if report.is_none_or(|it| {
         it.state.is_trouble()
             || matches!(it.state, PartState::Completed | PartState::Healthy | PartState::Stopped)
     }) {
         return false;
     }
-    let pid = found.container(service).and_then(|seen| seen.found.parts.get(part)?.pid);
-    drop(found);
+
+    let pid = observed.container(service).and_then(|seen| seen.found.parts.get(part)?.pid);
+    drop(observed);
     let Some(Ok(open)) = pid.map(PortQueues::of) else { return true };
     // Its settings may name another port than its image.
     let has_own = matches!(app.parts[part].network, PartNetwork::Joined(_)) && !open.waiting.is_empty();

@@ -9,25 +9,25 @@ use thermidor_model::app_start::{HealthAnswer, PartState};
 use thermidor_model::spec::PartName;
 use tokio::task::JoinHandle;
 
-/// Shortest and longest pause between two tests. In between it is a twentieth of the time waited.
-const PAUSE_MIN: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The shortest and longest delay between two tests. In between it is a twentieth of the time waited.
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// How long a test must keep passing in an app's first epoch, and when a part has filled an empty folder. There the
 /// images of PostgreSQL and MariaDB first run a server that passes the usual tests and takes no connections from other
 /// parts.
-const FIRST_STEADY: Duration = Duration::from_secs(3);
+const FIRST_START_STABLE_TIME: Duration = Duration::from_secs(3);
 
 /// When the output of a failing test is first reported, and how often from then on. Failures are usual right after a
 /// start, and each new text is a new report to the leader.
-const TELL_AFTER: Duration = Duration::from_secs(5);
-const TELL_EVERY: Duration = Duration::from_secs(30);
+const REPORT_DELAY: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A task for each part that is tested.
 #[derive(Default)]
 pub struct PartTests {
     tasks: BTreeMap<(ServiceName, PartName), JoinHandle<()>>,
-    /// For unhealthy parts that nothing waits for.
+    /// The tasks that get the test's output for unhealthy parts that nothing waits for.
     inquiries: BTreeMap<(ServiceName, PartName), JoinHandle<()>>,
 }
 
@@ -36,14 +36,16 @@ impl PartTests {
     pub fn begin_wanted(&mut self, containers: &Containers) {
         self.tasks.retain(|_, task| !task.is_finished());
         self.inquiries.retain(|_, task| !task.is_finished());
-        let found = containers.shared.lock();
-        for (app, decided) in found.apps().decisions() {
+
+        let observed = containers.shared.lock();
+        for (app, decided) in observed.apps().decisions() {
             for part in &decided.test {
                 let begin = || {
                     thermidor_worker::spawn(test_while_wanted(containers.clone(), app.clone(), part.clone()))
                 };
                 self.tasks.entry((app.clone(), part.clone())).or_insert_with(begin);
             }
+
             for (part, report) in &decided.parts {
                 if report.state == PartState::Unhealthy && !decided.test.contains(part) {
                     let begin =
@@ -61,56 +63,62 @@ async fn inquire(containers: Containers, app: ServiceName, part: PartName) {
         containers.shared.lock().apps().run(&app).and_then(|run| run.running_since(&part)).map(str::to_owned);
     if let Some(started_at) = started_at {
         match containers.engine.test_part_health(&app, &part).await {
-            Ok(Some(Err(why))) => tell_failure(&containers, &app, &part, &started_at, &why.to_string()),
+            Ok(Some(Err(error))) => report_failure(&containers, &app, &part, &started_at, &error.to_string()),
             other => tracing::debug!(service = %app, "no failure of the health test of {part}: {other:?}"),
         }
     }
-    tokio::time::sleep(TELL_EVERY).await;
+    tokio::time::sleep(REPORT_INTERVAL).await;
 }
 
-fn tell_failure(containers: &Containers, app: &ServiceName, part: &str, started_at: &str, why: &str) {
-    containers.shared.lock().note_in_app_run(app, |run| run.note_test_failure(part, started_at, why));
+fn report_failure(containers: &Containers, app: &ServiceName, part: &str, started_at: &str, error: &str) {
+    containers.shared.lock().note_in_app_run(app, |run| run.note_test_failure(part, started_at, error));
     containers.shared.wake_reconciler();
 }
 
-/// The part's present start and its epoch, while its health is waited for.
-fn wanted(containers: &Containers, app: &ServiceName, part: &str) -> Option<(String, u64)> {
-    let found = containers.shared.lock();
-    let is_wanted = found.apps().decisions().get(app)?.test.contains(part) && !found.service(app).is_paused();
-    let run = found.apps().run(app).filter(|_| is_wanted)?;
+/// Returns the time and the epoch of the part's present start, while its health is waited for.
+fn awaited_start(containers: &Containers, app: &ServiceName, part: &str) -> Option<(String, u64)> {
+    let observed = containers.shared.lock();
+    let is_wanted =
+        observed.apps().decisions().get(app)?.test.contains(part) && !observed.service(app).is_paused();
+    let run = observed.apps().run(app)?;
+    if !is_wanted {
+        return None;
+    }
     Some((run.running_since(part)?.to_owned(), run.epoch()))
 }
 
 async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartName) {
-    let Some(start) = wanted(&containers, &app, &part) else { return };
+    let Some(start) = awaited_start(&containers, &app, &part) else { return };
     let began = Instant::now();
-    let mut passes_since = None;
-    let mut tell_at = began + TELL_AFTER;
-    while wanted(&containers, &app, &part).as_ref() == Some(&start) {
+    let mut passing_since = None;
+    let mut report_at = began + REPORT_DELAY;
+
+    while awaited_start(&containers, &app, &part).as_ref() == Some(&start) {
         let answer = match containers.engine.test_part_health(&app, &part).await {
             Ok(None) => Some(HealthAnswer::NoTest),
             Ok(Some(Ok(()))) => {
-                let since: Instant = *passes_since.get_or_insert_with(Instant::now);
+                let since: Instant = *passing_since.get_or_insert_with(Instant::now);
                 let is_first = start.1 == 1 || containers.engine.has_filled_a_folder(&app, &part).await;
-                (!is_first || since.elapsed() >= FIRST_STEADY).then_some(HealthAnswer::Passed)
+                (!is_first || since.elapsed() >= FIRST_START_STABLE_TIME).then_some(HealthAnswer::Passed)
             }
             failed => {
                 tracing::debug!(service = %app, "the health test of {part} has not passed: {failed:?}");
-                if let Ok(Some(Err(why))) = &failed
-                    && Instant::now() >= tell_at
+                if let Ok(Some(Err(error))) = &failed
+                    && Instant::now() >= report_at
                 {
-                    tell_failure(&containers, &app, &part, &start.0, &why.to_string());
-                    tell_at = Instant::now() + TELL_EVERY;
+                    report_failure(&containers, &app, &part, &start.0, &error.to_string());
+                    report_at = Instant::now() + REPORT_INTERVAL;
                 }
-                passes_since = None;
+                passing_since = None;
                 None
             }
         };
+
         if let Some(answer) = answer {
             containers.shared.lock().note_in_app_run(&app, |run| run.note_health(&part, &start.0, answer));
             break;
         }
-        tokio::time::sleep((began.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        tokio::time::sleep((began.elapsed() / 20).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX)).await;
     }
     containers.shared.wake_reconciler();
 }

@@ -11,22 +11,23 @@ use thermidor_model::spec::AppSpec;
 use thermidor_services::docker::EngineError;
 
 /// A database may recover for long, but a part may also never open the port that it exposes.
-const HELD_MAX: Duration = Duration::from_secs(120);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 const POSTGRES_PORT: u16 = 5432;
 
-/// Until when a job that is skipped now holds the parts that wait for it; 0: not at all.
+/// Returns until when a job that is skipped now holds the parts that wait for it, or 0 if it holds none.
 pub(super) fn held_until_ms(app: &AppSpec, job: &str) -> u64 {
     if app.servers_awaited_through(job).is_empty() {
         return 0;
     }
-    uptime_ms() + slowness::stretched_less(HELD_MAX).as_millis() as u64
+    uptime_ms() + slowness::stretched_less(HOLD_TIMEOUT).as_millis() as u64
 }
 
 /// Ends the hold of a skipped job, if it has one, as soon as its servers are ready.
 pub(super) fn release_when_ready(containers: &Containers, service: &ServiceName, app: &AppSpec, job: &str) {
-    let Some(epoch) = held_in(containers, service, job) else { return };
+    let Some(epoch) = held_epoch(containers, service, job) else { return };
+
     let containers = containers.clone();
     let service = service.clone();
     let app = app.clone();
@@ -35,7 +36,7 @@ pub(super) fn release_when_ready(containers: &Containers, service: &ServiceName,
         let ports = awaited_ports(&containers, &service, &app, None).await;
         for server in app.servers_awaited_through(&job) {
             loop {
-                if held_in(&containers, &service, &job) != Some(epoch) {
+                if held_epoch(&containers, &service, &job) != Some(epoch) {
                     return;
                 }
                 match is_ready(&containers, &service, &app, &server, ports.get(&server)).await {
@@ -57,9 +58,9 @@ pub(super) fn release_when_ready(containers: &Containers, service: &ServiceName,
 }
 
 /// The app's epoch, while a job is held.
-fn held_in(containers: &Containers, service: &ServiceName, job: &str) -> Option<u64> {
-    let found = containers.shared.lock();
-    found.apps().run(service).filter(|run| run.is_held(job, uptime_ms())).map(|run| run.epoch())
+fn held_epoch(containers: &Containers, service: &ServiceName, job: &str) -> Option<u64> {
+    let observed = containers.shared.lock();
+    observed.apps().run(service).filter(|run| run.is_held(job, uptime_ms())).map(|run| run.epoch())
 }
 
 /// Whether a part passes its health test, or has none and accepts connections.
@@ -74,6 +75,7 @@ async fn is_ready(
     if let Some(tested) = engine.test_part_health(service, part).await? {
         return Ok(tested.is_ok());
     }
+
     let Some(ports) = ports else { return Ok(true) };
     if is_coming_up(containers, service, app, part, ports) {
         return Ok(false);

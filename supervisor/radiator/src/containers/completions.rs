@@ -1,6 +1,6 @@
 //! Tells the home which services have completed as jobs, once their writes are on the replicas.
 
-use super::{Containers, LOOK_EVERY};
+use super::{Containers, POLL_INTERVAL};
 use crate::command_support::propose_command;
 use crate::volumes::write_back;
 use anyhow::Context as _;
@@ -32,7 +32,7 @@ impl Worker for CompletionRecorder {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(LOOK_EVERY)
+        Some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -71,6 +71,7 @@ async fn record(containers: &Containers, state: &State, service: &ServiceName) -
         };
         written.with_context(|| format!("writing {name} back"))?;
     }
+
     // A write-back also succeeds if its volume has been detached by force. And the last list may have compared the
     // container with an earlier declaration.
     containers.refresh().await;

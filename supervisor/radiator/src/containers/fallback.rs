@@ -16,14 +16,15 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 use tracing::warn;
 
-/// How often a service on trial is looked at while it is active here, and how often otherwise.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-const IDLE_EVERY: Duration = Duration::from_secs(60);
+/// How often a service on trial is checked while it is active here, and how often otherwise.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long a healthy container must have run.
-const WORKS_AFTER: Duration = Duration::from_secs(60);
+/// How long a healthy container must have run for its image to pass the trial.
+const TRIAL_DURATION: Duration = Duration::from_secs(60);
 
-/// Fewer than it takes to move the service: the next radiator has the same image.
+/// How many ends of its container fail an image. This is fewer than it takes to move the service, because the next
+/// radiator has the same image.
 const ENDS_MAX: u32 = CRASHES_MAX - 2;
 
 /// The id of each service's container, and since when it is watched.
@@ -54,7 +55,7 @@ impl Worker for ImageFallback {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(if self.has_active_trial { LOOK_EVERY } else { IDLE_EVERY })
+        Some(if self.has_active_trial { POLL_INTERVAL } else { IDLE_POLL_INTERVAL })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -93,7 +94,7 @@ fn wanted_image(state: &State, plan: &ContainerSpec) -> ImageSource {
 }
 
 impl Containers {
-    /// Notes the image of a container that an upgrade is about to replace.
+    /// Records the image of a container that an upgrade is about to replace.
     pub(super) async fn remember_previous_image(&self, plan: &ContainerSpec) -> Result<(), EngineError> {
         let service = &plan.service;
         let state = self.node.state().borrow();
@@ -101,12 +102,14 @@ impl Containers {
         if !matches!(recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Web(_))) {
             return Ok(());
         }
+
         if let Some(trial) = self.trial_of(plan) {
             if plan.image.version() == Some(PREVIOUS_IMAGE) {
                 self.offer_previous_image(plan, &trial).await?;
             }
             return Ok(());
         }
+
         let Some(mut previous_id) = self.engine.superseded_image(plan).await? else { return Ok(()) };
         // The image of the last upgrade has never worked here.
         if let Some(open) = self.specs.image_trial(service)
@@ -118,13 +121,13 @@ impl Containers {
         Ok(())
     }
 
-    /// Says so if the previous image runs in place of the new one.
+    /// Returns a problem if the previous image runs in place of the new one.
     pub(super) fn image_problem(&self, plan: &ContainerSpec) -> Option<Problem> {
         let service = &plan.service;
         let state = self.node.state().borrow();
         let trial = self.trial_of(plan)?;
-        let why = trial.why_rejected(&wanted_image(&state, plan))?;
-        let text = format!("{service} is back on its previous image, because the new one failed ({why})");
+        let reason = trial.why_rejected(&wanted_image(&state, plan))?;
+        let text = format!("{service} is back on its previous image, because the new one failed ({reason})");
         let hint = format!("`thermidor update {service}` builds the new one again and tries it");
         Some(Problem::new(ProblemCode::ImageFailed, text).about(service).advise(": ", hint))
     }
@@ -171,20 +174,23 @@ impl Containers {
         if state.is_between_versions(service) {
             return Ok(());
         }
-        let was_back = trial.why_rejected(&wanted).is_some();
-        let version = if was_back { PREVIOUS_IMAGE } else { wanted.version().unwrap_or_default() };
+
+        let was_rolled_back = trial.why_rejected(&wanted).is_some();
+        let version = if was_rolled_back { PREVIOUS_IMAGE } else { wanted.version().unwrap_or_default() };
         let Some((finding, since)) = self.trial_finding(plan, version, watched) else { return Ok(()) };
         let next = trial.clone().after(&wanted, finding, since.elapsed());
         if next.as_ref() == Some(&trial) {
             return Ok(());
         }
+
         let rejection = next.as_ref().and_then(|next| next.why_rejected(&wanted)).map(str::to_owned);
-        let is_back = rejection.is_some();
-        if is_back && !self.offer_previous_image(plan, &trial).await? {
+        let is_rolled_back = rejection.is_some();
+        if is_rolled_back && !self.offer_previous_image(plan, &trial).await? {
             return Ok(());
         }
+
         self.store_trial(service, next).await;
-        if is_back != was_back {
+        if is_rolled_back != was_rolled_back {
             self.shared.lock().forget_crashes(service);
             let radiator = state.name_of(self.node.id());
             let service = service.clone();
@@ -212,18 +218,20 @@ impl Containers {
         if observed.is_engine_down() || found.plan_hash != hash || found.image_version != version {
             return None;
         }
+
         let since = watched.get(service).filter(|(id, _)| *id == found.id).map(|(_, since)| *since);
         let Some(since) = since else {
             watched.insert(service.clone(), (found.id.clone(), now));
-            // They may be those of another image.
+            // The crashes so far may be those of another image.
             observed.forget_crashes(service);
             return None;
         };
+
         let instance = observed.instance(service, now)?;
         if instance.healthy == Some(false) || instance.ended_count >= ENDS_MAX {
             return Some((TrialFinding::Fails(instance.detail), since));
         }
-        let works = instance.healthy == Some(true) && observed.has_run_for(service, WORKS_AFTER);
+        let works = instance.healthy == Some(true) && observed.has_run_for(service, TRIAL_DURATION);
         works.then_some((TrialFinding::Works, since))
     }
 

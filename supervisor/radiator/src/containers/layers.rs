@@ -17,22 +17,22 @@ use tracing::warn;
 /// is then set aside.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// A large layer is checked less often, so that this takes a hundredth of the time, but at least once in this time.
+/// A large layer is checked less often, so that checks take a hundredth of the time. This is the longest interval.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 const CHECK_TIME_RATIO: u32 = 100;
 
 /// How long a check waits after containers have changed: more starts may follow, for which clients wait.
 const CHANGE_DELAY: Duration = Duration::from_secs(1);
 
-const NOTE_RETRY_DELAY: Duration = Duration::from_secs(1);
+const RECORD_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A service's container, or those of an app, if they have ever started.
-fn started(found: &ContainerStatus) -> Vec<&ContainerStatus> {
+fn started_containers(found: &ContainerStatus) -> Vec<&ContainerStatus> {
     let all = if found.parts.is_empty() { vec![found] } else { found.parts.values().collect() };
     all.into_iter().filter(|container| container.started_at.is_some()).collect()
 }
 
-fn listed(containers: &Containers) -> Vec<ContainerStatus> {
+fn listed_containers(containers: &Containers) -> Vec<ContainerStatus> {
     containers.shared.lock().containers().values().map(|seen| seen.found.clone()).collect()
 }
 
@@ -58,7 +58,7 @@ impl Worker for RunRecorder {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(if self.is_done { CHECK_INTERVAL } else { NOTE_RETRY_DELAY })
+        Some(if self.is_done { CHECK_INTERVAL } else { RECORD_RETRY_DELAY })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -67,13 +67,13 @@ impl Worker for RunRecorder {
         let node = self.containers.node.id();
 
         self.is_done = false;
-        for found in listed(&self.containers) {
-            let epoch = started(&found).iter().map(|container| container.epoch).max().unwrap_or(0);
+        for found in listed_containers(&self.containers) {
+            let epoch = started_containers(&found).iter().map(|container| container.epoch).max().unwrap_or(0);
             if !state.is_new_run(&found.service, node, epoch) {
                 continue;
             }
-            let note = Command::NoteRun { service: found.service.clone(), node, epoch };
-            let recorded = propose_command(&self.containers.node, note).await;
+            let command = Command::NoteRun { service: found.service.clone(), node, epoch };
+            let recorded = propose_command(&self.containers.node, command).await;
             recorded.with_context(|| format!("can't tell the home that {} has run here", found.service))?;
         }
 
@@ -133,7 +133,7 @@ impl Worker for LayerMonitor {
     async fn work(&mut self) -> anyhow::Result<()> {
         self.changes.mark_unchanged();
         let state = self.containers.node.state().borrow();
-        let all = listed(&self.containers);
+        let all = listed_containers(&self.containers);
         self.checks.retain(|service, _| all.iter().any(|found| found.service == *service));
         for found in &all {
             check_if_due(&self.containers, &state, found, &mut self.checks).await;
@@ -147,6 +147,7 @@ impl Worker for LayerMonitor {
             }
             Err(e) => Some(chain(&e)),
         };
+
         if error != self.last_error
             && let Some(text) = &error
         {
@@ -176,8 +177,10 @@ async fn check_if_due(
 ) {
     let service = &found.service;
     let Some(spec) = state.declared_service(service).filter(|spec| spec.recipe.is_none()) else { return };
-    let runs = started(found).into_iter().map(|it| (it.id.clone(), it.started_at.clone(), it.running));
+    let runs =
+        started_containers(found).into_iter().map(|it| (it.id.clone(), it.started_at.clone(), it.running));
     let subject = CheckSubject { runs: runs.collect(), disposable: spec.disposable.clone() };
+
     let began = Instant::now();
     let last = checks.get(service);
     if last.is_some_and(|last| last.subject == subject && last.next.is_none_or(|next| began < next)) {
@@ -194,7 +197,7 @@ async fn check_if_due(
     }
     containers.shared.lock().record_layers(service, checked.ok());
 
-    let pause = if has_failed { Duration::ZERO } else { began.elapsed() * CHECK_TIME_RATIO };
-    let next = (found.running || has_failed).then(|| began + pause.min(CHECK_INTERVAL_MAX));
+    let delay = if has_failed { Duration::ZERO } else { began.elapsed() * CHECK_TIME_RATIO };
+    let next = (found.running || has_failed).then(|| began + delay.min(CHECK_INTERVAL_MAX));
     checks.insert(service.clone(), LastCheck { subject, next, has_failed });
 }

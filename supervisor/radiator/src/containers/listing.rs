@@ -2,14 +2,31 @@
 
 use super::planned::{Planned, readiness_without_plan};
 use super::{Containers, network_holders};
+use crate::container_specs::{AppPlans, ContainerPlans};
 use crate::observed::{ListingFindings, ObservedContainer};
 use crate::shared_listing::ListingEnd;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Instant;
-use thermidor_model::ServiceName;
+use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::Readiness;
+use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, EngineError};
 use tracing::debug;
+
+/// How the listed containers compare with their plans.
+struct Comparison {
+    /// The services whose planned images are not here yet.
+    awaiting: BTreeSet<ServiceName>,
+    /// The services whose containers need not be replaced as a whole.
+    current: BTreeSet<ServiceName>,
+    /// The services whose old containers may start while the planned image is missing.
+    stand_ins: BTreeSet<ServiceName>,
+    /// The running apps that need a device or a path which this radiator lacks.
+    lacking: BTreeMap<ServiceName, Readiness>,
+    /// The parts of running apps that get new containers.
+    to_replace: BTreeMap<ServiceName, BTreeSet<PartName>>,
+}
 
 impl Containers {
     /// Asks the engine which containers there are.
@@ -20,7 +37,7 @@ impl Containers {
     async fn list(&self) -> ListingEnd {
         let revision = self.node.state().borrow().declared.as_ref().map_or(0, |declared| declared.revision);
         let plans = self.specs.all_plans();
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let listed = match self.engine.list().await {
             Ok(listed) => listed,
             Err(e) => {
@@ -29,44 +46,15 @@ impl Containers {
                 return if is_slow { ListingEnd::TimedOut } else { ListingEnd::Answered };
             }
         };
+
         let state = self.node.state().borrow();
         // With older `plans`, a service that was declared meanwhile would lose its holder.
         if state.declared.as_ref().map_or(0, |declared| declared.revision) == revision {
             self.engine.allow_network_holders(network_holders::chosen(&state, &plans));
         }
-        let mut awaiting = BTreeSet::new();
-        let mut current = BTreeSet::new();
-        let mut stand_ins = BTreeSet::new();
-        let mut lacking = BTreeMap::new();
-        let mut to_replace = BTreeMap::new();
-        for found in &listed {
-            let Some(Ok(plan)) = Planned::of(&plans, &found.service) else { continue };
-            let mut is_current = plan.is_current(&self.engine, found).await;
-            if !is_current && let Some(parts) = plan.parts_to_replace(&self.engine, found).await {
-                to_replace.insert(found.service.clone(), parts);
-                is_current = true;
-            }
-            let stands_in = !is_current && self.may_stand_in(&state, plan, found).await;
-            if !is_current && (found.running || stands_in) {
-                // What runs is not stopped for an image of which the engine says nothing.
-                if !plan.has_images(&self.engine).await.is_ok_and(|there| there) {
-                    awaiting.insert(found.service.clone());
-                    stand_ins.extend(stands_in.then(|| found.service.clone()));
-                    is_current = stands_in && !found.running;
-                } else {
-                    // The image may have arrived between the two questions, and be the one that runs.
-                    is_current = plan.is_current(&self.engine, found).await;
-                }
-            }
-            if found.running
-                && let Some(lack) = plan.lack(&self.engine).await
-            {
-                lacking.insert(found.service.clone(), Readiness::Failed(lack));
-            }
-            if is_current {
-                current.insert(found.service.clone());
-            }
-        }
+
+        let Comparison { awaiting, mut current, stand_ins, lacking, to_replace } =
+            self.compare_with_plans(&state, &plans, &listed).await;
         let identities = self.image_identities(&listed).await;
         let mut seen: BTreeMap<ServiceName, ObservedContainer> = listed
             .into_iter()
@@ -81,19 +69,20 @@ impl Containers {
                 (found.service.clone(), ObservedContainer { found, current, awaits_image })
             })
             .collect();
-        let mut found = self.shared.lock();
-        found.keep_later_starts(&mut seen, asked);
-        found.keep_early_ends(&mut seen);
+
+        let mut observed = self.shared.lock();
+        observed.keep_later_starts(&mut seen, requested_at);
+        observed.keep_early_ends(&mut seen);
         for (service, container) in &seen {
             let readiness = match Planned::of(&plans, service) {
-                Some(Err(why)) => readiness_without_plan(why),
+                Some(Err(failure)) => readiness_without_plan(failure),
                 _ if container.current || stand_ins.contains(service) => Readiness::Ready,
                 _ => continue,
             };
-            found.note_readiness(service, &readiness);
+            observed.note_readiness(service, &readiness);
         }
         for (service, readiness) in lacking {
-            found.note_readiness(&service, &readiness);
+            observed.note_readiness(&service, &readiness);
         }
 
         // A stopped part gets its new container when it starts, and `apply` does not wait for that.
@@ -106,12 +95,60 @@ impl Containers {
             matched_revisions: current.into_iter().map(|it| (it, revision)).collect(),
             parts_to_replace: to_replace,
         };
-        let news = found.record_listing(seen, findings, asked);
-        drop(found);
-        if news {
+
+        let has_changed = observed.record_listing(seen, findings, requested_at);
+        drop(observed);
+        if has_changed {
             self.announce_change();
         }
         ListingEnd::Answered
+    }
+
+    async fn compare_with_plans(
+        &self,
+        state: &State,
+        plans: &(Arc<ContainerPlans>, Arc<AppPlans>),
+        listed: &[ContainerStatus],
+    ) -> Comparison {
+        let mut awaiting = BTreeSet::new();
+        let mut current = BTreeSet::new();
+        let mut stand_ins = BTreeSet::new();
+        let mut lacking = BTreeMap::new();
+        let mut to_replace = BTreeMap::new();
+        for found in listed {
+            let Some(Ok(plan)) = Planned::of(plans, &found.service) else { continue };
+            let mut is_current = plan.is_current(&self.engine, found).await;
+            if !is_current && let Some(parts) = plan.parts_to_replace(&self.engine, found).await {
+                to_replace.insert(found.service.clone(), parts);
+                is_current = true;
+            }
+
+            let stands_in = !is_current && self.may_stand_in(state, plan, found).await;
+            if !is_current && (found.running || stands_in) {
+                // What runs is not stopped for an image of which the engine says nothing.
+                if !plan.has_images(&self.engine).await.is_ok_and(|is_present| is_present) {
+                    awaiting.insert(found.service.clone());
+                    if stands_in {
+                        stand_ins.insert(found.service.clone());
+                    }
+                    is_current = stands_in && !found.running;
+                } else {
+                    // The image may have arrived between the two queries, and be the one that runs.
+                    is_current = plan.is_current(&self.engine, found).await;
+                }
+            }
+
+            if found.running
+                && let Some(lack) = plan.lack(&self.engine).await
+            {
+                lacking.insert(found.service.clone(), Readiness::Failed(lack));
+            }
+            if is_current {
+                current.insert(found.service.clone());
+            }
+        }
+
+        Comparison { awaiting, current, stand_ins, lacking, to_replace }
     }
 
     async fn image_identities(&self, listed: &[ContainerStatus]) -> BTreeMap<String, String> {

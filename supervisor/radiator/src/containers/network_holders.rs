@@ -1,7 +1,7 @@
 //! Has the engine keep the networks of this radiator's standbys ready.
 
 use super::planned::Planned;
-use super::{Containers, STANDBY_EVERY};
+use super::{Containers, STANDBY_POLL_INTERVAL};
 use crate::container_specs::{AppPlans, ContainerPlans};
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tracing::debug;
 
 /// How long holders wait after containers have changed: more starts may follow, for which clients wait.
-const AFTER_CHANGE: Duration = Duration::from_secs(5);
+const CHANGE_DELAY: Duration = Duration::from_secs(5);
 
 /// A holder doubles the engine's work when a whole home starts, so only this many services get one.
 const SERVICES_MAX: usize = 8;
@@ -27,12 +27,14 @@ pub(super) fn chosen(state: &State, plans: &(Arc<ContainerPlans>, Arc<AppPlans>)
     })
 }
 
-/// Recipes such as mail come first, and then services with volumes.
+/// Chooses among the services that want a holder. Recipes such as mail come first, and then services with volumes.
 fn first_among(state: &State, wants_holder: impl Fn(&ServiceName) -> bool) -> Vec<ServiceName> {
     // A single radiator has no failovers.
-    let radiators = state.radiators().count();
-    let spec = state.spec().filter(|_| radiators > 1);
-    let mut services = Vec::from_iter(spec.iter().flat_map(|spec| &spec.services));
+    if state.radiators().count() <= 1 {
+        return Vec::new();
+    }
+
+    let mut services: Vec<_> = state.spec().into_iter().flat_map(|spec| &spec.services).collect();
     services.retain(|(name, _)| wants_holder(name));
     services.sort_by_key(|(_, service)| (service.recipe.is_none(), service.volumes.is_empty()));
     services.into_iter().take(SERVICES_MAX).map(|(name, _)| name.clone()).collect()
@@ -60,12 +62,12 @@ impl Worker for NetworkHolderKeeper {
     }
 
     async fn start(&mut self) {
-        tokio::time::sleep(slowness::stretched_less(AFTER_CHANGE)).await;
+        tokio::time::sleep(slowness::stretched_less(CHANGE_DELAY)).await;
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
         self.changes.mark_unchanged();
-        match tend(&self.containers).await {
+        match maintain_holders(&self.containers).await {
             Ok(()) => {}
             Err(e) if e.is_temporary() => debug!("{e}"),
             Err(e) => {
@@ -78,19 +80,20 @@ impl Worker for NetworkHolderKeeper {
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            () = tick(STANDBY_EVERY) => {}
+            () = tick(STANDBY_POLL_INTERVAL) => {}
             changed = self.changes.changed() => changed?,
         }
-        tokio::time::sleep(slowness::stretched_less(AFTER_CHANGE)).await;
+        tokio::time::sleep(slowness::stretched_less(CHANGE_DELAY)).await;
         Ok(())
     }
 }
 
-async fn tend(containers: &Containers) -> Result<(), EngineError> {
+async fn maintain_holders(containers: &Containers) -> Result<(), EngineError> {
     let is_busy = || containers.shared.lock().is_engine_busy();
     if is_busy() {
         return Ok(());
     }
+
     let is_standby = |service: &ServiceName| {
         let state = containers.node.state().borrow();
         state.active_radiator(service).is_some_and(|node| node != containers.node.id())
@@ -104,6 +107,7 @@ async fn tend(containers: &Containers) -> Result<(), EngineError> {
             containers.engine.outdate_for_holder(plan).await?;
         }
     }
+
     containers.engine.tend_network_holders(is_standby, is_busy).await
 }
 

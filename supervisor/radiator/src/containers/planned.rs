@@ -18,7 +18,7 @@ pub(super) enum Planned<'a> {
 }
 
 impl<'a> Planned<'a> {
-    /// `None`: it is not declared.
+    /// Returns the plan of a service or app, or `None` if it is not declared.
     pub(super) fn of(
         plans: &'a (Arc<ContainerPlans>, Arc<AppPlans>),
         name: &ServiceName,
@@ -62,7 +62,11 @@ impl<'a> Planned<'a> {
         engine: &Engine,
         found: &ContainerStatus,
     ) -> Option<BTreeSet<PartName>> {
-        let (Self::App(plan), true) = (self, found.running) else { return None };
+        let Self::App(plan) = self else { return None };
+        if !found.running {
+            return None;
+        }
+
         let parts = engine.parts_to_replace(found, plan).await;
         let parts = parts.inspect_err(|e| debug!(service = %found.service, "all its parts start again: {e}"));
         parts.ok().filter(|parts| !parts.is_empty())
@@ -86,10 +90,10 @@ impl<'a> Planned<'a> {
 }
 
 /// The readiness of a service whose container can't be configured for this reason.
-pub(super) fn readiness_without_plan(why: &Failure) -> Readiness {
-    if why.kind == FailureKind::Awaited {
-        Readiness::Preparing(why.text.clone())
+pub(super) fn readiness_without_plan(failure: &Failure) -> Readiness {
+    if failure.kind == FailureKind::Awaited {
+        Readiness::Preparing(failure.text.clone())
     } else {
-        Readiness::Failed(why.clone())
+        Readiness::Failed(failure.clone())
     }
 }

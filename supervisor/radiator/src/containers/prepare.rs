@@ -1,17 +1,17 @@
-//! Prepares a service's containers, and notes whether the service is ready to start.
+//! Prepares a service's containers, and records whether the service is ready to start.
 
 use super::planned::{Planned, readiness_without_plan};
-use super::{Containers, LOOK_EVERY, network_holders};
+use super::{Containers, POLL_INTERVAL, network_holders};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Readiness;
 
 /// How long after a failure the image is requested again.
-const IMAGE_AGAIN: Duration = Duration::from_secs(10);
+const IMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// How soon the engine is asked again when it did not answer or was busy.
-const ENGINE_AGAIN: Duration = Duration::from_millis(500);
+const ENGINE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Planned<'_> {
     async fn prepare(self, containers: &Containers) -> Readiness {
@@ -44,14 +44,16 @@ impl Containers {
         state.mark_unchanged();
         let plans = self.specs.all_plans();
         self.engine.allow_network_holders(network_holders::chosen(&state.borrow(), &plans));
-        let ready = match Planned::of(&plans, service) {
+
+        let readiness = match Planned::of(&plans, service) {
             Some(Ok(plan)) => {
-                // No trouble of this radiator: the leader says so if none has what the app needs.
+                // This is not an error of this radiator: the leader reports it if no radiator has what the app needs.
                 if let Some(lack) = plan.lack(&self.engine).await {
                     self.shared.record_readiness(service, Readiness::Failed(lack));
-                    tokio::time::sleep(LOOK_EVERY).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     return Ok(());
                 }
+
                 let image = plan.images();
                 // An older container may start meanwhile.
                 let is_current = self.shared.lock().container(service).is_some_and(|seen| seen.current);
@@ -59,33 +61,35 @@ impl Containers {
                     let meanwhile = self.shared.lock().begin_preparation(service, &image);
                     self.shared.record_readiness(service, meanwhile);
                 }
-                let ready = plan.prepare(self).await;
-                self.shared.lock().end_preparation(service, &image, &ready);
-                ready
+                let readiness = plan.prepare(self).await;
+                self.shared.lock().end_preparation(service, &image, &readiness);
+                readiness
             }
-            Some(Err(why)) => readiness_without_plan(why),
+            Some(Err(failure)) => readiness_without_plan(failure),
             None => Readiness::Failed("it is not declared in home.yaml".into()),
         };
+
         if self.has_stand_in(service) {
-            // It may have been replaced by now.
+            // The stand-in may have been replaced by now.
             self.refresh().await;
         }
         if !self.has_stand_in(service) {
-            self.shared.record_readiness(service, ready.clone());
+            self.shared.record_readiness(service, readiness.clone());
             self.refresh().await;
         }
-        if let Readiness::Preparing(_) = ready {
-            tokio::time::sleep(ENGINE_AGAIN).await;
+
+        if let Readiness::Preparing(_) = readiness {
+            tokio::time::sleep(ENGINE_RETRY_DELAY).await;
         }
-        if let Readiness::Failed(why) = ready {
-            // A build begins again each time.
-            let pause = IMAGE_AGAIN.max(4 * began.elapsed());
+        if let Readiness::Failed(failure) = readiness {
+            // A build begins again each time, so a long one is retried less often.
+            let delay = IMAGE_RETRY_DELAY.max(4 * began.elapsed());
             // A correction of home.yaml ends the wait, also one that came during the build.
             tokio::select! {
-                _ = tokio::time::sleep(pause) => {}
+                _ = tokio::time::sleep(delay) => {}
                 _ = state.changed() => {}
             }
-            bail!(why);
+            bail!(failure);
         }
         Ok(())
     }

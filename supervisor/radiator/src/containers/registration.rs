@@ -1,6 +1,6 @@
 //! Registers containers with the guard. While the engine is away, the guard's registry shows what still runs.
 
-use super::{Containers, KILL_MAX};
+use super::{Containers, KILL_TIMEOUT};
 use crate::observed::ObservedContainer;
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -32,11 +32,9 @@ impl Containers {
     /// Registers the running container's control group with the guard: what to kill when the lease of this epoch ends.
     pub async fn register_cgroup(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
         let pid = {
-            let found = self.shared.lock();
-            found
-                .container(service)
-                .filter(|s| s.found.running && s.found.epoch == epoch)
-                .and_then(|s| s.found.pid)
+            let observed = self.shared.lock();
+            let container = observed.container(service).map(|seen| &seen.found);
+            container.filter(|status| status.running && status.epoch == epoch).and_then(|status| status.pid)
         };
         let pid = pid.context("the container ended right after its start")?;
         let cgroup = cgroup_of(pid).with_context(|| format!("control group of process {pid}"))?;
@@ -47,14 +45,11 @@ impl Containers {
     pub(super) async fn adopt(&self) {
         self.refresh().await;
         let running: Vec<(ServiceName, u64)> = {
-            let found = self.shared.lock();
-            found
-                .containers()
-                .iter()
-                .filter(|(_, s)| s.found.running)
-                .map(|(n, s)| (n.clone(), s.found.epoch))
-                .collect()
+            let observed = self.shared.lock();
+            let running = observed.containers().iter().filter(|(_, seen)| seen.found.running);
+            running.map(|(name, seen)| (name.clone(), seen.found.epoch)).collect()
         };
+
         for (service, epoch) in running {
             match self.register_cgroup(&service, epoch).await {
                 Ok(()) => info!(%service, epoch, "the service kept running while the daemon was down"),
@@ -71,11 +66,10 @@ impl Containers {
         let name = service.clone();
         let ended = tokio::task::spawn_blocking(move || {
             let registry = FenceRegistry::read(&run_dir)?;
-            let registered = registry.services.get(&name);
-            anyhow::Ok(
-                registered
-                    .map_or(Ok(()), |registered| registered.place.kill(slowness::stretched(KILL_MAX)))?,
-            )
+            if let Some(registered) = registry.services.get(&name) {
+                registered.place.kill(slowness::stretched(KILL_TIMEOUT))?;
+            }
+            anyhow::Ok(())
         });
         ended.await?
     }
@@ -87,16 +81,17 @@ impl Containers {
     }
 
     /// Whether a container or an app still runs, or may. The kernel knows that while the engine is away.
-    pub(super) fn lives(&self, state: &State, found: &ContainerStatus) -> bool {
+    pub(super) fn is_alive(&self, state: &State, found: &ContainerStatus) -> bool {
         let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
         let mut pids = found.pid.into_iter().chain(found.parts.values().filter_map(|part| part.pid));
         if pids.any(|pid| group(pid).is_ok_and(|path| path.contains(&found.id))) {
             return true;
         }
+
         if !is_app(state, found) {
             return false;
         }
-        // It may have parts that were never listed.
+        // An app may have parts that were never listed.
         let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return true };
         registry.services.get(&found.service).is_some_and(|known| !known.place.is_empty().unwrap_or(false))
     }
@@ -107,6 +102,7 @@ impl Containers {
         let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return BTreeMap::new() };
         let state = self.node.state().borrow();
         let active = state.services.iter().filter(|(_, service)| service.active == Some(self.node.id()));
+
         let container = |service: &ServiceName| {
             let known = registry.services.get(service);
             // The last folder of its control group names it, as its id does.

@@ -7,7 +7,7 @@ use thermidor_model::{NodeId, State};
 use thermidor_services::docker::{ContainerStatus, ImageSource};
 
 impl Containers {
-    /// Whether a container may start in place of the planned one, while the image of that can't be had.
+    /// Whether a container may start in place of the planned one, while the planned image is not available.
     pub(super) async fn may_stand_in(
         &self,
         state: &State,
@@ -20,6 +20,7 @@ impl Containers {
             recipe,
             Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)
         );
+
         if found.plan_hash == plan.hash() {
             // The files have gone back in time, or forth, so only the planned image fits them.
             if state.has_restored_images(&found.service) {
@@ -27,7 +28,11 @@ impl Containers {
             }
             return is_own || was_last_to_run(state, self.node.id(), found);
         }
-        let (true, Planned::Service(plan)) = (is_own, plan) else { return false };
+
+        if !is_own {
+            return false;
+        }
+        let Planned::Service(plan) = plan else { return false };
         if !matches!(plan.image, ImageSource::Build { .. }) {
             return false;
         }

@@ -26,35 +26,39 @@ use thermidor_raft::{Node, Reserve};
 use thermidor_worker::Worker;
 use tracing::debug;
 
-const EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Less than this counts as full: the file system needs it for itself.
-const NOTHING_BYTES: u64 = 1 << 20;
+const FREE_MIN_BYTES: u64 = 1 << 20;
 
-/// Free space that must remain beside the reserve before it is refilled, bytes, so that the reserve does not fill the
+/// The free space that must remain beside the reserve before it is refilled, so that the reserve does not fill the
 /// disk.
-const BESIDE_BYTES: u64 = 16 << 20;
+const REFILL_MARGIN_BYTES: u64 = 16 << 20;
+
 const ENGINE_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The warning about this disk, if there is one.
-fn disk_trouble(space: DiskSpace, data: &Path, reserve_missing: u64, rate: &mut FillRate) -> Option<Problem> {
+fn disk_problem(space: DiskSpace, data: &Path, reserve_missing: u64, rate: &mut FillRate) -> Option<Problem> {
     let filling = rate.warning(space, Instant::now());
     let mib = |bytes: u64| bytes >> 20;
     let free = mib(space.free);
     let size = mib(space.size);
     let data = data.display();
-    if space.free < NOTHING_BYTES || reserve_missing > 0 {
+
+    if space.free < FREE_MIN_BYTES || reserve_missing > 0 {
         let hint = format!(
             "free some space on this disk, but delete nothing in {data}: it holds the home's data. Services that stopped \
              then continue automatically"
         );
         Some(full(format!("the disk is full: {free} of {size} MiB are free under {data}")).advise(". ", hint))
-    } else if let Some(filling) = filling.filter(|_| !is_out_of_files(space)) {
+    } else if let Some(filling) = filling
+        && !is_out_of_files(space)
+    {
         let problem =
             full(format!("the disk is nearly full: {free} of {size} MiB are free under {data}{filling}"));
         Some(problem.advise(". ", format!("free some space on it, but delete nothing in {data}")))
     } else {
-        files_trouble(space, &data)
+        inode_problem(space, &data)
     }
 }
 
@@ -63,7 +67,7 @@ fn is_out_of_files(space: DiskSpace) -> bool {
 }
 
 /// The warning about a disk that has free bytes but hardly any room for more files.
-fn files_trouble(space: DiskSpace, data: &impl std::fmt::Display) -> Option<Problem> {
+fn inode_problem(space: DiskSpace, data: &impl std::fmt::Display) -> Option<Problem> {
     let files = space.free_files.filter(|files| *files < FILES_LOW)?;
     let hint = format!(
         "delete files that nobody needs on this disk (`du --inodes` shows where many are), but none in {data}: it \
@@ -98,19 +102,19 @@ impl DiskSpaceMonitor {
     async fn check_disk(&mut self, state: Arc<State>) {
         let on_disk = self.paths.clone();
         let reserve = self.node.reserve().clone();
-        let looking = tokio::task::spawn_blocking(move || {
+        let measuring = tokio::task::spawn_blocking(move || {
             // An image that can't be read is no room for anything; the new replica logs why.
             let reusable = former_images::reusable_bytes(&on_disk, &state).unwrap_or_default();
-            (look(&on_disk.data, &reserve), space_for_volumes(&on_disk.data), reusable)
+            (measure_and_refill(&on_disk.data, &reserve), space_for_volumes(&on_disk.data), reusable)
         });
-        let (looked, space, reusable) =
-            looking.await.unwrap_or_else(|e| (Err(io::Error::other(e)), None, BTreeMap::new()));
+        let (measured, space, reusable) =
+            measuring.await.unwrap_or_else(|e| (Err(io::Error::other(e)), None, BTreeMap::new()));
 
-        let trouble = match looked {
-            Ok((space, missing)) => disk_trouble(space, &self.paths.data, missing, &mut self.disk_rate),
+        let disk_warning = match measured {
+            Ok((space, missing)) => disk_problem(space, &self.paths.data, missing, &mut self.disk_rate),
             Err(e) => Some(full(format!("can't read the free space of the disk: {e}"))),
         };
-        self.shared.record_disk_problem(trouble);
+        self.shared.record_disk_problem(disk_warning);
         self.shared.lock().record_disk_space(space, reusable);
     }
 
@@ -121,7 +125,7 @@ impl DiskSpaceMonitor {
         let serves = served_by(&state, me).next().is_some() || apps_here(&state, me).next().is_some();
         let of_volumes = move || {
             [
-                volume_space::troubles(&state, me, &paths, &mut rates.lock()),
+                volume_space::problems_of_served_volumes(&state, me, &paths, &mut rates.lock()),
                 kept_warnings(&state, me, &paths),
                 set_aside_warnings(&state, me, &paths),
             ]
@@ -146,14 +150,14 @@ impl Worker for DiskSpaceMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(EVERY)
+        Some(CHECK_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
         self.check_disk(state.clone()).await;
 
-        // A look into a paused volume would wait until the pause ends.
+        // Reading a paused volume would wait until the pause ends.
         if self.shared.lock().has_paused_lease() {
             return Ok(());
         }
@@ -161,16 +165,16 @@ impl Worker for DiskSpaceMonitor {
     }
 }
 
-/// Volumes may be on a disk of their own.
+/// Returns the space of the disk with the volumes, which may be a disk of their own.
 fn space_for_volumes(data: &Path) -> Option<DiskSpace> {
     DiskSpace::of(&data.join("volumes")).or_else(|_| DiskSpace::of(data)).ok()
 }
 
-/// The disk's space, and the bytes that the log's reserve lacks.
-fn look(data: &Path, reserve: &Reserve) -> io::Result<(DiskSpace, u64)> {
+/// Returns the disk's space, and the bytes that the log's reserve lacks. Refills the reserve if there is room.
+fn measure_and_refill(data: &Path, reserve: &Reserve) -> io::Result<(DiskSpace, u64)> {
     let space = DiskSpace::of(data)?;
     let mut missing = reserve.missing_bytes()?;
-    if missing > 0 && space.free > missing + BESIDE_BYTES {
+    if missing > 0 && space.free > missing + REFILL_MARGIN_BYTES {
         reserve.refill()?;
         missing = 0;
     }
@@ -181,7 +185,7 @@ fn look(data: &Path, reserve: &Reserve) -> io::Result<(DiskSpace, u64)> {
 fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
     let mut all = Vec::new();
     for service in state.services.keys().filter(|service| state.is_active_on(service, node)) {
-        // Until then the folder is the update's or the restore's.
+        // Until these have ended, the folder belongs to the update or the restore.
         if state.open_update(service).is_some() || state.restores.contains_key(service) {
             continue;
         }
@@ -190,6 +194,7 @@ fn set_aside_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem
             let root = paths.volume(volume.as_str()).join("mnt");
             // A volume that can't be read has a problem of its own.
             let Ok(sets @ 1..) = count_sets_aside(&root) else { continue };
+
             let text = format!(
                 "what was written to {service} before it went back is in {}, and in no backup",
                 root.join(BEFORE).display()
@@ -239,9 +244,9 @@ impl Worker for EngineDiskMonitor {
         if self.containers.shared.lock().is_engine_down() {
             self.folders.clear();
         } else if self.folders.is_empty() {
-            let asked = self.containers.engine.image_folders().await;
+            let response = self.containers.engine.image_folders().await;
             self.folders =
-                asked.inspect_err(|e| debug!("the engine's folders are unknown: {e}")).unwrap_or_default();
+                response.inspect_err(|e| debug!("the engine's folders are unknown: {e}")).unwrap_or_default();
         }
 
         let of_engine = self.folders.clone();
@@ -257,6 +262,7 @@ fn engine_disk_nearly_full(folders: &[PathBuf], data: &Path) -> Option<Problem> 
     let apart = folders.iter().filter(|folder| device(folder) != device(data));
     let mut spaces = apart.filter_map(|folder| Some((folder, DiskSpace::of(folder).ok()?)));
     let (folder, space) = spaces.find(|(_, space)| space.is_nearly_full())?;
+
     let free = space.free >> 20;
     let folder = folder.display();
     let text = format!("the container engine's disk is nearly full: {free} MiB are free under {folder}");
@@ -275,8 +281,8 @@ mod tests {
     #[test]
     fn a_disk_is_called_nearly_full_and_full_with_figures() {
         let data = Path::new("/var/lib/thermidor");
-        let words = |free, size, missing| {
-            disk_trouble(
+        let message = |free, size, missing| {
+            disk_problem(
                 DiskSpace { free, size, used: size - free, free_files: None },
                 data,
                 missing,
@@ -284,37 +290,37 @@ mod tests {
             )
             .map(|problem| problem.to_string())
         };
-        assert_eq!(words(56 * GIB, 500 * GIB, 0), None);
-        assert!(words(50 * GIB, 500 * GIB, 0).unwrap().contains("90 % is used"));
-        let nearly = words(20 << 20, 480 << 20, 0).unwrap();
+        assert_eq!(message(56 * GIB, 500 * GIB, 0), None);
+        assert!(message(50 * GIB, 500 * GIB, 0).unwrap().contains("90 % is used"));
+        let nearly = message(20 << 20, 480 << 20, 0).unwrap();
         assert!(nearly.contains("nearly full: 20 of 480 MiB are free under /var/lib/thermidor"), "{nearly}");
-        let full = words(1 << 19, 480 << 20, 0).unwrap();
+        let full = message(1 << 19, 480 << 20, 0).unwrap();
         assert!(full.contains("the disk is full: 0 of 480 MiB"), "{full}");
         assert!(
-            words(9 << 20, 480 << 20, 1).unwrap().contains("the disk is full"),
+            message(9 << 20, 480 << 20, 1).unwrap().contains("the disk is full"),
             "the log lives on its reserve"
         );
     }
 
     #[test]
     fn a_disk_without_room_for_more_files_is_full_whatever_is_free() {
-        let trouble = |free, free_files| {
+        let disk_warning = |free, free_files| {
             let space = DiskSpace { free, size: 500 * GIB, used: 500 * GIB - free, free_files };
-            disk_trouble(space, Path::new("/var/lib/thermidor"), 0, &mut FillRate::default())
+            disk_problem(space, Path::new("/var/lib/thermidor"), 0, &mut FillRate::default())
                 .map(|problem| problem.to_string())
         };
-        let words = |free_files| trouble(300 * GIB, free_files);
-        assert_eq!(words(None), None, "the file system has no limit");
-        assert_eq!(words(Some(FILES_LOW)), None);
-        let nearly = words(Some(500)).unwrap();
+        let message = |free_files| disk_warning(300 * GIB, free_files);
+        assert_eq!(message(None), None, "the file system has no limit");
+        assert_eq!(message(Some(FILES_LOW)), None);
+        let nearly = message(Some(500)).unwrap();
         assert!(
             nearly.starts_with("the disk is nearly full: it has room for only 500 more files"),
             "{nearly}"
         );
-        let full = words(Some(0)).unwrap();
+        let full = message(Some(0)).unwrap();
         assert!(full.starts_with("the disk is full: it has no room for more files"), "{full}");
         assert!(full.contains("Delete files") && full.contains("none in /var/lib/thermidor"), "{full}");
-        let both = trouble(GIB / 2, Some(0)).unwrap();
+        let both = disk_warning(GIB / 2, Some(0)).unwrap();
         assert!(both.starts_with("the disk is full"), "not only nearly full: {both}");
     }
 
@@ -324,7 +330,7 @@ mod tests {
         let reserve = Reserve::open(dir.path()).unwrap();
         std::fs::File::options().write(true).open(dir.path().join("reserve")).unwrap().set_len(0).unwrap();
         assert!(reserve.missing_bytes().unwrap() > 0);
-        look(dir.path(), &reserve).unwrap();
+        measure_and_refill(dir.path(), &reserve).unwrap();
         assert_eq!(reserve.missing_bytes().unwrap(), 0);
     }
 
@@ -332,12 +338,15 @@ mod tests {
     fn a_small_disk_of_the_engine_is_reported_unless_the_homes_data_are_on_it_too() {
         let data = tempfile::tempdir().unwrap();
         let disk = tempfile::tempdir().unwrap();
+
         let mounted =
             Command::new("mount").args(["-t", "tmpfs", "-o", "size=8m", "none"]).arg(disk.path()).status();
         assert!(mounted.unwrap().success());
         let folders = ["/no/such/folder".into(), disk.path().to_owned()];
-        let [apart, shared] = [&data, &disk].map(|data| engine_disk_nearly_full(&folders, data.path()));
+        let apart = engine_disk_nearly_full(&folders, data.path());
+        let shared = engine_disk_nearly_full(&folders, disk.path());
         assert!(Command::new("umount").arg(disk.path()).status().unwrap().success());
+
         assert!(apart.unwrap().text.contains("8 MiB are free"));
         assert_eq!(shared, None);
     }

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 
-/// From this share on a disk or a volume is nearly full, and it stays so until it is below the second.
+/// A disk or a volume is nearly full from the first percentage on, and stays so until it is below the second.
 const NEARLY_FULL_PERCENT: u64 = 90;
 const ROOMY_PERCENT: u64 = 89;
 
-const SAMPLE_EVERY: Duration = Duration::from_secs(3600);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// A week, so that the rate is not that of one day's habits.
+/// The samples cover a week, so that the rate does not depend on one day's habits.
 const SAMPLES_MAX: usize = 7 * 24;
 
 /// A longer forecast says nothing.
@@ -26,23 +26,25 @@ pub struct FillRate {
 impl FillRate {
     /// Takes a measurement. Returns how full it is, with the time that is left, if that is worth a warning.
     pub fn warning(&mut self, space: DiskSpace, now: Instant) -> Option<String> {
-        if self.samples.back().is_none_or(|(at, _)| now - *at >= SAMPLE_EVERY) {
+        if self.samples.back().is_none_or(|(at, _)| now - *at >= SAMPLE_INTERVAL) {
             self.samples.push_back((now, space.used));
             self.samples.drain(..self.samples.len().saturating_sub(SAMPLES_MAX));
         }
+
         let percent = space.percent_used();
-        self.is_nearly_full =
-            percent >= if self.is_nearly_full { ROOMY_PERCENT } else { NEARLY_FULL_PERCENT };
-        let left = match self.days_left(space, now) {
+        let threshold = if self.is_nearly_full { ROOMY_PERCENT } else { NEARLY_FULL_PERCENT };
+        self.is_nearly_full = percent >= threshold;
+
+        let forecast = match self.days_left(space, now) {
             None => String::new(),
             Some(..1.5) => ", which lasts for a day at most at the present rate".to_owned(),
             Some(days) => format!(", which lasts for {days:.0} days at the present rate"),
         };
-        self.is_nearly_full.then(|| format!(" ({percent} % is used){left}"))
+        self.is_nearly_full.then(|| format!(" ({percent} % is used){forecast}"))
     }
 
     fn days_left(&self, space: DiskSpace, now: Instant) -> Option<f64> {
-        let (since, used_then) = self.samples.front().filter(|(at, _)| now - *at >= SAMPLE_EVERY)?;
+        let (since, used_then) = self.samples.front().filter(|(at, _)| now - *at >= SAMPLE_INTERVAL)?;
         let per_day = space.used.checked_sub(*used_then)? as f64 * 86_400.0 / (now - *since).as_secs_f64();
         Some(space.free as f64 / per_day).filter(|days| *days <= DAYS_MAX)
     }
@@ -58,7 +60,7 @@ mod tests {
         let began = Instant::now();
         let mut after = |hours: u32, used: u64| {
             let space = DiskSpace { used, free: 24_000 - used, size: 25_000, free_files: None };
-            rate.warning(space, began + SAMPLE_EVERY * hours)
+            rate.warning(space, began + SAMPLE_INTERVAL * hours)
         };
         assert_eq!(after(0, 21_120), None);
         assert_eq!(after(24, 21_360), None);

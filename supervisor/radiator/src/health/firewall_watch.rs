@@ -13,8 +13,8 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::time::sleep;
 use tracing::{debug, warn};
 
-/// Least time between two readings of the rules. A problem begins or ends once two in a row agree, since a firewall
-/// or an engine that starts loads its rules in several steps.
+/// The least time between two readings of the rules. A problem begins or ends once two readings in a row agree, since
+/// a firewall or an engine that starts loads its rules in several steps.
 const READ_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// The old backend of iptables announces no changes, so the rules are also read this often.
@@ -105,15 +105,23 @@ async fn problems(containers: &Containers, state: &State, needed: &NeededPorts) 
     let Some(me) = state.members.get(&containers.node.id()) else { return Vec::new() };
     let firewall = blocking(HostFirewall::read).await;
     // `networks` reports that nft does not work.
-    firewall.failure().inspect(|why| debug!("{why}"));
+    firewall.failure().inspect(|error| debug!("{error}"));
+
     let mut problems = needed.all_closed(&firewall, me.address.ip());
-    problems.extend(way_out(containers, &firewall, &container_networks(containers, state)).await);
+    problems.extend(egress_problem(containers, &firewall, &container_networks(containers, state)).await);
     problems
 }
 
-/// Why the containers in these networks can't reach the internet.
-async fn way_out(containers: &Containers, firewall: &HostFirewall, networks: &[IpRoute]) -> Option<Problem> {
-    networks.first()?;
+/// Returns a problem if the containers in these networks can't reach the internet.
+async fn egress_problem(
+    containers: &Containers,
+    firewall: &HostFirewall,
+    networks: &[IpRoute],
+) -> Option<Problem> {
+    if networks.is_empty() {
+        return None;
+    }
+
     let lacks_masquerade =
         networks.iter().all(|route| firewall.lacks_masquerade(&route.interface, route.network));
     let forwards = !std::fs::read_to_string(FORWARDING).is_ok_and(|setting| setting.trim() == "0");
@@ -125,6 +133,7 @@ async fn way_out(containers: &Containers, firewall: &HostFirewall, networks: &[I
             return Some(no_way_out("the firewall keeps containers from the internet".into(), advice));
         }
     }
+
     // An engine that does not answer is a problem of its own.
     let (engine, command) = if containers.engine.is_podman().await.ok()? {
         ("Podman", "podman network reload --all")
@@ -147,6 +156,7 @@ fn container_networks(containers: &Containers, state: &State) -> Vec<IpRoute> {
         let keys = networks.filter(|(_, network)| network.internal).map(|(key, it)| it.bridge_key(name, key));
         internal.extend(keys.map(|key| containers.engine.bridge(&key)));
     }
+
     let is_used = |route: &IpRoute| match route.interface.as_str() {
         "docker0" => !state.services.is_empty(),
         name => name.starts_with(BRIDGES) && !internal.contains(&route.interface),

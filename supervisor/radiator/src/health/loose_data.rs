@@ -17,9 +17,9 @@ use thermidor_services::docker::{ContainerStatus, EngineError, LooseData, SetAsi
 use tracing::warn;
 
 /// How long a person's move waits for the check of a service's layers. After that the last report counts.
-const CHECK_MAX: Duration = Duration::from_secs(5);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Has a radiator look into the layers of a service now, since its periodic check misses the newest files.
+/// Asks a radiator to check the layers of a service now, since its periodic check misses the newest files.
 #[derive(Serialize, Deserialize)]
 pub struct CheckLayers(ServiceName);
 
@@ -29,6 +29,7 @@ impl MemberCall for CheckLayers {
 }
 
 impl CheckLayers {
+    #[deprecated = "answer=>handle"]
     pub async fn answer(self, containers: &Containers) -> Result<Option<LayerTie>, EngineError> {
         let found = containers.shared.lock().container(&self.0).map(|seen| seen.found.clone());
         let Some(found) = found else { return Ok(None) };
@@ -77,7 +78,7 @@ fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus
     }
 }
 
-/// A sentence for the data that a move would leave behind of a service, and of each app that moves with it.
+/// Returns a sentence about the data that a move would leave behind, for the service and each app that moves with it.
 pub async fn left_by_move(
     node: &Node,
     leader: &Leader,
@@ -91,7 +92,7 @@ pub async fn left_by_move(
         state.spec().map(|home| home.group_of(service)).unwrap_or_default();
     moving.insert(service);
 
-    let mut left = Vec::new();
+    let mut sentences = Vec::new();
     for name in moving {
         let from = state.active_radiator(name).or_else(|| Some(state.last_runs.get(name)?.radiator));
         let Some(from) = from.filter(|from| state.node(to) != Some(*from)) else { continue };
@@ -100,18 +101,18 @@ pub async fn left_by_move(
             continue;
         }
 
-        let tie = call(node, from, &CheckLayers(name.clone()), CHECK_MAX).await.unwrap_or_else(|e| {
+        let tie = call(node, from, &CheckLayers(name.clone()), CHECK_TIMEOUT).await.unwrap_or_else(|e| {
             warn!(service = %name, "can't check its layers before the move: {}", chain(&e));
             report.layer_ties.get(name).cloned()
         });
         if let Some(tie @ LayerTie::Data(_)) = tie {
-            left.push(format!(
+            sentences.push(format!(
                 "{name} {tie}: that stays on {}, and {name} starts without it",
                 state.name_of(from)
             ));
         }
     }
-    left
+    sentences
 }
 
 /// The warnings about data in the containers that run here, and about data that was set aside here.
@@ -120,16 +121,19 @@ pub(crate) fn problems(observed: &Observed, state: &State, node: NodeId) -> Vec<
     for service in observed.containers().keys().filter(|it| observed.is_running(it)) {
         let findings = observed.service(service).layers();
         let data = findings.map(|findings| findings.data.as_slice()).unwrap_or_default();
-        all.extend(data.iter().map(|one| in_layer(service, &state.name_of(node), one, data.len() > 1)));
+        all.extend(
+            data.iter().map(|one| layer_data_problem(service, &state.name_of(node), one, data.len() > 1)),
+        );
     }
+
     // Whether a new volume takes the data is decided within moments, when the service starts.
     let is_decided = |aside: &&SetAside| !aside.awaits_start || !state.is_active_on(&aside.service, node);
     let set_aside = observed.data_set_aside().iter().filter(is_decided);
-    all.extend(set_aside.filter_map(|aside| left_behind(aside, &state.name_of(node))));
+    all.extend(set_aside.filter_map(|aside| set_aside_problem(aside, &state.name_of(node))));
     all
 }
 
-fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others: bool) -> Problem {
+fn layer_data_problem(service: &ServiceName, radiator: &str, data: &LooseData, has_others: bool) -> Problem {
     let file = &data.file;
     let of_part = data.part.as_ref().map(|part| format!(" of {part}")).unwrap_or_default();
     let rest = data.folder.as_ref().map(|folder| format!(", like all else in {folder}")).unwrap_or_default();
@@ -158,6 +162,7 @@ fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others:
         }
         (None, None) => format!("have {service} write it to a volume"),
     };
+
     let path = data.folder.as_ref().unwrap_or(file);
     let hint = format!(
         "to keep it, {keep}. If it may be lost, give {service} `disposable: [ \"{path}\" ]` in home.yaml"
@@ -165,9 +170,10 @@ fn in_layer(service: &ServiceName, radiator: &str, data: &LooseData, has_others:
     Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint).without_command()
 }
 
-fn left_behind(aside: &SetAside, radiator: &str) -> Option<Problem> {
+fn set_aside_problem(aside: &SetAside, radiator: &str) -> Option<Problem> {
     let service = &aside.service;
     let file = aside.data.first()?;
+
     // These are only examples, so the files beside them may matter as much.
     let has_all = |folder: &&Path| aside.data.iter().all(|it| Path::new(it).starts_with(folder));
     let common =
@@ -179,15 +185,15 @@ fn left_behind(aside: &SetAside, radiator: &str) -> Option<Problem> {
         copies.display()
     );
 
-    let word = |path: &Path| shell_word(&path.to_string_lossy()).to_string();
+    let quote = |path: &Path| shell_word(&path.to_string_lossy()).to_string();
     let copy = match &aside.part {
-        Some(part) => format!("thermidor cp --archive {} {service}/{part}:FOLDER", word(&copies.join("."))),
-        None => format!("tar -cC {} . | thermidor exec -T {service} -- tar -xC FOLDER", word(&copies)),
+        Some(part) => format!("thermidor cp --archive {} {service}/{part}:FOLDER", quote(&copies.join("."))),
+        None => format!("tar -cC {} . | thermidor exec -T {service} -- tar -xC FOLDER", quote(&copies)),
     };
     let hint = format!(
         "give {service} a volume for these files, and copy them into it on {radiator} with `{copy}`. Look through all of \
          {0} for other files that you need, and only then run `rm -r {0}` there",
-        word(&aside.folder)
+        quote(&aside.folder)
     );
     Some(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint).without_command())
 }
@@ -228,7 +234,9 @@ mod tests {
 
     fn set_aside() -> SetAside {
         let mut aside = SetAside::new("/data/set-aside/mail/web-1".into(), mail(), 1);
-        (aside.part, aside.data, aside.awaits_start) = (Some("web".into()), ["/db".to_owned()].into(), true);
+        aside.part = Some("web".into());
+        aside.data = ["/db".to_owned()].into();
+        aside.awaits_start = true;
         aside
     }
 
@@ -285,7 +293,7 @@ mod tests {
                 "`- ./app.conf:/etc/app.conf` to the `volumes:` of web",
             ),
         ] {
-            let problem = in_layer(&mail(), "salon", &data, false);
+            let problem = layer_data_problem(&mail(), "salon", &data, false);
             assert!(problem.text.starts_with(&format!("mail stays on salon: {}", data.file)), "{problem:?}");
             assert!(problem.hint.as_ref().unwrap().contains(line), "{problem:?}");
         }
@@ -312,7 +320,7 @@ mod tests {
             let mut aside = set_aside();
             aside.part = part.map(String::from);
             aside.data = ["/opt/notes/db/rows", "/opt/notes/uploads/a.jpg"].map(String::from).into();
-            let problem = left_behind(&aside, "salon").unwrap();
+            let problem = set_aside_problem(&aside, "salon").unwrap();
             assert!(problem.text.contains(&format!("see {folder} on salon")), "{problem:?}");
             assert!(problem.hint.as_ref().unwrap().contains(&command), "{problem:?}");
         }

@@ -7,7 +7,7 @@ use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::{ContainerStatus, LABEL_SERVICE, SET_ASIDE};
 
 /// The line of home.yaml with which a container runs without its program, so that its files can be copied.
-const IDLE: &str = "entrypoint: sh -c \"sleep infinity\"";
+const IDLE_ENTRYPOINT: &str = "entrypoint: sh -c \"sleep infinity\"";
 
 /// The services that have left the home and whose containers can be removed without a loss.
 pub(crate) fn strays_without_data(observed: &Observed, state: &State) -> Vec<ServiceName> {
@@ -20,7 +20,7 @@ fn is_stray(found: &ContainerStatus, state: &State) -> bool {
     !found.running && !state.services.contains_key(&found.service)
 }
 
-/// What `status` says about such data.
+/// Returns the warnings that `status` shows about data in the images' own volumes.
 pub(crate) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
     let mut lines = Vec::new();
     for found in observed.containers().values().map(|container| &container.found) {
@@ -48,7 +48,8 @@ fn left_behind(found: &ContainerStatus) -> Option<String> {
     })
 }
 
-/// `docker rm --volumes` would leave those that the container took over from an earlier one.
+/// Returns the command that deletes a container and its own volumes. `docker rm --volumes` would leave the volumes
+/// that the container took over from an earlier one.
 fn delete_command(found: &ContainerStatus) -> String {
     let names: Vec<&str> = found.unkept.iter().map(|own| own.name.as_str()).collect();
     format!("docker rm {:.12} && docker volume rm {}", found.id, names.join(" "))
@@ -60,17 +61,18 @@ fn unreplicated(found: &ContainerStatus, state: &State) -> Option<String> {
     let is_disposable = |folder: &str| disposable.clone().any(|path| is_within(folder, path));
     let mut in_use = found.unkept.iter().filter(|own| found.running && !own.is_set_aside());
     let own = in_use.find(|own| !is_disposable(own.folder()))?;
+
     let service = &found.service;
     let folder = own.folder();
     Some(format!(
         "{service} keeps data in {folder}, where it has no volume: it does not move by itself, and a failover leaves that data behind. A new \
          volume starts empty, so declare one in home.yaml, give {service} `volumes: [ \"NAME:{folder}\" ]` together with \
-         `{IDLE}`, apply, wait until it runs again, run `{}` on this radiator, then take the entrypoint out",
+         `{IDLE_ENTRYPOINT}`, apply, wait until it runs again, run `{}` on this radiator, then take the entrypoint out",
         copy_command(service, folder)
     ))
 }
 
-/// The warnings about data in whose place a service has got a volume.
+/// The warnings about data that was set aside when a service got a volume at its path.
 fn set_aside(found: &ContainerStatus) -> Vec<String> {
     let service = &found.service;
     // Removing the container would also lose the way to the volumes that are still in use.
@@ -79,17 +81,19 @@ fn set_aside(found: &ContainerStatus) -> Vec<String> {
     } else {
         String::new()
     };
-    let words = |folder: &str| {
+
+    let message = |folder: &str| {
         format!(
             "what {service} had in {folder} before it got a volume there is kept on this radiator. If you have not \
-             copied it yet, run {service} here with `{IDLE}`, empty {folder}, and run `{}`{deletion}",
+             copied it yet, run {service} here with `{IDLE_ENTRYPOINT}`, empty {folder}, and run `{}`{deletion}",
             copy_command(service, folder)
         )
     };
-    found.unkept.iter().filter(|own| own.is_set_aside()).map(|own| words(own.folder())).collect()
+    found.unkept.iter().filter(|own| own.is_set_aside()).map(|own| message(own.folder())).collect()
 }
 
-/// Finds the container by its label, because it has another id after each change of home.yaml.
+/// Returns the command that copies data back. It finds the container by its label, because the id is another one after
+/// each change of home.yaml.
 fn copy_command(service: &ServiceName, folder: &str) -> String {
     format!(
         "docker exec -u 0 $(docker ps -qf label={LABEL_SERVICE}={service}) cp -a {SET_ASIDE}{folder}/. {folder}"
@@ -124,12 +128,12 @@ mod tests {
     #[test]
     fn data_without_a_volume_is_named_where_its_service_runs() {
         let state = serving_home(3, 1);
-        let words = "mail keeps data in /db, where it has no volume: it does not move by itself, and a failover leaves that data behind. A new \
+        let message = "mail keeps data in /db, where it has no volume: it does not move by itself, and a failover leaves that data behind. A new \
                      volume starts empty, so declare one in home.yaml, give mail `volumes: [ \"NAME:/db\" ]` together with \
                      `entrypoint: sh -c \"sleep infinity\"`, apply, wait until it runs again, run `docker exec -u 0 $(docker ps -qf \
                      label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db` on this radiator, then take the \
                      entrypoint out";
-        assert_eq!(warnings(&observed(true, &["/db"]), &state), [words]);
+        assert_eq!(warnings(&observed(true, &["/db"]), &state), [message]);
         assert!(warnings(&observed(false, &["/db"]), &state).is_empty());
         assert!(warnings(&observed(true, &[]), &state).is_empty());
     }
@@ -140,9 +144,9 @@ mod tests {
         let with_data = observed(false, &["/db"]);
         let without = observed(false, &[]);
         assert!(strays_without_data(&with_data, &removed).is_empty());
-        let words = "mail is no longer in home.yaml; its data in /db is kept on this radiator for a service of that \
+        let message = "mail is no longer in home.yaml; its data in /db is kept on this radiator for a service of that \
                      name, not for a renamed one. To delete it, run `docker rm 0123456789ab && docker volume rm f00d`";
-        assert_eq!(warnings(&with_data, &removed), [words]);
+        assert_eq!(warnings(&with_data, &removed), [message]);
 
         assert_eq!(strays_without_data(&without, &removed), [mail()]);
         assert!(warnings(&without, &removed).is_empty());
@@ -153,12 +157,12 @@ mod tests {
     #[test]
     fn data_that_a_volume_has_replaced_is_named_wherever_its_service_runs() {
         let state = serving_home(3, 1);
-        let words = "what mail had in /db before it got a volume there is kept on this radiator. If you have not \
+        let message = "what mail had in /db before it got a volume there is kept on this radiator. If you have not \
                      copied it yet, run mail here with `entrypoint: sh -c \"sleep infinity\"`, empty /db, and run \
                      `docker exec -u 0 $(docker ps -qf label=thermidor.service=mail) cp -a /.thermidor-old/db/. /db`. \
                      To delete it, run `docker rm 0123456789ab && docker volume rm f00d` after `thermidor service stop mail`";
         for running in [true, false] {
-            assert_eq!(warnings(&observed(running, &["/.thermidor-old/db"]), &state), [words]);
+            assert_eq!(warnings(&observed(running, &["/.thermidor-old/db"]), &state), [message]);
         }
         let both = warnings(&observed(true, &["/.thermidor-old/db", "/logs"]), &state);
         assert_eq!(both.len(), 2);

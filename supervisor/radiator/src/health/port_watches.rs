@@ -1,6 +1,6 @@
 //! Reads the ports of the containers to which clients are led: which are silent, and which for too long.
 
-use crate::health::silence::{NoAnswer, PortWatch, RESTART_AFTER};
+use crate::health::silence::{NoAnswer, PortWatch, SILENCE_TIMEOUT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_api::verdict::with_usual_remedy;
@@ -14,8 +14,8 @@ use thermidor_model::{Problem, ProblemCode, ServiceName};
 use thermidor_services::docker::cgroup_of;
 use tracing::debug;
 
-/// How often the ports of a container without clients are read all the same.
-const IDLE_READ_EVERY: Duration = Duration::from_secs(30);
+/// How often the ports of a container are read even if it has no clients.
+const IDLE_READ_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A running container to which clients are led.
 pub struct Served {
@@ -25,11 +25,11 @@ pub struct Served {
     pub ports: BTreeSet<u16>,
     /// Whether its service also has clients by UDP.
     pub has_udp: bool,
-    /// It has no `restart: no`, and its service is not starting.
+    /// Whether the container has no `restart: no`, and its service is not starting.
     pub may_restart: bool,
     pub probe_silent_since: Option<Instant>,
-    /// A person was told that its service has a closed port.
-    pub is_told: bool,
+    /// Whether a person was told that the service has a closed port.
+    pub is_reported: bool,
 }
 
 impl Served {
@@ -40,9 +40,9 @@ impl Served {
 
 #[derive(Debug, Default, PartialEq)]
 pub struct PortFindings {
-    /// Of whole services.
+    /// The services that are silent as a whole.
     pub silences: BTreeMap<ServiceName, NoAnswer>,
-    /// Ports of services that answer elsewhere.
+    /// The closed ports of services that answer elsewhere.
     pub closed: Vec<Problem>,
 }
 
@@ -53,8 +53,8 @@ impl PortFindings {
         }
     }
 
-    pub fn add_closed(&mut self, service: &ServiceName, why: &str, severity: Severity) {
-        let problem = Problem::new(ProblemCode::PortClosed, format!("{service}: {why}")).about(service);
+    pub fn add_closed(&mut self, service: &ServiceName, reason: &str, severity: Severity) {
+        let problem = Problem::new(ProblemCode::PortClosed, format!("{service}: {reason}")).about(service);
         self.closed.push(Problem { severity, ..with_usual_remedy(problem) });
     }
 }
@@ -62,9 +62,9 @@ impl PortFindings {
 struct WatchedContainer {
     ports: PortWatch,
     read: Option<(Instant, PortQueues)>,
-    /// Its ports are closed while the rest of its service answers.
+    /// Whether the container's ports are closed while the rest of its service answers.
     is_excused: bool,
-    /// While it is silent: its last [`hindrance`], and when that last rose.
+    /// While the container is silent, its last [`hindrance`] and when that last rose.
     throttling: Option<(Option<u64>, Option<Instant>)>,
 }
 
@@ -72,19 +72,20 @@ impl WatchedContainer {
     fn queues(&mut self, served: &Served, now: Instant) -> Option<PortQueues> {
         let Served { service, pid, .. } = served;
         if let Some((at, queues)) = &self.read
-            && now - *at < IDLE_READ_EVERY
+            && now - *at < IDLE_READ_INTERVAL
             && (served.listens(queues) || self.ports.stays_closed(now) || queues.is_still_closed(*pid))
             && queues.is_still_idle(*pid)
         {
             return Some(queues.clone());
         }
+
         let read = PortQueues::of(*pid)
             .inspect_err(|e| debug!(%service, "can't read its ports; it may have ended: {e}"));
         read.ok().inspect(|queues| self.read = Some((now, queues.clone())))
     }
 }
 
-/// By the first process of each container.
+/// The watched containers, by the id of their first process.
 #[derive(Default)]
 pub struct Watches(BTreeMap<u32, WatchedContainer>);
 
@@ -99,33 +100,36 @@ impl Watches {
         self.0.entry(pid).or_insert_with(new)
     }
 
-    pub fn look(&mut self, served: &[Served], now: Instant) -> PortFindings {
+    pub fn poll(&mut self, served: &[Served], now: Instant) -> PortFindings {
         self.0.retain(|pid, _| served.iter().any(|it| it.pid == *pid));
         let seen: Vec<_> =
             served.iter().filter_map(|it| Some((it, self.of(it.pid, now).queues(it, now)?))).collect();
         let listens = |(it, queues): &(&Served, PortQueues)| it.listens(queues);
+
         let mut findings = PortFindings::default();
-        for one @ (Served { service, part, pid, ports, has_udp, is_told, .. }, queues) in &seen {
+        for one @ (Served { service, part, pid, ports, has_udp, is_reported, .. }, queues) in &seen {
             let watched = self.of(*pid, now);
-            let silence = watched.ports.look(queues, ports, part.as_deref().unwrap_or("its container"), now);
+            let silence = watched.ports.poll(queues, ports, part.as_deref().unwrap_or("its container"), now);
+
             // Projects publish ports that only some settings open.
             let answers_elsewhere =
                 *has_udp || seen.iter().any(|other| other.0.service == *service && listens(other));
             watched.is_excused = silence.is_some() && !listens(one) && answers_elsewhere;
+
             let Some(silence) = silence else { continue };
             let is_mistake = !queues.waiting.is_empty() || !ports.is_disjoint(&queues.on_loopback);
             match silence {
                 _ if !watched.is_excused => findings.add_silence(service, silence),
                 // A new daemon, or a new container, does not solve what a person was told of.
-                NoAnswer::SinceStart(why) if *is_told => {
-                    findings.add_closed(service, &why, Severity::Warning)
+                NoAnswer::SinceStart(reason) if *is_reported => {
+                    findings.add_closed(service, &reason, Severity::Warning)
                 }
                 NoAnswer::SinceStart(_) if watched.ports.is_young(now) => {}
-                NoAnswer::SinceStart(why) if !is_mistake || *has_udp => {
-                    findings.add_closed(service, &why, Severity::Notice)
+                NoAnswer::SinceStart(reason) if !is_mistake || *has_udp => {
+                    findings.add_closed(service, &reason, Severity::Notice)
                 }
-                NoAnswer::SinceStart(why) | NoAnswer::Fallen(why) => {
-                    findings.add_closed(service, &why, Severity::Warning)
+                NoAnswer::SinceStart(reason) | NoAnswer::Fallen(reason) => {
+                    findings.add_closed(service, &reason, Severity::Warning)
                 }
             }
         }
@@ -140,10 +144,11 @@ impl Watches {
             let before = watched.throttling.take();
             let since = watched.ports.fell_silent().into_iter().chain(*probe_silent_since).min();
             let Some(since) = since.filter(|_| *may_restart && !watched.is_excused) else { continue };
+
             let count = hindrance(*pid);
             let rose = before.and_then(|(was, rose)| if was == count { rose } else { Some(now) });
             watched.throttling = Some((count, rose));
-            if now - rose.unwrap_or(since) >= slowness::stretched_less(RESTART_AFTER) {
+            if now - rose.unwrap_or(since) >= slowness::stretched_less(SILENCE_TIMEOUT) {
                 overdue.insert(service.clone(), now - since);
             }
         }
@@ -182,20 +187,23 @@ mod tests {
             has_udp: false,
             may_restart: true,
             probe_silent_since: None,
-            is_told: false,
+            is_reported: false,
         }];
         let _client = TcpStream::connect(("127.0.0.1", port)).unwrap();
         listener.accept().unwrap();
+
         let mut watches = Watches::default();
         let began = Instant::now();
-        assert_eq!(watches.look(&served, began), PortFindings::default());
+        assert_eq!(watches.poll(&served, began), PortFindings::default());
+
         drop(listener);
         TcpStream::connect(("127.0.0.1", port)).unwrap_err();
-        watches.look(&served, began);
+        watches.poll(&served, began);
         let after = |seconds| began + Duration::from_secs(seconds);
-        assert!(matches!(watches.look(&served, after(100)).silences[&mail()], NoAnswer::Fallen(_)));
+        assert!(matches!(watches.poll(&served, after(100)).silences[&mail()], NoAnswer::Fallen(_)));
         assert_eq!(watches.overdue(&served, after(100)), BTreeMap::new());
-        assert_eq!(watches.overdue(&served, after(180)), [(mail(), RESTART_AFTER)].into());
+        assert_eq!(watches.overdue(&served, after(180)), [(mail(), SILENCE_TIMEOUT)].into());
+
         watches.of(pid, began).throttling = Some((Some(u64::MAX), None));
         assert_eq!([200, 379].map(|at| watches.overdue(&served, after(at)).len()), [0, 0]);
         assert_eq!(watches.overdue(&served, after(380)).len(), 1);

@@ -7,33 +7,35 @@ use thermidor_services::docker;
 use thermidor_services::probe::Probed;
 
 /// How soon a failure is checked again.
-const SECOND_LOOK: Duration = Duration::from_secs(5);
+const RECHECK_DELAY: Duration = Duration::from_secs(5);
 
-/// First and longest interval between probes of a service that has not answered since its start.
-const START_LOOK: Duration = Duration::from_secs(1);
-const START_LOOK_MAX: Duration = Duration::from_secs(60);
+/// The first and the longest interval between probes of a service that has not answered since its start.
+const START_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const START_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Longest interval between probes of a sick service, so that its recovery is noticed.
-const SICK_LOOK_MAX: Duration = Duration::from_secs(60);
+/// The longest interval between probes of an unhealthy service, so that its recovery is noticed.
+const UNHEALTHY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// How often a service is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbeSchedule {
     /// Interval between two probes of a healthy service.
+    #[deprecated = "every=>interval"]
     pub every: Duration,
     /// How long it may take to answer for the first time after a start.
+    #[deprecated = "patience=>start_timeout"]
     pub patience: Duration,
 }
 
 /// The health of one instance.
 #[derive(Debug, Clone)]
 pub struct Health {
-    /// Which instance: its epoch and the start time of its container.
+    /// The instance's epoch, and the start time of its container.
     instance: (u64, Option<String>),
-    rhythm: ProbeSchedule,
+    schedule: ProbeSchedule,
     started: Instant,
     next: Instant,
-    failed: u32,
+    failure_count: u32,
     healthy: Option<bool>,
     has_answered: bool,
     silent_since: Option<Instant>,
@@ -41,15 +43,15 @@ pub struct Health {
 }
 
 impl Health {
-    /// For an instance that was never probed: the first probe is due now.
-    pub fn new(found: &docker::ContainerStatus, rhythm: ProbeSchedule, now: Instant) -> Self {
-        let instance = (found.epoch, found.started_at.clone());
+    /// Creates the health of an instance that was never probed. The first probe is due now.
+    pub fn new(container: &docker::ContainerStatus, schedule: ProbeSchedule, now: Instant) -> Self {
+        let instance = (container.epoch, container.started_at.clone());
         Self {
             instance,
-            rhythm,
+            schedule,
             started: now,
             next: now,
-            failed: 0,
+            failure_count: 0,
             healthy: None,
             has_answered: false,
             silent_since: None,
@@ -57,16 +59,16 @@ impl Health {
         }
     }
 
-    /// Whether it is about this instance.
-    pub fn is_about(&self, found: &docker::ContainerStatus) -> bool {
-        self.instance == (found.epoch, found.started_at.clone())
+    /// Whether this is the health of the instance that runs in the container.
+    pub fn is_about(&self, container: &docker::ContainerStatus) -> bool {
+        self.instance == (container.epoch, container.started_at.clone())
     }
 
     /// Adopts a changed interval.
-    pub fn set_schedule(&mut self, rhythm: ProbeSchedule, now: Instant) {
-        if self.rhythm != rhythm {
-            self.next = self.next.min(now + rhythm.every);
-            self.rhythm = rhythm;
+    pub fn set_schedule(&mut self, schedule: ProbeSchedule, now: Instant) {
+        if self.schedule != schedule {
+            self.next = self.next.min(now + schedule.every);
+            self.schedule = schedule;
         }
     }
 
@@ -86,35 +88,38 @@ impl Health {
         let age = now.duration_since(self.started);
         let wait = match probed.healthy {
             Some(true) => {
-                self.failed = 0;
+                self.failure_count = 0;
                 self.healthy = Some(true);
-                self.rhythm.every
+                self.schedule.every
             }
             // A probe that could not be made says nothing about the service.
-            None => SECOND_LOOK,
-            Some(false) if self.healthy.is_none() && age < self.rhythm.patience => {
-                (age / 4).clamp(START_LOOK, START_LOOK_MAX)
+            None => RECHECK_DELAY,
+            Some(false) if self.healthy.is_none() && age < self.schedule.patience => {
+                (age / 4).clamp(START_INTERVAL_MIN, START_INTERVAL_MAX)
             }
             Some(false) => {
-                self.failed += 1;
-                if self.failed >= 2 {
+                self.failure_count += 1;
+                if self.failure_count >= 2 {
                     self.healthy = Some(false);
+                    self.schedule.every.min(UNHEALTHY_INTERVAL_MAX)
+                } else {
+                    RECHECK_DELAY
                 }
-                if self.failed >= 2 { self.rhythm.every.min(SICK_LOOK_MAX) } else { SECOND_LOOK }
             }
         };
+
         self.has_answered |= probed.healthy == Some(true);
         self.silent_since = probed.is_silent.then(|| self.silent_since.unwrap_or(now));
         self.next = now + wait;
         self.last = Some((now, probed));
     }
 
-    /// `None` until the first result counts.
+    /// Whether the instance is healthy, or `None` until the first result counts.
     pub fn healthy(&self) -> Option<bool> {
         self.healthy
     }
 
-    /// Whether it may still be starting. A probe that can't be made, and says why, waits for nothing.
+    /// Whether the instance may still be starting. It is not waited for if a probe can't be made, and says why.
     pub fn is_awaited(&self) -> bool {
         let is_impossible =
             |(_, last): &(Instant, Probed)| last.healthy.is_none() && !last.trouble.is_empty();
@@ -136,7 +141,7 @@ impl Health {
         self.last.as_ref().map(|(_, probed)| probed.trouble.clone()).filter(|t| !t.is_empty())
     }
 
-    /// For the leader; `None` before the first probe ended.
+    /// Returns the report for the leader, or `None` before the first probe has ended.
     pub fn report(&self, now: Instant) -> Option<ProbeReport> {
         let (at, probed) = self.last.as_ref()?;
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
@@ -155,7 +160,7 @@ impl Health {
 mod tests {
     use super::*;
 
-    fn found(epoch: u64) -> docker::ContainerStatus {
+    fn container(epoch: u64) -> docker::ContainerStatus {
         docker::ContainerStatus {
             epoch,
             running: true,
@@ -165,79 +170,84 @@ mod tests {
         }
     }
 
-    fn said(healthy: Option<bool>) -> Probed {
+    fn probe_result(healthy: Option<bool>) -> Probed {
         let trouble = if healthy == Some(false) { "delivery: no answer in 30 s" } else { "" };
         Probed { healthy, ..Probed::unknown(trouble) }
     }
 
-    const RHYTHM: ProbeSchedule =
+    const SCHEDULE: ProbeSchedule =
         ProbeSchedule { every: Duration::from_secs(300), patience: Duration::from_secs(120) };
 
     #[test]
     fn a_failure_counts_only_after_a_second_probe() {
         let now = Instant::now();
-        let mut health = Health::new(&found(3), RHYTHM, now);
+        let mut health = Health::new(&container(3), SCHEDULE, now);
         assert!(health.is_due(now) && health.report(now).is_none(), "at once after a start");
-        health.record(said(Some(true)), now);
-        assert!(!health.is_due(now + SECOND_LOOK) && health.is_due(now + RHYTHM.every));
-        health.record(said(Some(false)), now);
+        health.record(probe_result(Some(true)), now);
+        assert!(!health.is_due(now + RECHECK_DELAY) && health.is_due(now + SCHEDULE.every));
+
+        health.record(probe_result(Some(false)), now);
         assert_eq!(health.healthy(), Some(true));
         assert_eq!(health.last_error().unwrap(), "delivery: no answer in 30 s", "but it is shown");
-        assert!(health.is_due(now + SECOND_LOOK));
-        health.record(said(None), now);
+        assert!(health.is_due(now + RECHECK_DELAY));
+
+        health.record(probe_result(None), now);
         assert_eq!(health.healthy(), Some(true), "what can't be told is no failure");
-        health.record(said(Some(false)), now);
+        health.record(probe_result(Some(false)), now);
         assert_eq!(health.healthy(), Some(false));
-        health.record(said(Some(true)), now);
+
+        health.record(probe_result(Some(true)), now);
         assert_eq!((health.healthy(), health.last_error()), (Some(true), None));
-        health.record(said(Some(false)), now);
+        health.record(probe_result(Some(false)), now);
         assert_eq!(health.healthy(), Some(true), "counted again");
     }
 
     #[test]
     fn only_a_service_that_has_answered_falls_silent_and_a_refusal_is_an_answer() {
         let now = Instant::now();
-        let silence = Probed { is_silent: true, ..said(Some(false)) };
-        let mut health = Health::new(&found(3), RHYTHM, now);
+        let silence = Probed { is_silent: true, ..probe_result(Some(false)) };
+        let mut health = Health::new(&container(3), SCHEDULE, now);
         health.record(silence.clone(), now);
         assert_eq!((health.fell_silent(), health.is_awaited()), (None, true));
         health.record(Probed::unknown("it waits for the home's first friend"), now);
         assert!(!health.is_awaited());
-        for probed in [said(Some(true)), silence.clone()] {
-            health.record(probed, now + SECOND_LOOK);
+
+        for probed in [probe_result(Some(true)), silence.clone()] {
+            health.record(probed, now + RECHECK_DELAY);
         }
-        health.record(silence, now + SICK_LOOK_MAX);
-        assert_eq!(health.fell_silent(), Some(now + SECOND_LOOK));
-        health.record(said(Some(false)), now + SICK_LOOK_MAX);
+        health.record(silence, now + UNHEALTHY_INTERVAL_MAX);
+        assert_eq!(health.fell_silent(), Some(now + RECHECK_DELAY));
+        health.record(probe_result(Some(false)), now + UNHEALTHY_INTERVAL_MAX);
         assert_eq!(health.fell_silent(), None);
     }
 
     #[test]
     fn a_slow_start_is_waited_for_and_only_then_called_sick() {
         let begun = Instant::now();
-        let mut health = Health::new(&found(3), RHYTHM, begun);
+        let mut health = Health::new(&container(3), SCHEDULE, begun);
         let mut at = begun;
-        while at < begun + RHYTHM.patience {
-            health.record(said(Some(false)), at);
+        while at < begun + SCHEDULE.patience {
+            health.record(probe_result(Some(false)), at);
             assert_eq!(health.healthy(), None);
-            assert!(health.is_due(at + START_LOOK_MAX));
+            assert!(health.is_due(at + START_INTERVAL_MAX));
             at += Duration::from_secs(7);
         }
+
         for _ in 0..2 {
-            health.record(said(Some(false)), at);
+            health.record(probe_result(Some(false)), at);
         }
         assert_eq!(health.healthy(), Some(false));
-        assert!(health.is_due(at + SICK_LOOK_MAX), "a sick one is asked more often");
+        assert!(health.is_due(at + UNHEALTHY_INTERVAL_MAX), "a sick one is asked more often");
     }
 
     #[test]
     fn a_pause_does_not_use_up_the_time_to_start() {
         let begun = Instant::now();
-        let pause = 2 * RHYTHM.patience;
-        let mut health = Health::new(&found(3), RHYTHM, begun);
+        let pause = 2 * SCHEDULE.patience;
+        let mut health = Health::new(&container(3), SCHEDULE, begun);
         health.skip(pause, begun + pause);
         for _ in 0..2 {
-            health.record(said(Some(false)), begun + pause);
+            health.record(probe_result(Some(false)), begun + pause);
         }
         assert_eq!(health.healthy(), None);
     }
@@ -245,12 +255,13 @@ mod tests {
     #[test]
     fn a_new_instance_is_probed_from_the_start_and_a_shorter_interval_applies_at_once() {
         let now = Instant::now();
-        let mut health = Health::new(&found(3), RHYTHM, now);
-        assert!(health.is_about(&found(3)) && !health.is_about(&found(4)));
-        let restarted = docker::ContainerStatus { started_at: Some("later".into()), ..found(3) };
+        let mut health = Health::new(&container(3), SCHEDULE, now);
+        assert!(health.is_about(&container(3)) && !health.is_about(&container(4)));
+        let restarted = docker::ContainerStatus { started_at: Some("later".into()), ..container(3) };
         assert!(!health.is_about(&restarted));
-        health.record(said(Some(true)), now);
-        health.set_schedule(ProbeSchedule { every: Duration::from_secs(10), ..RHYTHM }, now);
+
+        health.record(probe_result(Some(true)), now);
+        health.set_schedule(ProbeSchedule { every: Duration::from_secs(10), ..SCHEDULE }, now);
         assert!(health.is_due(now + Duration::from_secs(10)));
         assert_eq!(health.report(now + Duration::from_secs(9)).unwrap().age_ms, 9000);
     }

@@ -9,22 +9,22 @@ use thermidor_model::name::UnixMs;
 use thermidor_model::state::Phase;
 use thermidor_model::{ServiceName, State};
 
-/// Clients that wait for less are served slowly.
+/// A container is silent once clients have waited this long. Until then they are only served slowly.
 const SILENT_AFTER: Duration = Duration::from_secs(15);
 
 /// A program may open its port long before it takes the first client.
-const FIRST_CLIENT_WITHIN: Duration = Duration::from_secs(120);
+const FIRST_CLIENT_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub const RESTART_AFTER: Duration = Duration::from_secs(180);
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Restarts of one service within [`HOUR_MS`].
+/// How often one service may be restarted within [`HOUR_MS`].
 const RESTARTS_MAX: usize = 2;
 const HOUR_MS: u64 = 3_600_000;
 
-/// Why clients get no answer, in words for a person.
+/// Why clients get no answer, as text for a person.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NoAnswer {
-    /// It has never answered, so it may still be starting.
+    /// The container has never answered, so it may still be starting.
     SinceStart(String),
     Fallen(String),
 }
@@ -43,8 +43,9 @@ impl PortWatch {
         Self { began: now, accepted: 0, has_listened: false, silent_since: None }
     }
 
-    /// `ports` are those to which clients are led; an image need not use all of them. `name` is what to call it.
-    pub fn look(
+    /// Takes a new reading of the queues, and returns why clients get no answer, if so. `ports` are those to which
+    /// clients are led; an image need not use all of them. `name` is what the text calls the container.
+    pub fn poll(
         &mut self,
         queues: &PortQueues,
         ports: &BTreeSet<u16>,
@@ -53,26 +54,34 @@ impl PortWatch {
     ) -> Option<NoAnswer> {
         let has_accepted = queues.accepted > self.accepted;
         self.accepted = self.accepted.max(queues.accepted);
+
         let open: Vec<_> = queues.waiting.iter().filter(|(port, _)| ports.contains(port)).collect();
         self.has_listened |= !open.is_empty();
-        let why = match open.iter().find(|(_, waiting)| **waiting > 0) {
+        let reason = match open.iter().find(|(_, waiting)| **waiting > 0) {
             Some((port, _)) if !has_accepted => Some(format!("clients wait at port {port} of {name}")),
-            _ if open.is_empty() => closed(queues, ports, name),
+            _ if open.is_empty() => describe_closed_ports(queues, ports, name),
             _ => None,
         };
-        self.silent_since = why.as_ref().map(|_| self.silent_since.unwrap_or(now));
-        let (why, since) = why.zip(self.silent_since)?;
-        match () {
-            () if !self.has_listened => Some(NoAnswer::SinceStart(why)),
-            () if now - since < SILENT_AFTER => None,
-            () if self.accepted == 0 && self.is_young(now) => Some(NoAnswer::SinceStart(why)),
-            () => Some(NoAnswer::Fallen(why)),
+        let Some(reason) = reason else {
+            self.silent_since = None;
+            return None;
+        };
+        let since = *self.silent_since.get_or_insert(now);
+
+        if !self.has_listened {
+            Some(NoAnswer::SinceStart(reason))
+        } else if now - since < SILENT_AFTER {
+            None
+        } else if self.accepted == 0 && self.is_young(now) {
+            Some(NoAnswer::SinceStart(reason))
+        } else {
+            Some(NoAnswer::Fallen(reason))
         }
     }
 
-    /// Whether it may still be about to open its port.
+    /// Whether the container may still be about to open its port.
     pub fn is_young(&self, now: Instant) -> bool {
-        now - self.began < FIRST_CLIENT_WITHIN
+        now - self.began < FIRST_CLIENT_TIMEOUT
     }
 
     /// Whether its ports have been closed for long, and were never open.
@@ -80,14 +89,14 @@ impl PortWatch {
         !self.has_listened && !self.is_young(now)
     }
 
-    /// Since when it is silent, if it has answered before.
+    /// Since when the container has been silent, if it has answered before.
     pub fn fell_silent(&self) -> Option<Instant> {
         self.silent_since.filter(|_| self.has_listened && self.accepted > 0)
     }
 }
 
-/// With the two usual mistakes.
-fn closed(queues: &PortQueues, ports: &BTreeSet<u16>, name: &str) -> Option<String> {
+/// Describes closed ports, and points out the two usual mistakes: listening only on localhost, or on another port.
+fn describe_closed_ports(queues: &PortQueues, ports: &BTreeSet<u16>, name: &str) -> Option<String> {
     if let Some(port) = ports.intersection(&queues.on_loopback).next() {
         return Some(format!("{name} listens on port {port} of localhost only, not of 0.0.0.0"));
     }
@@ -129,16 +138,16 @@ mod tests {
             Self { watch: PortWatch::new(now), now }
         }
 
-        /// Looks for so long at port 80, if it is open, while so many clients are accepted each second.
+        /// Polls port 80, if it is open, for this many seconds, while `accepts` clients are accepted each second.
         fn pass(&mut self, seconds: u64, waiting: Option<u64>, accepts: u64) -> Option<NoAnswer> {
-            let look = |_| {
+            let poll = |_| {
                 self.now += Duration::from_secs(1);
                 let waiting = waiting.map(|count| (80, count)).into_iter().chain([(9000, 0)]).collect();
                 let queues =
                     PortQueues { waiting, accepted: self.watch.accepted + accepts, ..PortQueues::default() };
-                self.watch.look(&queues, &[80, 443].into(), "its container", self.now)
+                self.watch.poll(&queues, &[80, 443].into(), "its container", self.now)
             };
-            (0..seconds).map(look).collect::<Vec<_>>().pop().flatten()
+            (0..seconds).map(poll).collect::<Vec<_>>().pop().flatten()
         }
     }
 
@@ -187,6 +196,7 @@ mod tests {
             (0..130).step_by(4).filter_map(&mut restart).collect::<Vec<_>>(),
             [0, 4, 60, 64, 120, 124]
         );
+
         let mut state = serving_home(3, 1);
         state.services.get_mut(&mail()).unwrap().phase = Phase::Stop { next: None };
         assert!(!may_restart(&state, &mail(), 0));
@@ -196,6 +206,7 @@ mod tests {
     fn a_service_is_not_restarted_while_it_is_restored_or_updated() {
         let mut restored = serving_home(3, 1);
         restored.restores.insert(mail(), Restore::new(1, Default::default(), false, 0));
+
         let mut updated = serving_home(3, 1);
         let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 300 };
         let stage = UpdateStage::Fetching;
@@ -212,6 +223,7 @@ mod tests {
             applied: None,
         };
         updated.updates.insert(mail(), update);
+
         let allowed = [restored, updated, serving_home(3, 1)].map(|it| may_restart(&it, &mail(), 0));
         assert_eq!(allowed, [false, false, true]);
     }

@@ -22,9 +22,9 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 use tracing::warn;
 
-const LOOK_EVERY: Duration = Duration::from_secs(4);
-/// While a service starts or is silent, so that its first answer shows soon.
-const SILENT_LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(4);
+/// The interval while a service starts or is silent, so that its first answer shows soon.
+const SILENT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the ports of the services that run here, and restarts those that stay silent.
 pub struct SilenceMonitor {
@@ -55,14 +55,14 @@ impl Worker for SilenceMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        let interval = if self.is_any_silent { SILENT_LOOK_EVERY } else { LOOK_EVERY };
+        let interval = if self.is_any_silent { SILENT_POLL_INTERVAL } else { POLL_INTERVAL };
         Some(slowness::stretched_less(interval))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
         let served = served(&self.shared.lock(), &state, self.node.id());
-        let mut findings = self.watches.look(&served, Instant::now());
+        let mut findings = self.watches.poll(&served, Instant::now());
         add_ended_parts(&mut findings, &served, &self.shared.lock(), &state);
 
         let PortFindings { silences, closed } = findings;
@@ -81,21 +81,24 @@ impl Worker for SilenceMonitor {
     }
 }
 
-fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
+/// Returns the containers that run here and to which clients are led.
+fn served(observed: &Observed, state: &State, me: NodeId) -> Vec<Served> {
     let mut all = Vec::new();
     for (service, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
         let is_here = state.is_active_on(service, me);
-        let record = found.service(service);
+        let record = observed.service(service);
         // A vault listens only once the home has a friend, and its probe is frequent.
         if !is_here || record.is_held() || matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
             continue;
         }
-        let is_told =
+
+        let is_reported =
             state.is_reported(&thermidor_model::problem::ProblemId::new(ProblemCode::PortClosed, service));
         let health = record.probe();
         // A service may open its port long before it answers, and an app's parts start in turn.
         let is_starting = health.is_some_and(|health| !health.has_answered())
-            || found.apps().decisions().get(service).is_some_and(|app| app.healthy().is_none());
+            || observed.apps().decisions().get(service).is_some_and(|app| app.healthy().is_none());
+
         let mut ports = BTreeMap::<Option<&PartName>, BTreeSet<u16>>::new();
         let (udp, tcp): (Vec<_>, Vec<_>) =
             publications(spec).into_iter().partition(|it| it.kind == PortKind::Udp);
@@ -104,8 +107,9 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
         for port in tcp.into_iter().filter(|port| !is_mail || port.target != WEBMAIL_PORT) {
             ports.entry(port.part).or_default().insert(port.target);
         }
+
         all.extend(ports.into_iter().filter_map(|(part, ports)| {
-            let running = RunningPart::of(found, service, part).filter(|it| !it.addresses.is_empty())?;
+            let running = RunningPart::of(observed, service, part).filter(|it| !it.addresses.is_empty())?;
             let of_app = spec.app.as_ref().zip(part).and_then(|(app, part)| app.parts.get(part));
             let may_restart = of_app.map_or(spec.restart, |part| part.restart != Restart::No);
             let part = part.cloned();
@@ -118,16 +122,16 @@ fn served(found: &Observed, state: &State, me: NodeId) -> Vec<Served> {
                 has_udp,
                 may_restart: may_restart && !is_starting && state.stopped_parts(service).is_empty(),
                 probe_silent_since: health.and_then(|health| health.fell_silent()),
-                is_told,
+                is_reported,
             })
         }));
     }
     all
 }
 
-/// A part that has published ports, and has ended as if it were a job.
-fn add_ended_parts(findings: &mut PortFindings, served: &[Served], found: &Observed, state: &State) {
-    for (app, decided) in found.apps().decisions().iter().filter(|(_, decided)| !decided.has_ended()) {
+/// Adds a finding for each app with a part that has published ports, but has ended as if it were a job.
+fn add_ended_parts(findings: &mut PortFindings, served: &[Served], observed: &Observed, state: &State) {
+    for (app, decided) in observed.apps().decisions().iter().filter(|(_, decided)| !decided.has_ended()) {
         let ports = state.declared_service(app).map(publications).unwrap_or_default();
         let has_ended =
             |part: &&PartName| decided.parts.get(*part).is_some_and(|it| it.state == PartState::Completed);
@@ -135,16 +139,17 @@ fn add_ended_parts(findings: &mut PortFindings, served: &[Served], found: &Obser
         else {
             continue;
         };
-        let why = format!("{part} has exited with code 0, so nothing listens on its port {port}");
-        match served.iter().any(|it| it.service == *app) {
-            true => findings.add_closed(app, &why, Severity::Warning),
-            false if decided.healthy() == Some(true) => findings.add_silence(app, NoAnswer::Fallen(why)),
-            false => {}
+
+        let reason = format!("{part} has exited with code 0, so nothing listens on its port {port}");
+        if served.iter().any(|it| it.service == *app) {
+            findings.add_closed(app, &reason, Severity::Warning);
+        } else if decided.healthy() == Some(true) {
+            findings.add_silence(app, NoAnswer::Fallen(reason));
         }
     }
 }
 
-/// The event comes first, because it counts the restarts.
+/// Requests a restart of a service, if that is allowed. The event is recorded first, because it counts the restarts.
 pub(crate) async fn restart(
     node: &Node,
     shared: &SharedObserved,

@@ -15,10 +15,11 @@ use thermidor_services::probe::web;
 use thermidor_services::recipe::publications::{PortKind, publications};
 use thermidor_worker::Worker;
 
-const LOOK_EVERY: Duration = Duration::from_secs(60);
-const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(5);
-const FAILING_MAX: Duration = Duration::from_secs(120);
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+const FAILING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+const REPORT_DELAY: Duration = Duration::from_secs(120);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Requests the sites of the web server that runs here, and reports those that answer only with server errors.
 pub struct SiteMonitor {
@@ -35,7 +36,7 @@ impl SiteMonitor {
         Self { failing_since: BTreeMap::new(), all_due_at: Instant::now(), node, shared }
     }
 
-    /// `before` is what `failing_since` was after the previous round.
+    /// Requests the sites that are due. `before` is what `failing_since` was after the previous round.
     async fn check_sites(
         &mut self,
         state: &State,
@@ -44,32 +45,33 @@ impl SiteMonitor {
     ) -> Vec<Problem> {
         let are_all_due = self.all_due_at <= Instant::now();
         if are_all_due {
-            self.all_due_at = Instant::now() + LOOK_EVERY;
+            self.all_due_at = Instant::now() + CHECK_INTERVAL;
         }
+
         let due = sites(state).filter(|(_, site)| are_all_due || before.contains_key(&site.inner_port));
-        let asked = Vec::from_iter(due.map(|(app, site)| async move {
-            (app, site, web::status(server, &site.name, &format!("{}/", site.path), ANSWER_MAX).await)
+        let requests = Vec::from_iter(due.map(|(app, site)| async move {
+            (app, site, web::status(server, &site.name, &format!("{}/", site.path), RESPONSE_TIMEOUT).await)
         }));
 
         let mut problems = Vec::new();
-        for (app, site, answer) in join_all(asked).await {
+        for (app, site, response) in join_all(requests).await {
             let since = before.get(&site.inner_port).copied();
             let is_open =
                 state.is_reported(&thermidor_model::problem::ProblemId::new(ProblemCode::SiteFailing, app));
-            let what = match answer {
+            let symptom = match response {
                 Ok(status) if is_server_error(status) => format!("answers only with HTTP {status}"),
                 // No answer disproves nothing. The probe of the web server and the watch of the ports report that.
-                Err(why) if since.is_some() || is_open => {
-                    format!("has answered only with server errors, and now not at all: {why}")
+                Err(error) if since.is_some() || is_open => {
+                    format!("has answered only with server errors, and now not at all: {error}")
                 }
                 _ => continue,
             };
 
             let since = since.unwrap_or_else(Instant::now);
             self.failing_since.insert(site.inner_port, since);
-            let text = format!("https://{}{}/ {what}", site.name, site.path);
+            let text = format!("https://{}{}/ {symptom}", site.name, site.path);
             let problem = Problem::new(ProblemCode::SiteFailing, text).about(app);
-            if since.elapsed() >= FAILING_MAX || is_open {
+            if since.elapsed() >= REPORT_DELAY || is_open {
                 problems.push(problem);
             }
         }
@@ -85,7 +87,7 @@ impl Worker for SiteMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(LOOK_AGAIN_EVERY)
+        Some(FAILING_CHECK_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -105,8 +107,8 @@ fn is_server_error(status: u16) -> bool {
     matches!(status, 500 | 502..600)
 }
 
-/// What is wrong with a site of a service that runs here. It asks the containers themselves, because the ingress lets no
-/// client through to a version that has passed no check yet.
+/// Returns what is wrong with a site of a service that runs here. It asks the containers themselves, because the
+/// ingress lets no client through to a version that has passed no check yet.
 pub async fn fault_at_backend(
     state: &State,
     shared: &SharedObserved,
@@ -120,12 +122,13 @@ pub async fn fault_at_backend(
         let Some(ip) = container.and_then(|it| answering_address(it.pid, &it.addresses)) else {
             return Some(format!("the container of {url} does not run"));
         };
-        match web::status_of_backend(SocketAddr::new(ip, port.target), site, ANSWER_MAX).await {
+
+        match web::status_of_backend(SocketAddr::new(ip, port.target), site, RESPONSE_TIMEOUT).await {
             Ok(status) if is_server_error(status) => {
                 return Some(format!("{url} answers only with HTTP {status}"));
             }
             Ok(_) => {}
-            Err(why) => return Some(format!("{url} does not answer: {why}")),
+            Err(error) => return Some(format!("{url} does not answer: {error}")),
         }
     }
     None
@@ -136,7 +139,7 @@ fn server_here(state: &State, node: &Node) -> Option<SocketAddr> {
     crate::ingress::routes::client_address(state, node.address().ip(), spec, &[WEB_HTTPS])
 }
 
-/// Recipes have probes of their own.
+/// The sites to check. Those of recipes are left out, because recipes have probes of their own.
 fn sites(state: &State) -> impl Iterator<Item = (&ServiceName, &WebSite)> {
     let all = state
         .spec()

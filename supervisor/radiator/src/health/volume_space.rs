@@ -16,8 +16,8 @@ const LOW_SHARE: u64 = 20;
 /// Volumes of earlier versions have room for one file in this many bytes, others for more.
 const BYTES_PER_FILE_MAX: u64 = 64 << 10;
 
-/// The warnings about the volumes that this radiator serves. It blocks.
-pub fn troubles(
+/// Returns the warnings about the volumes that this radiator serves. Blocks.
+pub fn problems_of_served_volumes(
     state: &State,
     node: NodeId,
     paths: &Paths,
@@ -28,9 +28,10 @@ pub fn troubles(
         let mounted = FileSystem::open(&VolumePaths { dir: paths.volume(volume.as_str()) });
         // A device that has failed is reported by its volume process.
         let space = mounted.ok()??.space().ok()?;
-        let problem =
-            trouble(volume, space, rates.entry(volume.clone()).or_default().warning(space, Instant::now()))?;
-        Some(problem.affecting(state.service_of_volume(volume).filter(|_| is_full(space))))
+        let filling = rates.entry(volume.clone()).or_default().warning(space, Instant::now());
+        let problem = volume_problem(volume, space, filling)?;
+        let affected = if is_full(space) { state.service_of_volume(volume) } else { None };
+        Some(problem.affecting(affected))
     };
     served_by(state, node).filter_map(of_volume).collect()
 }
@@ -39,7 +40,7 @@ fn is_full(space: DiskSpace) -> bool {
     space.free >> 20 == 0 || space.free_files == Some(0)
 }
 
-fn trouble(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Option<Problem> {
+fn volume_problem(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Option<Problem> {
     let free = space.free >> 20;
     let size = space.size >> 20;
     let files_low = (space.size / BYTES_PER_FILE_MAX / LOW_SHARE).min(FILES_LOW);
@@ -50,6 +51,7 @@ fn trouble(volume: &VolumeName, space: DiskSpace, filling: Option<String>) -> Op
         }
         _ => return None,
     };
+
     let how = if is_full(space) { "full" } else { "nearly full" };
     let problem =
         Problem::new(ProblemCode::VolumeFull, format!("volume {volume} is {how}: {what}")).about(volume);
@@ -63,25 +65,25 @@ mod tests {
 
     #[test]
     fn a_volume_that_runs_out_of_bytes_or_files_is_reported_with_the_remedy() {
-        let words = |free_mib: u64, size_mib: u64, files| {
+        let message = |free_mib: u64, size_mib: u64, files| {
             let space = DiskSpace {
                 free: free_mib << 20,
                 size: size_mib << 20,
                 used: (size_mib - free_mib) << 20,
                 free_files: Some(files),
             };
-            trouble(&box_volume(), space, FillRate::default().warning(space, Instant::now()))
+            volume_problem(&box_volume(), space, FillRate::default().warning(space, Instant::now()))
                 .map(|problem| problem.to_string())
                 .unwrap_or_default()
         };
-        assert_eq!(words(5_000, 10_000, 100_000), "");
-        assert_eq!(words(10, 11, 240), "", "a small volume never has room for many files");
+        assert_eq!(message(5_000, 10_000, 100_000), "");
+        assert_eq!(message(10, 11, 240), "", "a small volume never has room for many files");
         assert!(
-            words(400, 10_000, 100_000).starts_with("volume box is nearly full: 400 of 10000 MiB are free")
+            message(400, 10_000, 100_000).starts_with("volume box is nearly full: 400 of 10000 MiB are free")
         );
-        assert!(words(0, 10_000, 100_000).starts_with("volume box is full: 0 of"));
-        assert!(words(5_000, 10_000, 900).contains("nearly full: it has room for 900 more files"));
-        let none = words(5_000, 10_000, 0);
+        assert!(message(0, 10_000, 100_000).starts_with("volume box is full: 0 of"));
+        assert!(message(5_000, 10_000, 900).contains("nearly full: it has room for 900 more files"));
+        let none = message(5_000, 10_000, 0);
         assert!(none.starts_with("volume box is full") && none.contains("Raise its `size:`"), "{none}");
     }
 }

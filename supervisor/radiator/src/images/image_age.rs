@@ -12,7 +12,7 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 
 /// How soon the engine is asked again about an image of which it gave no time.
-const ASK_AGAIN: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -34,7 +34,7 @@ impl Worker for ImageAgeReader {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(ASK_AGAIN)
+        Some(RETRY_DELAY)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -47,9 +47,11 @@ impl Worker for ImageAgeReader {
             if known.contains_key(&image) {
                 continue;
             }
-            let answer = self.containers.engine.packages_installed_ms(&image).await;
-            match answer {
-                Ok(at_ms) => known.extend(at_ms.map(|at_ms| (image, at_ms))),
+            match self.containers.engine.packages_installed_ms(&image).await {
+                Ok(Some(at_ms)) => {
+                    known.insert(image, at_ms);
+                }
+                Ok(None) => {}
                 Err(e) => tracing::debug!("the age of image {image} is unknown: {e}"),
             }
         }
@@ -67,9 +69,10 @@ impl Worker for ImageAgeReader {
 fn running_recipe_images(containers: &Containers) -> Vec<String> {
     let plans = containers.specs.plans();
     let state = containers.node.state().borrow();
-    let found = containers.shared.lock();
+    let observed = containers.shared.lock();
+
     let mut images = Vec::new();
-    for (service, container) in found.containers() {
+    for (service, container) in observed.containers() {
         let declared = state.declared_service(service);
         let is_recipe = declared.is_some_and(|declared| declared.recipe.is_some());
         let Some(Ok(plan)) = plans.get(service) else { continue };
@@ -81,11 +84,12 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
     images
 }
 
-/// The ages for a report. They are computed each time, so a wrong clock has no effect once it is corrected.
-pub(crate) fn days(found: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
-    let running = found.containers().iter().filter(|(_, container)| container.found.running);
+/// Returns the ages in days for a report. They are computed each time, so a wrong clock has no effect once it is
+/// corrected.
+pub(crate) fn days(observed: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
+    let running = observed.containers().iter().filter(|(_, container)| container.found.running);
     let ages = running.filter_map(|(service, container)| {
-        let installed_ms = found.packages_installed_ms().get(&container.found.image)?;
+        let installed_ms = observed.packages_installed_ms().get(&container.found.image)?;
         Some((service.clone(), now_ms.saturating_sub(*installed_ms) / DAY_MS))
     });
     ages.collect()
@@ -107,6 +111,7 @@ mod tests {
                 running: true,
                 ..ContainerStatus::new(mail(), "container".into())
             };
+
             let container = ObservedContainer { found, current: true, awaits_image: false };
             let mut observed = Observed::default();
             observed.assume_containers([(mail(), container)].into());

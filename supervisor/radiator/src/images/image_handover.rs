@@ -22,29 +22,30 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-const ASK_MAX: Duration = Duration::from_secs(2);
-const ASK_EVERY: Duration = Duration::from_millis(300);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How often an image that waits for its turn checks whether a service is down without it.
-const URGENT_EVERY: Duration = Duration::from_secs(1);
+const URGENCY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long another radiator's download or build is waited for.
-const WAIT_MAX: Duration = Duration::from_secs(600);
+const PEER_FETCH_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How long after it has arrived an image is handed on by its tag. An older one may not be what the tag means.
-const FRESH: Duration = Duration::from_secs(3600);
+const FRESH_AGE_MAX: Duration = Duration::from_secs(3600);
 
-/// A piece is sent once it has this many bytes, or after this time. Other answers wait behind one piece at most.
-const PIECE_BYTES: usize = 256 << 10;
-const PIECE_AFTER: Duration = Duration::from_secs(5);
-const PIECE_MAX: Duration = Duration::from_secs(30);
+/// A chunk is sent once it has this many bytes, or after this time. Other responses wait behind one chunk at most.
+const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_FILL_TIMEOUT: Duration = Duration::from_secs(5);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long an export waits for the next request.
-const EXPORT_PATIENCE: Duration = Duration::from_secs(120);
-/// How many of the engine's own pieces are kept ready.
+const EXPORT_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How many of the engine's own chunks are kept ready.
 const EXPORT_AHEAD: usize = 4;
 
-/// The first byte of a piece.
+/// The values of a chunk's first byte, which says whether more chunks follow.
 const MORE: u8 = 0;
 const LAST: u8 = 1;
 
@@ -71,9 +72,10 @@ impl MemberCall for ExportImage {
     type Answer = Acknowledged;
 }
 
-/// The answer is `MORE` or `LAST`, and the next bytes of that export.
+/// Requests the next chunk of an export. The response is `MORE` or `LAST`, followed by the next bytes.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[deprecated = "NextPiece=>NextChunk"]
 pub enum NextPiece {
     Piece { ticket: u64 },
 }
@@ -97,9 +99,9 @@ pub enum ExportError {
 #[serde(rename_all = "kebab-case")]
 pub enum Holding {
     Nothing,
-    /// It lacks the image too, and asks the others.
+    /// The radiator lacks the image too, and asks the others.
     Asking,
-    /// It pulls or builds the image.
+    /// The radiator pulls or builds the image.
     Downloading,
     Here(OfferedImage),
 }
@@ -111,11 +113,12 @@ enum NextSource {
     Registry,
 }
 
-/// Of several that lack an image, the one with the lowest number downloads it. In the first [`ASK_MAX`] (`is_early`) it
-/// waits too: another one may have asked just before the image was wanted here, and be about to download it.
-fn next_source(me: NodeId, answers: Vec<(NodeId, Holding)>, is_early: bool) -> NextSource {
+/// Decides where an image comes from. Of several radiators that lack it, the one with the lowest number downloads it.
+/// In the first [`QUERY_TIMEOUT`] (`is_early`) that one waits too: another may have asked just before the image was
+/// wanted here, and be about to download it.
+fn next_source(me: NodeId, responses: Vec<(NodeId, Holding)>, is_early: bool) -> NextSource {
     let mut next = NextSource::Registry;
-    for (member, holding) in answers {
+    for (member, holding) in responses {
         match holding {
             Holding::Here(offered) => return NextSource::Member(member, offered),
             Holding::Downloading => next = NextSource::Wait,
@@ -128,8 +131,8 @@ fn next_source(me: NodeId, answers: Vec<(NodeId, Holding)>, is_early: bool) -> N
 
 struct ImageExport {
     image: String,
-    asked: Instant,
-    pieces: mpsc::Receiver<Bytes>,
+    requested_at: Instant,
+    chunks: mpsc::Receiver<Bytes>,
     task: JoinHandle<Result<(), EngineError>>,
 }
 
@@ -141,7 +144,7 @@ pub struct ImageHandover {
     wanted: Mutex<BTreeMap<WantedImage, Holding>>,
     /// When images have arrived here.
     arrived: Mutex<BTreeMap<WantedImage, Instant>>,
-    /// By member and ticket. One is taken out while a piece is read.
+    /// The open exports, by member and ticket. An export is taken out while a chunk is read.
     exports: Mutex<BTreeMap<(NodeId, u64), ImageExport>>,
 }
 
@@ -161,11 +164,11 @@ impl Drop for WantedHere<'_> {
 }
 
 /// The next bytes of an export, and whether more follow.
-async fn next_piece(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes, bool)> {
-    let RawBytes(piece) =
-        call(node, from, &NextPiece::Piece { ticket }, PIECE_MAX).await.map_err(io::Error::other)?;
-    let has_more = *piece.first().ok_or(io::ErrorKind::UnexpectedEof)? == MORE;
-    Ok((piece.slice(1..), has_more))
+async fn next_chunk(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes, bool)> {
+    let RawBytes(chunk) =
+        call(node, from, &NextPiece::Piece { ticket }, CHUNK_TIMEOUT).await.map_err(io::Error::other)?;
+    let has_more = *chunk.first().ok_or(io::ErrorKind::UnexpectedEof)? == MORE;
+    Ok((chunk.slice(1..), has_more))
 }
 
 impl ImageHandover {
@@ -187,8 +190,9 @@ impl ImageHandover {
             wanted.set(Holding::Downloading);
             otherwise.await?;
         }
+
         let mut arrived = self.arrived.lock();
-        arrived.retain(|_, at| at.elapsed() < FRESH);
+        arrived.retain(|_, at| at.elapsed() < FRESH_AGE_MAX);
         arrived.insert(image.clone(), Instant::now());
         Ok(())
     }
@@ -199,13 +203,14 @@ impl ImageHandover {
         let me = self.node.id();
         let radiators = state.radiators().filter(|(id, _)| **id != me);
         let mut others: BTreeSet<NodeId> = radiators.map(|(id, _)| *id).collect();
+
         let began = Instant::now();
-        while began.elapsed() < WAIT_MAX {
-            let is_early = began.elapsed() < ASK_MAX;
-            let asked: Vec<_> = others.iter().map(|member| self.holding_of(*member, image)).collect();
-            match next_source(me, join_all(asked).await, is_early) {
+        while began.elapsed() < PEER_FETCH_TIMEOUT {
+            let is_early = began.elapsed() < QUERY_TIMEOUT;
+            let queries: Vec<_> = others.iter().map(|member| self.holding_of(*member, image)).collect();
+            match next_source(me, join_all(queries).await, is_early) {
                 NextSource::Registry => break,
-                NextSource::Wait => tokio::time::sleep(ASK_EVERY).await,
+                NextSource::Wait => tokio::time::sleep(QUERY_INTERVAL).await,
                 NextSource::Member(member, offered) => {
                     let from = state.name_of(member);
                     info!(image = %image.name, "getting the image from {from}");
@@ -223,7 +228,7 @@ impl ImageHandover {
     /// A member that does not answer has nothing to give.
     async fn holding_of(&self, member: NodeId, image: &WantedImage) -> (NodeId, Holding) {
         let request = HasImage::Has { image: image.clone(), architecture: ARCH.into() };
-        (member, call(&self.node, member, &request, ASK_MAX).await.unwrap_or(Holding::Nothing))
+        (member, call(&self.node, member, &request, QUERY_TIMEOUT).await.unwrap_or(Holding::Nothing))
     }
 
     /// Whether a service that has this image is down.
@@ -235,6 +240,7 @@ impl ImageHandover {
         let of_apps = of_apps.flat_map(|app| app.parts.values().map(|p| (&app.service, &p.container.image)));
         let users = of_services.chain(of_apps).filter(|(_, source)| source.reference() == image);
         let users: BTreeSet<ServiceName> = users.map(|(service, _)| service.clone()).collect();
+
         let state = self.node.state().borrow();
         for service in &users {
             if self.is_down(&state, service, image).await {
@@ -244,19 +250,21 @@ impl ImageHandover {
         false
     }
 
-    /// A service that has never run is not down. The state names a lost active until a standby is ready, so it is asked.
+    /// Whether a service is down; one that has never run is not. The state names a lost active until a standby is
+    /// ready, so the active is asked.
     async fn is_down(&self, state: &State, service: &ServiceName, image: &str) -> bool {
-        let placed = state.services.get(service).filter(|placed| placed.epoch > 0);
-        let Some(placed) = placed.filter(|_| !state.overrides.stopped.contains(service)) else {
+        let Some(placed) = state.services.get(service) else { return false };
+        if placed.epoch == 0 || state.overrides.stopped.contains(service) {
             return false;
-        };
+        }
+
         match placed.active {
             None => true,
             Some(active) if active == self.node.id() => !self.containers.shared.lock().is_running(service),
             Some(active) => {
                 let image = WantedImage { name: image.to_owned(), platform: None };
                 let request = HasImage::Has { image, architecture: ARCH.into() };
-                matches!(call(&self.node, active, &request, ASK_MAX).await, Err(MemberError::Call(_)))
+                matches!(call(&self.node, active, &request, QUERY_TIMEOUT).await, Err(MemberError::Call(_)))
             }
         }
     }
@@ -264,11 +272,11 @@ impl ImageHandover {
     async fn load(&self, from: NodeId, image: &WantedImage, offered: &OfferedImage) -> anyhow::Result<()> {
         let node = self.node.clone();
         let ticket = rand::random::<u64>();
-        call(&node, from, &ExportImage::Export { id: offered.id.clone(), ticket }, ASK_MAX).await?;
+        call(&node, from, &ExportImage::Export { id: offered.id.clone(), ticket }, QUERY_TIMEOUT).await?;
         let archive = futures::stream::unfold(Some(node), move |node: Option<Node>| async move {
             let node = node?;
-            Some(match next_piece(&node, from, ticket).await {
-                Ok((piece, has_more)) => (Ok(piece), has_more.then_some(node)),
+            Some(match next_chunk(&node, from, ticket).await {
+                Ok((chunk, has_more)) => (Ok(chunk), has_more.then_some(node)),
                 Err(e) => (Err(e), None),
             })
         });
@@ -276,6 +284,7 @@ impl ImageHandover {
     }
 
     /// Tells another radiator whether an image is here.
+    #[deprecated = "answer_has=>handle_has_image"]
     pub async fn answer_has(&self, request: HasImage) -> Result<Holding, EngineError> {
         let HasImage::Has { image, architecture } = request;
         if architecture == ARCH { self.holding(&image).await } else { Ok(Holding::Nothing) }
@@ -283,16 +292,19 @@ impl ImageHandover {
 
     pub fn begin_export(&self, from: NodeId, request: ExportImage) -> Acknowledged {
         let ExportImage::Export { id, ticket } = request;
-        let (sender, pieces) = mpsc::channel(EXPORT_AHEAD);
+        let (sender, chunks) = mpsc::channel(EXPORT_AHEAD);
         let engine = self.engine.clone();
         let image = id.clone();
         let task =
-            thermidor_worker::spawn(async move { engine.export_image(&id, &sender, EXPORT_PATIENCE).await });
+            thermidor_worker::spawn(
+                async move { engine.export_image(&id, &sender, EXPORT_IDLE_TIMEOUT).await },
+            );
+
         let mut exports = self.exports.lock();
         exports.retain(|(to, _), earlier| {
-            earlier.asked.elapsed() < EXPORT_PATIENCE && (*to != from || earlier.image != image)
+            earlier.requested_at.elapsed() < EXPORT_IDLE_TIMEOUT && (*to != from || earlier.image != image)
         });
-        exports.insert((from, ticket), ImageExport { image, asked: Instant::now(), pieces, task });
+        exports.insert((from, ticket), ImageExport { image, requested_at: Instant::now(), chunks, task });
         Acknowledged
     }
 
@@ -301,7 +313,8 @@ impl ImageHandover {
         if let Some(holding) = wanted {
             return Ok(holding);
         }
-        let is_fresh = self.arrived.lock().get(image).is_some_and(|at| at.elapsed() < FRESH);
+
+        let is_fresh = self.arrived.lock().get(image).is_some_and(|at| at.elapsed() < FRESH_AGE_MAX);
         if !is_fresh && !image.names_its_version() {
             return Ok(Holding::Nothing);
         }
@@ -309,23 +322,26 @@ impl ImageHandover {
         Ok(offered.map_or(Holding::Nothing, Holding::Here))
     }
 
+    #[deprecated = "piece=>handle_next_chunk"]
     pub async fn piece(&self, to: NodeId, request: NextPiece) -> Result<RawBytes, ExportError> {
         let NextPiece::Piece { ticket } = request;
         let mut export = self.exports.lock().remove(&(to, ticket)).ok_or(ExportError::Ended)?;
-        let mut piece = vec![MORE];
-        let until = tokio::time::Instant::now() + PIECE_AFTER;
-        while piece.len() < PIECE_BYTES {
-            let Ok(next) = tokio::time::timeout_at(until, export.pieces.recv()).await else { break };
+
+        let mut chunk = vec![MORE];
+        let deadline = tokio::time::Instant::now() + CHUNK_FILL_TIMEOUT;
+        while chunk.len() < CHUNK_BYTES {
+            let Ok(next) = tokio::time::timeout_at(deadline, export.chunks.recv()).await else { break };
             let Some(bytes) = next else {
                 export.task.await??;
-                piece[0] = LAST;
-                return Ok(RawBytes(piece.into()));
+                chunk[0] = LAST;
+                return Ok(RawBytes(chunk.into()));
             };
-            piece.extend_from_slice(&bytes);
+            chunk.extend_from_slice(&bytes);
         }
-        export.asked = Instant::now();
+
+        export.requested_at = Instant::now();
         self.exports.lock().insert((to, ticket), export);
-        Ok(RawBytes(piece.into()))
+        Ok(RawBytes(chunk.into()))
     }
 }
 
@@ -349,7 +365,7 @@ impl ImageSupply for ImageHandover {
     fn until_urgent<'a>(&'a self, image: &'a str) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             while !self.is_urgent(image).await {
-                tokio::time::sleep(URGENT_EVERY).await;
+                tokio::time::sleep(URGENCY_CHECK_INTERVAL).await;
             }
         })
     }
@@ -376,7 +392,7 @@ mod tests {
         assert_eq!(next_source(1, vec![(2, Holding::Asking)], true), NextSource::Wait);
         assert_eq!(next_source(3, vec![(1, Holding::Nothing)], true), NextSource::Registry);
         let offered = OfferedImage { id: "sha256:1".into(), layers: vec![], digests: vec![] };
-        let answers = vec![(2, Holding::Downloading), (3, Holding::Here(offered.clone()))];
-        assert_eq!(next_source(1, answers, true), NextSource::Member(3, offered));
+        let responses = vec![(2, Holding::Downloading), (3, Holding::Here(offered.clone()))];
+        assert_eq!(next_source(1, responses, true), NextSource::Member(3, offered));
     }
 }

@@ -47,18 +47,20 @@ impl ImageTrial {
         Self { image, previous_id, failure: None, undecided_rounds: 0 }
     }
 
-    /// Why the previous image runs in place of this one; `None`: it does not.
+    /// Returns why the previous image runs in place of the wanted one, or `None` if it does not.
+    #[deprecated = "why_rejected=>rejection_reason"]
     pub fn why_rejected(&self, wanted: &ImageSource) -> Option<&str> {
         let failure = self.failure.as_ref().filter(|failure| failure.reference == wanted.reference());
         failure.map(|failure| failure.why.as_str())
     }
 
-    /// The trial after a finding about a container that has been watched for so long; `None`: the new image has passed.
+    /// Returns the trial after a finding about a container that has been watched for so long, or `None` if the new
+    /// image has passed.
     pub fn after(mut self, wanted: &ImageSource, finding: TrialFinding, watched: Duration) -> Option<Self> {
         let reference = wanted.reference();
         match (self.failure.clone().filter(|failure| failure.reference == reference), finding) {
             (None, TrialFinding::Works) => return None,
-            (None, TrialFinding::Fails(why)) if watched >= self.pause() => {
+            (None, TrialFinding::Fails(why)) if watched >= self.retry_delay() => {
                 self.failure = Some(ImageFailure { reference, why, is_confirmed: false });
             }
             (Some(failure), TrialFinding::Works) => {
@@ -74,7 +76,7 @@ impl ImageTrial {
         Some(self)
     }
 
-    fn pause(&self) -> Duration {
+    fn retry_delay(&self) -> Duration {
         match self.undecided_rounds {
             0 => Duration::ZERO,
             rounds => BACKOFF.delay(rounds),
@@ -82,8 +84,8 @@ impl ImageTrial {
     }
 }
 
-/// The trials on this radiator, each in a file that is read once. Trouble with a file must not keep a service down, so it
-/// is only logged.
+/// The trials on this radiator, each in a file that is read once. An error with a file must not keep a service down,
+/// so it is only logged.
 pub struct ImageTrials {
     paths: Paths,
     known: Mutex<BTreeMap<ServiceName, Option<ImageTrial>>>,
@@ -104,7 +106,7 @@ impl ImageTrials {
         self.known.lock().entry(service.clone()).or_insert_with(read).clone()
     }
 
-    /// It blocks.
+    /// Stores or ends a service's trial. Blocks.
     pub fn set(&self, service: &ServiceName, trial: Option<ImageTrial>) {
         if let Err(e) = self.write(service, trial.as_ref()) {
             warn!(%service, "can't store the trial of its new image, so a restart forgets it: {e}");
@@ -132,7 +134,7 @@ mod tests {
     use thermidor_model::update::FIRST_BUILD;
     use thermidor_services::recipe::mail::mail_image;
 
-    fn begun() -> ImageTrial {
+    fn new_trial() -> ImageTrial {
         ImageTrial::new(mail_image().name(), "sha256:old".into())
     }
 
@@ -147,24 +149,24 @@ mod tests {
 
     #[test]
     fn a_previous_image_that_has_worked_stays_until_there_is_another_build() {
-        let back = works(fails(begun(), 0), &mail_image()).unwrap();
-        assert_eq!(back.why_rejected(&mail_image()), Some("no IMAP"));
-        assert_eq!(fails(back.clone(), 1000), back);
-        assert!(back.why_rejected(&mail_image().at_version(Some(FIRST_BUILD.into()))).is_some());
+        let rolled_back = works(fails(new_trial(), 0), &mail_image()).unwrap();
+        assert_eq!(rolled_back.why_rejected(&mail_image()), Some("no IMAP"));
+        assert_eq!(fails(rolled_back.clone(), 1000), rolled_back);
+        assert!(rolled_back.why_rejected(&mail_image().at_version(Some(FIRST_BUILD.into()))).is_some());
 
         let rebuilt = mail_image().at_version(Some("7".into()));
-        assert_eq!(back.why_rejected(&rebuilt), None);
-        assert_eq!(works(back, &rebuilt), None);
+        assert_eq!(rolled_back.why_rejected(&rebuilt), None);
+        assert_eq!(works(rolled_back, &rebuilt), None);
     }
 
     #[test]
     fn while_both_images_fail_the_new_one_stays_for_longer_each_time() {
-        let mut trial = fails(fails(begun(), 0), 0);
+        let mut trial = fails(fails(new_trial(), 0), 0);
         for minutes in [10, 20, 40] {
             assert_eq!(fails(trial.clone(), minutes - 1).why_rejected(&mail_image()), None);
-            let back = fails(trial, minutes);
-            assert!(back.why_rejected(&mail_image()).is_some());
-            trial = fails(back, 0);
+            let rolled_back = fails(trial, minutes);
+            assert!(rolled_back.why_rejected(&mail_image()).is_some());
+            trial = fails(rolled_back, 0);
         }
         assert_eq!(works(trial, &mail_image()), None);
     }

@@ -20,20 +20,20 @@ use tokio::sync::watch;
 use tracing::{debug, info};
 
 /// How often new services are looked for, beside changes of the containers.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long after a registry did not have an image, or did not answer, it is asked again.
+/// How long to wait before a registry is asked again that did not have an image, or did not respond.
 const BACKOFF: Backoff = Backoff::from_secs(60, 3600);
 
 /// An image that runs here, and of which the home has agreed on no version.
 #[derive(Debug, PartialEq, Eq)]
 struct UnagreedImage {
     service: ServiceName,
-    /// [`WHOLE_SERVICE`] unless it is an app.
+    /// The part's name, or [`WHOLE_SERVICE`] unless the service is an app.
     part: PartName,
     epoch: u64,
     source: ImageSource,
-    /// Its id on this radiator.
+    /// The image's id on this radiator.
     id: String,
 }
 
@@ -51,7 +51,7 @@ impl ImageVersionRecorder {
     }
 
     fn is_due(&self, image: &UnagreedImage) -> bool {
-        self.unknown.get(&image.id).is_none_or(|(asked, delay)| asked.elapsed() >= *delay)
+        self.unknown.get(&image.id).is_none_or(|(queried_at, delay)| queried_at.elapsed() >= *delay)
     }
 }
 
@@ -66,7 +66,7 @@ impl Worker for ImageVersionRecorder {
 
     async fn work(&mut self) -> anyhow::Result<()> {
         self.changes.borrow_and_update();
-        self.unknown.retain(|_, (asked, _)| asked.elapsed() < 2 * BACKOFF.max);
+        self.unknown.retain(|_, (queried_at, _)| queried_at.elapsed() < 2 * BACKOFF.max);
         if unagreed_here(&self.containers).iter().any(|image| self.is_due(image)) {
             // A container that was listed before an `apply` may have the image of another tag.
             self.containers.refresh().await;
@@ -79,8 +79,8 @@ impl Worker for ImageVersionRecorder {
             match agree(&self.containers, &image).await {
                 Ok(true) => {}
                 Ok(false) => {
-                    let pause = next_pause(&image.part, self.unknown.get(&image.id).map(|(_, pause)| *pause));
-                    self.unknown.insert(image.id, (Instant::now(), pause));
+                    let delay = next_delay(&image.part, self.unknown.get(&image.id).map(|(_, delay)| *delay));
+                    self.unknown.insert(image.id, (Instant::now(), delay));
                 }
                 Err(e) => {
                     debug!(service = %image.service, "the version of its image is not agreed yet: {e:#}")
@@ -92,7 +92,7 @@ impl Worker for ImageVersionRecorder {
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
             changed = self.changes.changed() => changed?,
         }
         Ok(())
@@ -100,7 +100,7 @@ impl Worker for ImageVersionRecorder {
 }
 
 /// An app may migrate its data at its first start, so a part's registry is asked again soon, and then less often.
-fn next_pause(part: &str, last: Option<Duration>) -> Duration {
+fn next_delay(part: &str, last: Option<Duration>) -> Duration {
     if part == WHOLE_SERVICE { BACKOFF.max } else { BACKOFF.after(last.unwrap_or_default()) }
 }
 
@@ -115,7 +115,7 @@ pub fn images_of(
         (_, Some(Ok(app))) => {
             Ok(app.parts.iter().map(|(name, part)| (name.clone(), part.container.image.clone())).collect())
         }
-        (Some(Err(why)), _) | (_, Some(Err(why))) => bail!("{why}"),
+        (Some(Err(reason)), _) | (_, Some(Err(reason))) => bail!("{reason}"),
         (None, None) => bail!("it is not declared in home.yaml"),
     }
 }
@@ -138,7 +138,7 @@ pub async fn newer_version(
     Ok(containers.engine.newer_version(&source_of(containers, service, image)?).await?)
 }
 
-/// For the platform that the container has.
+/// Returns the source of an image for the platform that the container has.
 fn source_of(
     containers: &Containers,
     service: &ServiceName,
@@ -170,10 +170,10 @@ pub(crate) async fn ensure_not_outdated(
 ) -> anyhow::Result<()> {
     if state.has_restored_images(service) {
         containers.refresh().await;
-        let found = containers.shared.lock();
-        let fits = found.container(service).is_some_and(|seen| seen.current && !seen.awaits_image);
+        let observed = containers.shared.lock();
+        let fits = observed.container(service).is_some_and(|seen| seen.current && !seen.awaits_image);
         anyhow::ensure!(
-            fits && !found.is_engine_down(),
+            fits && !observed.is_engine_down(),
             "its container lacks the image that belongs to its files, and is replaced first"
         );
     }
@@ -184,6 +184,7 @@ pub(crate) async fn ensure_not_outdated(
         !(state.awaits_snapshot(service) && is_current),
         "it waits for the snapshot before its update"
     );
+
     let has_returned = update.applied.is_some() && update.has_gone_back();
     let planned = if has_returned { plan_hash(containers, service) } else { None };
     let has_other_version = |seen: &ObservedContainer| {
@@ -198,13 +199,14 @@ pub(crate) async fn ensure_not_outdated(
     if !containers.shared.lock().container(service).is_some_and(has_other_version) {
         return Ok(());
     }
+
     containers.refresh().await;
-    let found = containers.shared.lock();
+    let observed = containers.shared.lock();
     let fits =
         |seen: &ObservedContainer| seen.current && !(seen.awaits_image && is_rejected(update, &seen.found));
-    let is_known = !found.is_engine_down();
+    let is_known = !observed.is_engine_down();
     anyhow::ensure!(
-        is_known && found.container(service).is_some_and(fits),
+        is_known && observed.container(service).is_some_and(fits),
         "its container has another version than the home runs, and is replaced first"
     );
     Ok(())
@@ -257,17 +259,19 @@ async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result
     if version.is_none() {
         version = containers.engine.registry_digest(&image.id, &image.source).await?;
     }
+
     let Some(version) = version else { return Ok(false) };
     let service = image.service.clone();
     let epoch = image.epoch;
     let agreed = ImageVersion { image: image.source.name(), version };
     info!(%service, image = %agreed.image, version = %agreed.version, "every radiator gets this version");
+
     let command = match image.part.as_str() {
         WHOLE_SERVICE => Command::AgreeImageVersion { service, epoch, image: agreed },
         part => Command::AgreePartVersion { service, epoch, part: part.to_owned(), image: agreed },
     };
-    if let Outcome::Refused(why) = containers.node.propose(command, within(COMMAND_TIMEOUT)).await? {
-        debug!("{why}");
+    if let Outcome::Refused(reason) = containers.node.propose(command, within(COMMAND_TIMEOUT)).await? {
+        debug!("{reason}");
     }
     Ok(true)
 }
@@ -276,22 +280,26 @@ async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result
 /// What can't be had here stays as it is everywhere.
 pub async fn renew(
     containers: &Containers,
-    line: &mut ApiConnection,
+    connection: &mut ApiConnection,
     reply: Expected<()>,
 ) -> anyhow::Result<()> {
-    let reply = match change_to_newest(containers, line).await {
+    let reply = match change_to_newest(containers, connection).await {
         Ok(()) => reply.with(()).map_or_else(Reply::Refused, Reply::Ok),
         Err(refused) => Reply::Refused(refused),
     };
-    send_reply(line, reply).await
+    send_reply(connection, reply).await
 }
 
-async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> Result<(), CommandError> {
+async fn change_to_newest(
+    containers: &Containers,
+    connection: &mut ApiConnection,
+) -> Result<(), CommandError> {
     let node = &containers.node;
     if node.identity().own.role == Role::Witness {
         return Err(CommandError::new("a witness runs no services, so it can't get their images")
             .with_hint("run `thermidor apply --pull` on a radiator"));
     }
+
     // What was applied a moment ago may not be known here yet.
     let state = current_state(node).await?;
     let mut wanted: BTreeMap<String, (ImageSource, Vec<ServiceName>)> = BTreeMap::new();
@@ -304,16 +312,19 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
                 let same = wanted.entry(plan.image.name());
                 same.or_insert_with(|| (plan.image.clone(), Vec::new())).1.push(service.clone());
             }
-            Err(why) => failed.push(format!("{service}: {why}")),
+            Err(reason) => failed.push(format!("{service}: {reason}")),
         }
     }
+
     for app in containers.specs.app_plans().keys() {
-        say(line, format!("{app}: is an app, which `thermidor update {app}` changes")).await?;
+        send_progress(connection, format!("{app}: is an app, which `thermidor update {app}` changes"))
+            .await?;
     }
+
     let mut images = BTreeMap::new();
     for (name, (source, services)) in wanted {
         let users = services.iter().map(ServiceName::as_str).collect::<Vec<_>>().join(", ");
-        say(line, format!("{users}: getting the newest {name}")).await?;
+        send_progress(connection, format!("{users}: getting the newest {name}")).await?;
         let version = match containers.engine.get_newest(&source).await {
             Ok(version) => version,
             Err(e) => {
@@ -321,13 +332,15 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
                 continue;
             }
         };
+
         let has_it = |service| state.image_version(service, &name) == Some(version.as_str());
-        let news = if services.iter().all(has_it) { "runs it already" } else { "changes to it" };
-        say(line, format!("{users}: {news}")).await?;
+        let outcome = if services.iter().all(has_it) { "runs it already" } else { "changes to it" };
+        send_progress(connection, format!("{users}: {outcome}")).await?;
         for service in services {
             images.insert(service, ImageVersion { image: name.clone(), version: version.clone() });
         }
     }
+
     if !images.is_empty() {
         propose_command(node, Command::SetImageVersions { images }).await?;
     }
@@ -338,9 +351,9 @@ async fn change_to_newest(containers: &Containers, line: &mut ApiConnection) -> 
         .with_hint("run `thermidor apply --pull` again once this is fixed"))
 }
 
-async fn say(line: &mut ApiConnection, text: String) -> Result<(), CommandError> {
-    // Who ends the command before the home has changed wants no change.
-    send_reply(line, Reply::Line(text)).await.map_err(|e| CommandError::new(format!("{e:#}")))
+async fn send_progress(connection: &mut ApiConnection, text: String) -> Result<(), CommandError> {
+    // A person who ends the command before the home has changed wants no change.
+    send_reply(connection, Reply::Line(text)).await.map_err(|e| CommandError::new(format!("{e:#}")))
 }
 
 #[cfg(test)]
@@ -380,9 +393,9 @@ mod tests {
 
     #[test]
     fn the_registry_of_a_part_is_asked_again_after_growing_pauses() {
-        let pauses =
-            std::iter::successors(Some(next_pause("db", None)), |last| Some(next_pause("db", Some(*last))));
-        let minutes: Vec<u64> = pauses.take(8).map(|pause| pause.as_secs() / 60).collect();
+        let delays =
+            std::iter::successors(Some(next_delay("db", None)), |last| Some(next_delay("db", Some(*last))));
+        let minutes: Vec<u64> = delays.take(8).map(|delay| delay.as_secs() / 60).collect();
         assert_eq!(minutes, [1, 2, 4, 8, 16, 32, 60, 60]);
     }
 
@@ -403,21 +416,22 @@ mod tests {
     #[test]
     fn only_the_active_tells_which_version_the_home_runs_and_only_once() {
         let mut state = serving_home(3, 1);
-        let asked = |state: &State, node, epoch, reference: &str| {
+        let unagreed_on = |state: &State, node, epoch, reference: &str| {
             let version = state.image_version(&mail(), reference).map(str::to_owned);
             let images = [(String::new(), ImageSource::pull(reference).at_version(version))].into();
             unagreed(state, node, &running(epoch), [(mail(), images)].into())
         };
+
         let source = ImageSource::pull("nextcloud:30");
         let image =
             UnagreedImage { service: mail(), part: String::new(), epoch: 1, source, id: "sha256:1".into() };
-        assert_eq!(asked(&state, 1, 1, "nextcloud:30"), [image]);
-        assert_eq!(asked(&state, 2, 1, "nextcloud:30"), [], "a standby");
-        assert_eq!(asked(&state, 1, 0, "nextcloud:30"), [], "what runs is of an earlier epoch");
-        assert_eq!(asked(&state, 1, 1, "nextcloud@sha256:a"), [], "home.yaml names the version");
+        assert_eq!(unagreed_on(&state, 1, 1, "nextcloud:30"), [image]);
+        assert_eq!(unagreed_on(&state, 2, 1, "nextcloud:30"), [], "a standby");
+        assert_eq!(unagreed_on(&state, 1, 0, "nextcloud:30"), [], "what runs is of an earlier epoch");
+        assert_eq!(unagreed_on(&state, 1, 1, "nextcloud@sha256:a"), [], "home.yaml names the version");
 
         let image = ImageVersion { image: "nextcloud:30".into(), version: "sha256:a".into() };
         done(&mut state, Command::AgreeImageVersion { service: mail(), epoch: 1, image });
-        assert_eq!(asked(&state, 1, 1, "nextcloud:30"), []);
+        assert_eq!(unagreed_on(&state, 1, 1, "nextcloud:30"), []);
     }
 }

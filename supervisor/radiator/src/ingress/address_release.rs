@@ -10,8 +10,9 @@ use thermidor_model::state::Phase;
 use thermidor_model::{NodeId, State};
 use thermidor_planner::placement::moves_with_address;
 
-/// An ingress that has not begun by then does not run. One that drains has its own limit, and so has the leader.
-const BEGIN_MAX: Duration = Duration::from_secs(5);
+/// How long the ingress may take to begin draining. If it has not begun by then, it does not run. An ingress that
+/// drains has its own limit, and so has the leader.
+const DRAIN_START_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub struct AddressRelease {
@@ -20,7 +21,7 @@ pub struct AddressRelease {
 }
 
 impl AddressRelease {
-    /// For the routing table.
+    /// The address that is being drained, for the routing table.
     pub fn leaving(&self) -> Option<LeavingAddress> {
         self.leaving.map(|(address, _)| address)
     }
@@ -40,21 +41,27 @@ impl AddressRelease {
         if state.address.holder == Some(node) || state.address.epoch < lease.epoch {
             return None;
         }
+
         let before = before.filter(|(address, _)| address.epoch == lease.epoch);
         if lease.left_ms == 0 {
             // New clients are held back until the address is gone.
             self.leaving = before;
             return None;
         }
-        let declared = state.spec().and_then(|spec| spec.address);
-        let Some(declared) = declared.filter(|_| may_drain_address(state, lease.epoch)) else {
+
+        let Some(declared) = state.spec().and_then(|spec| spec.address) else { return Some(lease.epoch) };
+        if !may_drain_address(state, lease.epoch) {
             return Some(lease.epoch);
-        };
+        }
+
         let (address, since) =
             before.unwrap_or((LeavingAddress { ip: declared.ip, epoch: lease.epoch }, now));
         self.leaving = Some((address, since));
-        let drain = drain.filter(|drain| drain.address == address);
-        drain.map_or(now - since >= BEGIN_MAX, |drain| drain.is_done).then_some(lease.epoch)
+        let is_due = match drain {
+            Some(drain) if drain.address == address => drain.is_done,
+            _ => now - since >= DRAIN_START_TIMEOUT,
+        };
+        is_due.then_some(lease.epoch)
     }
 }
 
@@ -67,7 +74,7 @@ pub struct EarlyDrain {
 }
 
 impl EarlyDrain {
-    /// For the routing table. `released` is [`AddressRelease::leaving`].
+    /// Returns the address to drain, for the routing table. `released` is [`AddressRelease::leaving`].
     pub fn leaving(
         &mut self,
         state: &State,
@@ -78,11 +85,12 @@ impl EarlyDrain {
             self.held = self.held.filter(|held| released.is_none() && may_drain_address(state, held.epoch));
             return released.or(self.held);
         }
+
         let declared = state.spec().and_then(|spec| spec.address);
         self.held = declared.map(|declared| LeavingAddress { ip: declared.ip, epoch: state.address.epoch });
         let is_stopping = |name| state.services.get(name).is_some_and(|service| service.phase != Phase::Run);
-        let goes = moves_with_address(state).is_some_and(|(name, to)| to != node && is_stopping(name));
-        released.or(self.held.filter(|_| goes))
+        let is_leaving = moves_with_address(state).is_some_and(|(name, to)| to != node && is_stopping(name));
+        if is_leaving { released.or(self.held) } else { released }
     }
 }
 
@@ -123,7 +131,8 @@ mod tests {
         let drain = |is_done| Some(DrainStatus { address: leaving(), is_done });
         assert_eq!(release.advance(&state, 1, &guard(500), None, now), None);
         assert_eq!(release.leaving(), Some(leaving()));
-        let later = now + BEGIN_MAX;
+
+        let later = now + DRAIN_START_TIMEOUT;
         assert_eq!(release.advance(&state, 1, &guard(500), drain(false), later), None);
         assert_eq!(release.advance(&state, 1, &guard(500), None, later), Some(7), "no ingress drains it");
         assert_eq!(release.advance(&state, 1, &guard(500), drain(true), now), Some(7));
@@ -143,6 +152,7 @@ mod tests {
             vec![PortSpec { published: 25, target: 25, proxy_protocol: false }];
         state.address = Address { epoch: 7, holder: Some(1) };
         assert_eq!(early.leaving(&state, 1, None), None);
+
         let epoch_was = state.services[&mail()].epoch;
         done(
             &mut state,
@@ -150,6 +160,7 @@ mod tests {
         );
         assert_eq!(early.leaving(&state, 1, None), Some(leaving()));
         assert_eq!(EarlyDrain::default().leaving(&state, 3, None), None, "it does not have the address");
+
         state.address = Address { epoch: 8, holder: None };
         assert_eq!(early.leaving(&state, 1, None), Some(leaving()));
         assert_eq!(early.leaving(&state, 1, Some(leaving())), Some(leaving()));

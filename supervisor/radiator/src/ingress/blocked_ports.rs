@@ -27,6 +27,7 @@ impl BlockedPorts {
     pub fn add_to(&mut self, report: &mut Report, run_dir: &Path, state: &State, now: Instant) {
         let status = IngressStatus::read(run_dir).unwrap_or_default();
         let before = std::mem::take(&mut self.since);
+
         for (kind, failed) in [(PortKind::Tcp, &status.failed), (PortKind::Udp, &status.failed_udp)] {
             let keeping_clients_out = in_family_of_address(failed, state);
             let ports: BTreeMap<u16, &String> = failed.iter().map(|(at, why)| (at.port(), why)).collect();
@@ -34,31 +35,19 @@ impl BlockedPorts {
             for (port, why) in ports {
                 let Some(service) = publisher(state, kind, port) else {
                     let here = ProblemSubject::Radiator { name: state.name_of(report.node) };
-                    report
-                        .problems
-                        .extend(unpublished(state, kind, port, why).map(|problem| problem.about(here)));
+                    report.problems.extend(
+                        unpublished_port_problem(state, kind, port, why).map(|problem| problem.about(here)),
+                    );
                     continue;
                 };
+
                 let count = named.entry(service).or_default();
                 *count += 1;
                 // Until its import, the app's project serves on that port.
                 if *count <= NAMED_MAX && !state.awaits_first_import(service) {
-                    let udp = if kind == PortKind::Udp { "/udp" } else { "" };
-                    let awaits_import = needs_import(&state.awaited_contents(service));
-                    let why = if awaits_import {
-                        format!("its project may have it until `thermidor import {service}` stops that")
-                    } else {
-                        why.clone()
-                    };
-                    let text = format!("port {port}{udp} of {service} is not open: {why}");
-                    let mut problem = Problem::new(ProblemCode::PortBlocked, text);
-                    if awaits_import {
-                        problem = problem.with_hint(format!(
-                            "leave the project running, and run `thermidor import {service}`"
-                        ));
-                    }
-                    add_trouble(report, service, problem);
+                    add_problem(report, service, port_problem(state, service, kind, port, why));
                 }
+
                 let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };
                 let why = if kind == PortKind::Udp { format!("over udp, {why}") } else { why };
                 let since = before.get(&(kind, port)).copied().unwrap_or(now);
@@ -69,6 +58,7 @@ impl BlockedPorts {
                 }
             }
         }
+
         report.problems.extend(status.clients_unseen.iter().map(|service| {
             let text = format!(
                 "{service}: it sees the radiator's address in place of its clients', because its answers to them do not \
@@ -76,6 +66,25 @@ impl BlockedPorts {
             );
             Problem::new(ProblemCode::ClientsUnseen, text).about(ProblemSubject::Service { name: service.to_string() })
         }));
+    }
+}
+
+/// The problem of a port that a service publishes, and that is not open.
+fn port_problem(state: &State, service: &ServiceName, kind: PortKind, port: u16, why: &str) -> Problem {
+    let udp = if kind == PortKind::Udp { "/udp" } else { "" };
+    let awaits_import = needs_import(&state.awaited_contents(service));
+    let why = if awaits_import {
+        format!("its project may have it until `thermidor import {service}` stops that")
+    } else {
+        why.to_owned()
+    };
+
+    let text = format!("port {port}{udp} of {service} is not open: {why}");
+    let problem = Problem::new(ProblemCode::PortBlocked, text);
+    if awaits_import {
+        problem.with_hint(format!("leave the project running, and run `thermidor import {service}`"))
+    } else {
+        problem
     }
 }
 
@@ -94,14 +103,16 @@ fn publisher(state: &State, kind: PortKind, port: u16) -> Option<&ServiceName> {
     found.map(|(name, _)| name)
 }
 
-/// The trouble of a port that is not for clients.
-fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Problem> {
+/// The problem of a port that is not for clients.
+fn unpublished_port_problem(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Problem> {
     let has_it = |name: &&ServiceName| {
         state
             .declared_app(name)
             .is_some_and(|app| app.loopback_ports.iter().any(|(_, it)| it.published == port))
     };
-    if let Some(app) = state.services.keys().find(has_it).filter(|_| kind == PortKind::Tcp) {
+    if let Some(app) = state.services.keys().find(has_it)
+        && kind == PortKind::Tcp
+    {
         let text = format!(
             "port {port} of {app} is not open on 127.0.0.1: {why}; the app's `ports: {{ {port}: none }}` leaves it out"
         );
@@ -112,6 +123,7 @@ fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Pr
             ..Problem::new(ProblemCode::PortBlocked, text)
         });
     }
+
     let purpose = match kind {
         PortKind::Udp => return None,
         _ if port == TUNNEL_PORT => "other radiators forward connections".to_owned(),
@@ -121,9 +133,10 @@ fn unpublished(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Pr
     Some(Problem::new(ProblemCode::PortBlocked, text))
 }
 
-fn add_trouble(report: &mut Report, service: &ServiceName, problem: Problem) {
+fn add_problem(report: &mut Report, service: &ServiceName, problem: Problem) {
     if let Some(instance) = report.instances.get_mut(service).filter(|instance| instance.running) {
-        (instance.healthy, instance.detail) = (Some(false), problem.text.clone());
+        instance.healthy = Some(false);
+        instance.detail = problem.text.clone();
     }
     report.problems.push(problem.about(service));
 }
@@ -149,12 +162,14 @@ mod tests {
         let mut state = joined(1);
         let declared = declare(&state, spec);
         done(&mut state, declared);
+
         if !failed.is_empty() {
             let why = "exim4 (process 812) uses it".to_string();
             let failed = failed.iter().map(|ip| (format!("{ip}:{PORT}").parse().unwrap(), why.clone()));
             let status = IngressStatus { failed: failed.collect(), ..IngressStatus::default() };
             std::fs::write(dir.path().join(STATUS_FILE), serde_json::to_vec(&status).unwrap()).unwrap();
         }
+
         let instance = serde_json::json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });
         let report = serde_json::json!({
             "node": 1, "power_w": 0.0, "service_w": {}, "memory_free_bytes": 0, "cores": 1, "images": {},
@@ -185,8 +200,10 @@ mod tests {
         let mut state = joined(1);
         let declared = declare(&state, home_with_app("wiki", app));
         done(&mut state, declared);
+
         assert_eq!(publisher(&state, PortKind::Tcp, 5432), None, "it must not move the app");
-        let problem = |port| unpublished(&state, PortKind::Tcp, port, "postgres uses it").unwrap();
+        let problem =
+            |port| unpublished_port_problem(&state, PortKind::Tcp, port, "postgres uses it").unwrap();
         assert!(!problem(5432).needs_a_person());
         assert!(problem(TUNNEL_PORT).needs_a_person());
     }

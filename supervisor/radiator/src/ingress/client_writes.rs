@@ -7,7 +7,7 @@ use thermidor_ingress::ReplyLock;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe::publications::publications;
 
-/// Call it before the new version gets its clients.
+/// Forgets the earlier writes of a service's clients. Call this before the new version gets its clients.
 pub fn forget(state: &State, paths: &Paths, service: &ServiceName) -> io::Result<()> {
     state.volumes_of(service).try_for_each(|(volume, _)| ReplyLock::forget(&paths.run, volume.as_str()))
 }
@@ -19,6 +19,7 @@ pub fn are_possible(state: &State, paths: &Paths, service: &ServiceName, opened_
     if has_unseen_clients(spec) {
         return Ok(true);
     }
+
     if publications(spec).is_empty() {
         return Ok(false);
     }

@@ -15,10 +15,11 @@ use thermidor_volume::loop_device::VolumePaths;
 use tracing::{info, warn};
 
 /// How long a move waits for replies once their volume is written back. Only a slow client needs longer.
-const SENDING_MAX: Duration = Duration::from_secs(1);
+const SENDING_TIMEOUT: Duration = Duration::from_secs(1);
 const SENDING_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Mail and the vault fsync what they confirm, and the web server only passes on what has been held already.
+/// Whether a service's replies are held. By default those of mail and the vault are not, because they fsync what they
+/// confirm, nor those of the web server, which only passes on what has been held already.
 fn holds_replies(spec: &ServiceSpec) -> bool {
     let is_exempt =
         matches!(spec.recipe, Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_) | RecipeSpec::Web(_)));
@@ -94,7 +95,7 @@ pub async fn wait_until_sent(paths: &Paths, volume: &VolumeName) {
     }
 }
 
-/// Returns whether all have left.
+/// Returns whether all replies have left.
 async fn try_to_wait(paths: &Paths, volume: &VolumeName) -> io::Result<bool> {
     let are_waiting = || ReplyLock::is_taken(&paths.run, volume.as_str());
     if !are_waiting()? {
@@ -103,7 +104,8 @@ async fn try_to_wait(paths: &Paths, volume: &VolumeName) -> io::Result<bool> {
 
     // Unmounting would take as long, and afterwards the rounds of the ingress have nothing left to write.
     write_back::here(paths, volume).await?;
-    let deadline = Instant::now() + slowness::stretched(SENDING_MAX);
+
+    let deadline = Instant::now() + slowness::stretched(SENDING_TIMEOUT);
     while are_waiting()? {
         if Instant::now() >= deadline {
             return Ok(false);
@@ -183,6 +185,7 @@ mod tests {
         let served = |part: PartSpec| app(PartSpec { ports: vec![port(false)], ..part }, None);
         let host = MountSource::Host { path: "/mnt/disk".into(), propagation: None };
         let with_udp = PartSpec { ports: vec![port(false), port(true)], ..PartSpec::default() };
+
         for (what, spec, wanted) in [
             ("a port", served(PartSpec::default()), true),
             ("a path that it reads", served(mounting(host.clone(), true)), true),

@@ -13,33 +13,35 @@ use tokio::sync::watch;
 use tracing::warn;
 
 /// The ingress beats about once a second.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// At so many looks without a beat, all its threads must have slept. Looks are counted, not seconds, because the whole
-/// machine may have been frozen.
-const ASLEEP_MAX: u32 = 4;
-/// How much processor time it may use without a beat.
-const COMPUTED_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The ingress hangs if all its threads have slept in this many polls without a heartbeat. Polls are counted, not
+/// seconds, because the whole machine may have been frozen.
+const ASLEEP_POLLS_MAX: u32 = 4;
+
+/// How much processor time the ingress may use without a heartbeat.
+const CPU_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// What a thread does; a process does the last of these that any of its threads does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Activity {
-    /// It sleeps, or was stopped.
+    /// The thread sleeps, or was stopped.
     Asleep,
-    /// It has a processor, or waits for one.
+    /// The thread has a processor, or waits for one.
     Runnable,
-    /// It waits for the disk or the kernel, as the next ingress would.
+    /// The thread waits for the disk or the kernel, as the next ingress would.
     Blocked,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Usage {
     activity: Activity,
-    /// Processor time since its start.
+    /// The processor time since the process has started.
     computed: Duration,
 }
 
 impl Usage {
-    /// `None`: the process has ended.
+    /// Returns the usage of a process, or `None` if it has ended.
     fn of(pid: Pid) -> Option<Self> {
         let process = Process::new(pid.as_raw_nonzero().get()).ok()?;
         let stat = process.stat().ok()?;
@@ -63,11 +65,12 @@ struct Silence {
 }
 
 impl Silence {
-    /// Takes one more look without a new beat. Returns whether the ingress hangs.
+    /// Records one more poll without a new heartbeat. Returns whether the ingress hangs.
     fn is_hang(&mut self, usage: Usage, computed_max: Duration) -> bool {
         let computed = usage.computed.saturating_sub(*self.computed_before.get_or_insert(usage.computed));
         self.asleep_looks += u32::from(usage.activity == Activity::Asleep);
-        usage.activity != Activity::Blocked && (self.asleep_looks >= ASLEEP_MAX || computed >= computed_max)
+        usage.activity != Activity::Blocked
+            && (self.asleep_looks >= ASLEEP_POLLS_MAX || computed >= computed_max)
     }
 }
 
@@ -93,7 +96,7 @@ impl Worker for IngressWatchdog {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(slowness::stretched_less(LOOK_EVERY))
+        Some(slowness::stretched_less(POLL_INTERVAL))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -110,7 +113,7 @@ impl Worker for IngressWatchdog {
             return Ok(());
         };
         let silence = &mut self.silence;
-        if Usage::of(pid).is_some_and(|usage| silence.is_hang(usage, slowness::stretched_less(COMPUTED_MAX)))
+        if Usage::of(pid).is_some_and(|usage| silence.is_hang(usage, slowness::stretched_less(CPU_TIME_MAX)))
         {
             match kill_process(pid, Signal::KILL) {
                 Ok(()) => warn!(?silence, "killed the ingress, because it hangs"),
@@ -131,13 +134,14 @@ impl Worker for IngressWatchdog {
 mod tests {
     use super::*;
 
-    /// After how many looks an ingress is killed that does this and computes for so long between two of them.
+    /// After how many polls an ingress is killed that has these activities, and computes for so long between two
+    /// polls.
     fn killed_after(activities: &[Activity], computed_ms: u64) -> Option<u64> {
         let mut silence = Silence::default();
         let mut activities = activities.iter().cycle();
-        (1..=300_u64).find(|look| {
-            let computed = Duration::from_millis(3_600_000 + look * computed_ms);
-            silence.is_hang(Usage { activity: *activities.next().unwrap(), computed }, COMPUTED_MAX)
+        (1..=300_u64).find(|poll| {
+            let computed = Duration::from_millis(3_600_000 + poll * computed_ms);
+            silence.is_hang(Usage { activity: *activities.next().unwrap(), computed }, CPU_TIME_MAX)
         })
     }
 
@@ -162,11 +166,13 @@ mod tests {
                 Usage::of(pid).is_some_and(wanted)
             })
         };
+
         let computes = becomes(|usage| usage.activity == Activity::Runnable && !usage.computed.is_zero());
         kill_process(pid, Signal::STOP).unwrap();
         let sleeps = becomes(|usage| usage.activity == Activity::Asleep);
         child.kill().unwrap();
         child.wait().unwrap();
+
         assert_eq!((computes, sleeps, Usage::of(pid)), (true, true, None));
     }
 }

@@ -12,17 +12,17 @@ use thermidor_network::{DNS_PORT, Ipv6Backend, answering_address, dns_addresses,
 use thermidor_services::recipe::publications::{PortKind, is_web_server, publications, sees_clients};
 use tracing::warn;
 
-const GIVE_IPV6_MAX: Duration = Duration::from_secs(2);
+const GIVE_IPV6_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A container that runs here.
 pub struct RunningPart {
     pub pid: Option<u32>,
-    /// IPv4 first.
+    /// The container's addresses, IPv4 first.
     pub addresses: Vec<IpAddr>,
 }
 
 impl RunningPart {
-    /// A part of an app, or without one a service's container.
+    /// Returns a part of an app, or a service's container if `part` is `None`.
     pub fn of(observed: &Observed, service: &ServiceName, part: Option<&PartName>) -> Option<Self> {
         let whole = &observed.container(service)?.found;
         Some(match part {
@@ -45,18 +45,18 @@ struct Ipv6Need {
 
 #[derive(Default)]
 pub struct PartRoutes {
-    /// Those of the last table.
+    /// The needs of the last table.
     needs: BTreeSet<Ipv6Need>,
     given: BTreeMap<Ipv6Need, Option<Ipv6Backend>>,
     /// The web server's need in the last table, and at the last try.
     web_need: Option<Ipv6Need>,
     web_tried: Option<Ipv6Need>,
     dns_addresses: BTreeSet<IpAddr>,
-    trouble: Option<Problem>,
+    problem: Option<Problem>,
 }
 
 impl PartRoutes {
-    /// Changes nothing in a home without apps and sites.
+    /// Adds the routes of the parts to a table. Changes nothing in a home without apps and sites.
     pub fn add_to(
         &mut self,
         table: &mut Routes,
@@ -66,15 +66,19 @@ impl PartRoutes {
     ) {
         self.needs.clear();
         self.web_need = None;
+
         for route in &mut table.services {
             let Some(spec) = state.declared_service(&route.name) else { continue };
             for (name, (mut part, ports)) in declared_parts(spec) {
-                if let Some(found) = running(&route.name, name).filter(|_| route.active == Some(node)) {
+                if let Some(found) = running(&route.name, name)
+                    && route.active == Some(node)
+                {
                     part.backend = answering_address(found.pid, &found.addresses);
                     part.backend_v6 = self.ipv6_of(&route.name, &found, part.backend, ports);
                 }
                 route.parts.push(part);
             }
+
             if spec.app.is_some() {
                 // An ingress that knows no parts leads all TCP ports to this one address.
                 let with_tcp: Vec<&PartRoute> =
@@ -98,7 +102,11 @@ impl PartRoutes {
         if let Some(IpAddr::V6(ip)) = found.addresses.iter().copied().find(IpAddr::is_ipv6) {
             return Some(Ipv6Backend { ip, scope: 0 });
         }
-        let IpAddr::V4(ip) = backend.filter(|_| !ports.is_empty())? else { return None };
+
+        if ports.is_empty() {
+            return None;
+        }
+        let IpAddr::V4(ip) = backend? else { return None };
         let need = Ipv6Need { service: service.clone(), pid: found.pid?, ip, ports };
         let given = self.given.get(&need).copied().flatten();
         self.needs.insert(need);
@@ -107,11 +115,16 @@ impl PartRoutes {
 
     /// Names the addresses for port 53 if an app publishes it.
     pub async fn add_dns_addresses(&mut self, table: &mut Routes, state: &State, node: NodeId) {
-        let Some(member) = state.members.get(&node).filter(|_| table.has_name_server()) else { return };
+        let Some(member) = state.members.get(&node) else { return };
+        if !table.has_name_server() {
+            return;
+        }
+
         match dns_addresses(member.address.ip()).await {
             Ok(addresses) => self.dns_addresses = addresses,
             Err(e) => warn!("can't list this machine's addresses for port {DNS_PORT}: {e}"),
         }
+
         let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
         table.dns_addresses = self.dns_addresses.iter().copied().chain(floating).collect();
     }
@@ -124,14 +137,15 @@ impl PartRoutes {
     /// Gives IPv6 to the containers of the last table that lack it. Returns whether the table must be drawn again.
     pub async fn give_ipv6(&mut self) -> bool {
         self.given.retain(|need, _| self.needs.contains(need));
-        self.trouble = None;
+        self.problem = None;
         self.web_tried.clone_from(&self.web_need);
+
         let lacking: Vec<Ipv6Need> =
             self.needs.iter().filter(|need| !self.given.contains_key(*need)).cloned().collect();
         let before = self.given.len();
         for need in lacking {
             let giving = give_ipv6(need.pid, need.ip, &need.ports);
-            let given = tokio::time::timeout(slowness::stretched(GIVE_IPV6_MAX), giving).await;
+            let given = tokio::time::timeout(slowness::stretched(GIVE_IPV6_TIMEOUT), giving).await;
             match given.unwrap_or_else(|late| Err(late.into())) {
                 Ok(address) => {
                     self.given.insert(need, address);
@@ -143,15 +157,15 @@ impl PartRoutes {
                         "{}: it does not see the addresses of IPv6 clients, because its container got no IPv6: {e}",
                         need.service
                     );
-                    self.trouble = Some(Problem::new(ProblemCode::ClientsUnseen, text).about(&need.service));
+                    self.problem = Some(Problem::new(ProblemCode::ClientsUnseen, text).about(&need.service));
                 }
             }
         }
         self.given.len() > before
     }
 
-    pub fn trouble(&self) -> Option<Problem> {
-        self.trouble.clone()
+    pub fn problem(&self) -> Option<Problem> {
+        self.problem.clone()
     }
 }
 
@@ -169,7 +183,9 @@ fn declared_parts(spec: &ServiceSpec) -> BTreeMap<Option<&PartName>, DeclaredPar
             PortKind::Udp => part.udp.extend([(port.published, port.target)]),
             PortKind::Inner => part.inner.extend([(port.published, port.target)]),
         }
-        with_clients.extend((port.kind != PortKind::Inner).then_some(port.target));
+        if port.kind != PortKind::Inner {
+            with_clients.insert(port.target);
+        }
     }
     if let Some(app) = &spec.app {
         for (name, port) in &app.loopback_ports {

@@ -24,17 +24,19 @@ use tokio::sync::watch;
 use tracing::warn;
 
 /// How soon the table is drawn again after a failure, and while ingress or engine are away.
-const AGAIN: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The same otherwise: nothing reports that another ingress has started.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often the table is drawn otherwise: nothing reports that another ingress has started.
+const REDRAW_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long clients wait for a service that has a radiator: a small machine needs that long to stop and start one.
 const RESTART_MAX_MS: u64 = 60_000;
+
 /// In a home that was founded with `--slow` they wait longer, up to the five minutes that a mail server would.
 const SLOWNESS_MAX: u64 = 5;
-/// A restart takes less.
-const MISSING_TOLD_AFTER: Duration = Duration::from_secs(5);
+
+/// How long the ingress must be missing before that is reported. A restart takes less.
+const MISSING_REPORT_DELAY: Duration = Duration::from_secs(5);
 
 /// Starts the workers that write the table and watch the ingress.
 pub fn spawn_workers(
@@ -54,7 +56,7 @@ pub fn spawn_workers(
 enum TableState {
     Settled,
     /// Something has failed, or the ingress or the engine is away.
-    Troubled,
+    NeedsRetry,
     /// A container has got an IPv6 address, so the table must be drawn again at once.
     Outdated,
 }
@@ -117,29 +119,30 @@ impl RouteWriter {
         let is_missed = lacks_ingress && table.has_ports();
         self.report_problems(is_missed);
 
-        let mut is_troubled = lacks_ingress || self.shared.lock().is_engine_down();
+        let mut needs_retry = lacks_ingress || self.shared.lock().is_engine_down();
         if self.written.as_ref() != Some(&table) {
             match table.save(&self.paths.run) {
                 Ok(()) => self.written = Some(table),
                 Err(e) => {
                     warn!("can't write the routing table of the ingress: {e}");
-                    is_troubled = true;
+                    needs_retry = true;
                 }
             }
         }
+
         if let Some(address) = home.spec().map(|s| s.address) {
             let (ip, prefix) = address.map_or((None, 0), |a| (Some(a.ip), a.prefix));
             if let Err(e) = self.guard.set_floating_address(ip, prefix).await {
                 tracing::debug!("can't register the floating address with the guard: {e:#}");
-                is_troubled = true;
+                needs_retry = true;
             }
         }
 
-        // After the table is written: no other service waits for this.
+        // This comes after the table is written, so that no other service waits for it.
         if self.parts.give_ipv6().await {
             TableState::Outdated
-        } else if is_troubled {
-            TableState::Troubled
+        } else if needs_retry {
+            TableState::NeedsRetry
         } else {
             TableState::Settled
         }
@@ -149,9 +152,10 @@ impl RouteWriter {
         let node = self.node.id();
         let mut table = draw(home, node, |service| self.shared.lock().backend(service));
         self.parts.add_to(&mut table, home, node, |service, part| {
-            let found = self.shared.lock();
-            let is_closed = part.is_some_and(|part| found.service(service).is_gate_closed(part));
-            RunningPart::of(&found, service, part).filter(|_| !is_closed && !home.holds_clients(service))
+            let observed = self.shared.lock();
+            let is_closed = part.is_some_and(|part| observed.service(service).is_gate_closed(part));
+            let running = RunningPart::of(&observed, service, part)?;
+            if is_closed || home.holds_clients(service) { None } else { Some(running) }
         });
 
         for route in table.services.iter().filter(|route| route.active == Some(node)) {
@@ -164,13 +168,13 @@ impl RouteWriter {
     }
 
     fn report_problems(&mut self, is_missed: bool) {
-        let trouble = self.missing.trouble(is_missed, Instant::now());
+        let problem = self.missing.problem(is_missed, Instant::now());
         let silent = self.is_silent.borrow_and_update().then(|| SILENT_INGRESS.to_owned());
-        let trouble = trouble.or(silent);
+        let problem = problem.or(silent);
         self.shared
             .lock()
-            .set_problems(thermidor_model::ProblemCode::ClientsUnseen, Vec::from_iter(self.parts.trouble()));
-        self.shared.lock().record_ingress_problem(trouble);
+            .set_problems(thermidor_model::ProblemCode::ClientsUnseen, Vec::from_iter(self.parts.problem()));
+        self.shared.lock().record_ingress_problem(problem);
     }
 }
 
@@ -180,7 +184,7 @@ impl Worker for RouteWriter {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(if self.table_state == TableState::Troubled { AGAIN } else { LOOK_EVERY })
+        Some(if self.table_state == TableState::NeedsRetry { RETRY_DELAY } else { REDRAW_INTERVAL })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -216,17 +220,18 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
             target: p.target,
             proxy_protocol: p.proxy_protocol,
         });
-        let mine = service.active == Some(node);
+        let is_here = service.active == Some(node);
         Some(Route {
             name: name.clone(),
             epoch: service.epoch,
             active: service.active,
-            backend: if mine && !state.holds_clients(name) { backend(name) } else { None },
+            backend: if is_here && !state.holds_clients(name) { backend(name) } else { None },
             ports: ports.collect(),
             park_max_ms: (service.active.is_some() || service.moving.is_some()).then_some(restart_max_ms),
             parts: Vec::new(),
         })
     });
+
     let stopping =
         state.services.iter().filter(|(_, service)| matches!(service.phase, Phase::Stop { next: Some(_) }));
     let is_open = |name: &&ServiceName| spec.is_some_and(|spec| spec.is_open_to_internet(name));
@@ -256,10 +261,11 @@ struct MissingIngress {
 }
 
 impl MissingIngress {
-    /// `is_missed`: the home publishes ports, and no pid file names a running ingress.
-    fn trouble(&mut self, is_missed: bool, now: Instant) -> Option<String> {
+    /// Returns a problem once the ingress has been missed for a while. `is_missed` is whether the home publishes
+    /// ports, and no pid file names a running ingress.
+    fn problem(&mut self, is_missed: bool, now: Instant) -> Option<String> {
         self.since = is_missed.then_some(self.since.unwrap_or(now));
-        (now.duration_since(self.since?) >= MISSING_TOLD_AFTER).then(|| NO_INGRESS.to_owned())
+        (now.duration_since(self.since?) >= MISSING_REPORT_DELAY).then(|| NO_INGRESS.to_owned())
     }
 }
 
@@ -319,6 +325,7 @@ mod tests {
         };
         let mut state = serving_home(3, 1);
         state.declared.as_mut().unwrap().spec.services.insert(mail(), app);
+
         let here = table_with_parts(&state, 1).services.remove(0);
         let at = |ip: &str| PartRoute { backend: ip.parse().ok(), ..PartRoute::default() };
         let site = PartRoute { inner: [(7700, 81)].into(), ..at("10.0.0.1") };
@@ -363,15 +370,15 @@ mod tests {
     fn an_ingress_that_stays_away_is_a_trouble_but_one_that_restarts_is_none() {
         let mut missing = MissingIngress::default();
         let began = Instant::now();
-        let mut is_told = |(after_s, is_missed): (u64, bool)| {
-            missing.trouble(is_missed, began + Duration::from_secs(after_s)).is_some()
+        let mut is_reported = |(after_s, is_missed): (u64, bool)| {
+            missing.problem(is_missed, began + Duration::from_secs(after_s)).is_some()
         };
-        assert_eq!([(0, true), (5, true)].map(&mut is_told), [false, true], "it was never started");
+        assert_eq!([(0, true), (5, true)].map(&mut is_reported), [false, true], "it was never started");
         assert_eq!(
-            [(20, false), (21, true), (24, false), (27, true)].map(&mut is_told),
+            [(20, false), (21, true), (24, false), (27, true)].map(&mut is_reported),
             [false; 4],
             "it restarts"
         );
-        assert_eq!([(32, true), (33, false)].map(&mut is_told), [true, false], "it was killed");
+        assert_eq!([(32, true), (33, false)].map(&mut is_reported), [true, false], "it was killed");
     }
 }

@@ -25,8 +25,8 @@ use thermidor_services::recipe::web_config::AcmeAccount;
 use thermidor_worker::{Stopped, Worker};
 use tracing::{info, warn};
 
-/// Time limit for recording the authority, and the pause after a failure.
-const RECORD_MAX: Duration = Duration::from_secs(5);
+/// The time limit for recording the authority, and the delay after a failure.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     let home = state.spec().context("no home.yaml was applied")?;
@@ -43,6 +43,7 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
             .cloned()
             .collect(),
     };
+
     // Only a theft replaces the home key.
     let thefts = state.keys.sealed_under;
     let written = web_config::write(
@@ -59,7 +60,8 @@ pub fn write(node: &Node, state: &State, folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A secret that is no certificate is left out. The daemon then obtains a new one.
+/// Returns the certificates of the sites. A secret that is no certificate is left out, and the daemon then obtains a
+/// new one.
 fn site_certificates(node: &Node, state: &State) -> BTreeMap<String, ChainAndKey> {
     let server = state.spec().and_then(|home| home.web_server());
     let certificate = |site: &String| {
@@ -78,7 +80,7 @@ pub fn acme_account(node: &Node, state: &State) -> anyhow::Result<Option<AcmeAcc
     })
 }
 
-/// `None` until the web server or mail has needed it, or `thermidor page` was run.
+/// Returns the home's authority, or `None` until the web server or mail has needed it, or `thermidor page` was run.
 pub fn authority(node: &Node, state: &State) -> anyhow::Result<Option<WebAuthority>> {
     let Some(sealed) = state.secrets.get(AUTHORITY_SECRET) else { return Ok(None) };
     let read = WebAuthority::read(&home_keys::open(node, AUTHORITY_SECRET, sealed)?);
@@ -145,7 +147,7 @@ impl Worker for AuthorityKeeper {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: RECORD_MAX, max: RECORD_MAX })
+        Some(Backoff { first: RECORD_TIMEOUT, max: RECORD_TIMEOUT })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -179,6 +181,7 @@ pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<Strin
             None => return Ok(()),
         },
     };
+
     let command = Command::ReplaceSecret {
         name: AUTHORITY_SECRET.into(),
         was: state.secrets.get(AUTHORITY_SECRET).cloned(),
@@ -188,18 +191,18 @@ pub async fn ensure_authority(node: &Node, state: &State, names: &BTreeSet<Strin
         record(node, Command::Record { fact: Box::new(event.into()) }).await?;
     }
 
-    // Or the next round would not see it, and create another.
+    // Wait for the new authority to be applied, or the next round would not see it and create another.
     let mut applied = node.state();
     let is_there =
         applied.wait_for(|now| now.secrets.get(AUTHORITY_SECRET) != state.secrets.get(AUTHORITY_SECRET));
-    tokio::time::timeout(RECORD_MAX, is_there).await?.map(drop).context("the daemon is ending")
+    tokio::time::timeout(RECORD_TIMEOUT, is_there).await?.map(drop).context("the daemon is ending")
 }
 
 /// Proposes a certificate that another radiator may have made first. Returns whether this one counts.
 pub async fn record_unless_stale(node: &Node, command: Command) -> anyhow::Result<bool> {
     match node.propose(command, within(COMMAND_TIMEOUT)).await? {
-        Outcome::Refused(why) if why.is_stale() => Ok(false),
-        Outcome::Refused(why) => anyhow::bail!("{why}"),
+        Outcome::Refused(refusal) if refusal.is_stale() => Ok(false),
+        Outcome::Refused(refusal) => anyhow::bail!("{refusal}"),
         _ => Ok(true),
     }
 }
@@ -212,10 +215,12 @@ mod tests {
     fn the_roots_are_written_again_only_after_a_failure_or_for_another_authority() {
         let mut roots = WrittenRoots::default();
         let mut state = State::default();
-        let [first, second] = ["first", "second"].map(|name| Some(PathBuf::from(name)));
+        let first = Some(PathBuf::from("first"));
+        let second = Some(PathBuf::from("second"));
         assert_eq!(roots.folder(&state, || None), None);
         assert_eq!(roots.folder(&state, || first.clone()), first);
         assert_eq!(roots.folder(&state, || second.clone()), first);
+
         state.secrets.insert(
             AUTHORITY_SECRET.into(),
             Sealed { nonce: Default::default(), bytes: Default::default(), key: Default::default() },

@@ -15,6 +15,7 @@ pub(super) async fn test_leader(dir: &std::path::Path) -> Leader {
     let radiator = "salon".parse().unwrap();
     let timing = Default::default();
     init(&InitOptions { data: data.clone(), home, radiator, listen, advertise: None, timing }).unwrap();
+
     let handlers = Default::default();
     let options = StartOptions { data, listen, advertise: None, handlers, snapshot_every: None };
     Leader::new(Node::start(options).await.unwrap())
@@ -30,7 +31,7 @@ pub(super) fn since(seconds: u64) -> Leadership {
     }
 }
 
-pub(super) fn ask(node: NodeId) -> LeaseRequest {
+pub(super) fn lease_request(node: NodeId) -> LeaseRequest {
     LeaseRequest { node, daemon_alive: true, ..LeaseRequest::default() }
 }
 
@@ -42,10 +43,12 @@ async fn a_late_answer_of_an_old_leadership_forgets_no_lease() {
     let now = boottime_ns();
     let old = since(20);
     let present = since(10);
-    let granted = leader.book(&present).unwrap().ledger.grant(&state, &ask(2), now, unix_ms());
+
+    let granted = leader.memory(&present).unwrap().ledger.grant(&state, &lease_request(2), now, unix_ms());
     assert!(granted.services.contains_key(&mail()), "{granted:?}");
-    let lease = || leader.book(&present).unwrap().ledger.lease_of(&state, &mail(), now + SECOND_NS / 100);
+    let lease = || leader.memory(&present).unwrap().ledger.lease_of(&state, &mail(), now + SECOND_NS / 100);
     assert_eq!(lease(), LeaseState::MayBeHeld);
-    drop(leader.book(&old));
+
+    drop(leader.memory(&old));
     assert_eq!(lease(), LeaseState::MayBeHeld, "10 ms after it was granted, and after a late answer");
 }

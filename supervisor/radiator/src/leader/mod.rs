@@ -31,69 +31,70 @@ use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::sync::{Notify, watch};
 use tracing::{debug, info, warn};
 
-/// Longest pause between two rounds while something is in progress.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The longest delay between two rounds while something is in progress.
+const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The same while the home is at rest: nothing to do, every service in its place, no member newly silent.
-const LOOK_AT_REST: Duration = Duration::from_millis(200);
+/// The longest delay between two rounds while the home is at rest: there is nothing to do, every service is in its
+/// place, and no member is newly silent.
+const ROUND_INTERVAL_AT_REST: Duration = Duration::from_millis(200);
 
-/// At rest only absent members have been silent for longer, ms. Together with [`LOOK_AT_REST`] this is less than any
-/// silence that the planner acts on.
+/// At rest, only absent members have been silent for longer than this. Together with [`ROUND_INTERVAL_AT_REST`] it is
+/// less than any silence that the planner acts on.
 const REST_SILENT_MAX_MS: u64 = 250;
 
-/// A new leader is not at rest earlier, ms: until then it may still learn about previous leaders.
+/// A new leader is not at rest earlier than this, because it may still learn about previous leaders.
 const REST_AFTER_MS: u64 = 5_000;
 
-/// The same on a member that does not lead. Becoming leader wakes it.
-const FOLLOWING: Duration = Duration::from_secs(5);
+/// The delay between two rounds on a member that does not lead. Becoming leader wakes it.
+const FOLLOWER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long an action that failed is not tried again.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// A leader that is cut off fails in every round, for as long as that lasts.
-const WARN_EVERY: Duration = Duration::from_secs(60);
+/// The least time between two warnings. A leader that is cut off fails in every round, for as long as that lasts.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Pause before the other members are asked for the time again.
-const CLOCK_AGAIN: Duration = Duration::from_secs(1);
+/// The delay before the other members are asked for the time again.
+const CLOCK_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Time limit of one proposal.
-const PROPOSE_MAX: Duration = Duration::from_secs(2);
+/// The time limit of one proposal.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time limit for a change of the voters: a new one has to receive the log first.
-const VOTERS_MAX: Duration = Duration::from_secs(10);
+/// The time limit for a change of the voters: a new one has to receive the log first.
+const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A leader that no majority has answered for longer, ms, does not present itself as one.
+/// A leader that no majority has answered for longer than this does not present itself as one.
 const QUORUM_SILENT_MAX_MS: u64 = 2_000;
 
-/// A proof of leadership that took longer, ms, is logged: it may explain a lost lease.
+/// A proof of leadership that took longer than this is logged: it may explain a lost lease.
 const SLOW_PROOF_MS: u64 = 150;
 
-/// An older report does not count.
-const REPORT_MAX_NS: u64 = 2_000_000_000;
+/// A report that is older than this does not count.
+const REPORT_AGE_MAX_NS: u64 = 2_000_000_000;
 
 /// What a leader keeps in memory while it leads.
 struct LeaderMemory {
-    /// Start of the leadership that this belongs to.
+    /// The start of the leadership that this memory belongs to.
     since_ns: u64,
     /// The end of the last blackout, or else `since_ns`.
     resumed_ns: u64,
-    /// This is the only voter, and the last round found it without its carrier.
+    /// Whether this is the only voter, and the last round found it without its carrier.
     is_link_down: bool,
     ledger: GrantedLeases,
     reports: BTreeMap<NodeId, (Report, u64)>,
     unreported: unreported::Unreported,
     known: KnownSince,
     probation: voters::Probation,
-    /// The state has everything that earlier leaders committed.
+    /// Whether the state has everything that earlier leaders committed.
     has_caught_up: bool,
-    /// When the last round began, ns.
-    looked_ns: u64,
+    /// When the last round began.
+    last_round_ns: u64,
     reasons: BTreeMap<ServiceName, Reason>,
     /// Actions that failed, and when.
     failed: Vec<(Action, Instant)>,
     /// When a failed action was last logged as a warning.
     warned: Option<Instant>,
-    /// The last round found nothing to do, and nothing that becomes due with time alone.
+    /// Whether the last round found nothing to do, and nothing that becomes due with time alone.
     at_rest: bool,
 }
 
@@ -110,7 +111,7 @@ impl LeaderMemory {
             known: KnownSince::default(),
             probation: voters::Probation::default(),
             has_caught_up: false,
-            looked_ns: 0,
+            last_round_ns: 0,
             reasons: BTreeMap::new(),
             failed: Vec::new(),
             warned: None,
@@ -120,7 +121,9 @@ impl LeaderMemory {
 
     /// The time until the next lease ends whose end the last round has not seen.
     fn until_lease_ends(&self, now_ns: u64) -> Option<Duration> {
-        self.ledger.next_end_ns(self.looked_ns).map(|end| Duration::from_nanos(end.saturating_sub(now_ns)))
+        self.ledger
+            .next_end_ns(self.last_round_ns)
+            .map(|end| Duration::from_nanos(end.saturating_sub(now_ns)))
     }
 }
 
@@ -128,7 +131,7 @@ impl LeaderMemory {
 #[derive(Clone)]
 pub struct Leader {
     node: Node,
-    book: Arc<Mutex<LeaderMemory>>,
+    memory: Arc<Mutex<LeaderMemory>>,
     wake: Arc<Notify>,
     /// Held while the voters change or the leadership is transferred: that may take seconds, and a failover must not
     /// wait for it.
@@ -141,10 +144,10 @@ pub struct Leader {
 impl Leader {
     /// The leader's side on this member.
     pub fn new(node: Node) -> Self {
-        let book = LeaderMemory::of(&node, 0, TermStart::Handed);
+        let memory = LeaderMemory::of(&node, 0, TermStart::Handed);
         Self {
             node,
-            book: Arc::new(Mutex::new(book)),
+            memory: Arc::new(Mutex::new(memory)),
             wake: Arc::default(),
             membership: Arc::default(),
             is_upgrading: Arc::default(),
@@ -154,21 +157,22 @@ impl Leader {
 
     /// The memory of the present leadership; a new one begins empty. For an earlier leadership, which a late answer may
     /// still refer to, this fails: its memory would say nothing about leases granted since.
-    fn book(&self, leadership: &Leadership) -> Result<MutexGuard<'_, LeaderMemory>, LeaderError> {
+    fn memory(&self, leadership: &Leadership) -> Result<MutexGuard<'_, LeaderMemory>, LeaderError> {
         // Every writer leaves it consistent, so a panic elsewhere does not spoil it.
-        let mut book = self.book.lock();
-        if book.since_ns > leadership.since_boottime_ns {
+        let mut memory = self.memory.lock();
+        if memory.since_ns > leadership.since_boottime_ns {
             return Err(LeaderError::LeadershipOver);
         }
-        if book.since_ns < leadership.since_boottime_ns {
+        if memory.since_ns < leadership.since_boottime_ns {
             let beginning = if leadership.by_election { TermStart::Elected } else { TermStart::Handed };
-            *book = LeaderMemory::of(&self.node, leadership.since_boottime_ns, beginning);
+            *memory = LeaderMemory::of(&self.node, leadership.since_boottime_ns, beginning);
         }
+
         if let Some(quiet_ns) = self.node.earlier_leaders_silent_since_ns(leadership) {
-            book.ledger.earlier_leaders_silent_since(quiet_ns);
+            memory.ledger.earlier_leaders_silent_since(quiet_ns);
         }
-        book.ledger.observe(&self.node.state().borrow(), boottime_ns());
-        Ok(book)
+        memory.ledger.observe(&self.node.state().borrow(), boottime_ns());
+        Ok(memory)
     }
 
     fn leadership(&self) -> Result<Leadership, LeaderError> {
@@ -182,12 +186,13 @@ impl Leader {
         let received_ns = boottime_ns();
         let only_renews = {
             let state = self.node.state().borrow();
-            let mut book = self.book(&before)?;
-            if book.ledger.record_releases(&state, &request) {
+            let mut memory = self.memory(&before)?;
+            if memory.ledger.record_releases(&state, &request) {
                 self.wake.notify_one();
             }
-            book.ledger.only_renews(&state, request.node)
+            memory.ledger.only_renews(&state, request.node)
         };
+
         // A new service waits for its first lease; a renewal is one of several under way.
         let proven = if only_renews {
             self.node.read_index_by_heartbeat().await
@@ -199,26 +204,28 @@ impl Leader {
             debug!(guard = request.node, ms, only_renews, ?proven, "a proof of leadership took long");
         }
         proven.map_err(LeaderError::Unproven)?;
+
         let leadership = self.leadership()?;
         if leadership.since_boottime_ns != before.since_boottime_ns {
             return Err(LeaderError::LeadershipChanged);
         }
+
         let state = self.node.state().borrow();
-        let mut book = self.book(&leadership)?;
-        request.daemon_alive &= book.unreported.note_request(request.node, received_ns, &state.timing);
-        // Counted from when the request arrived, which is later than when the guard sent it: never too short.
-        Ok(book.ledger.grant(&state, &request, received_ns, unix_ms()))
+        let mut memory = self.memory(&leadership)?;
+        request.daemon_alive &= memory.unreported.record_request(request.node, received_ns, &state.timing);
+        // The lease counts from when the request arrived. The guard sent it earlier, so the count is never too short.
+        Ok(memory.ledger.grant(&state, &request, received_ns, unix_ms()))
     }
 
     /// Takes a radiator's report.
     pub fn report(&self, report: Report) -> Result<(), LeaderError> {
         let leadership = self.leadership()?;
-        let mut book = self.book(&leadership)?;
-        let news = book.reports.get(&report.node).is_none_or(|(old, _)| differs(old, &report));
-        book.unreported.note_report(report.node);
-        book.reports.insert(report.node, (report, boottime_ns()));
-        drop(book);
-        if news {
+        let mut memory = self.memory(&leadership)?;
+        let has_changed = memory.reports.get(&report.node).is_none_or(|(old, _)| differs(old, &report));
+        memory.unreported.record_report(report.node);
+        memory.reports.insert(report.node, (report, boottime_ns()));
+        drop(memory);
+        if has_changed {
             self.wake.notify_one();
         }
         Ok(())
@@ -230,12 +237,14 @@ impl Leader {
         let state = self.node.state().borrow();
         let alone = self.leadership().ok().filter(|it| it.voters.iter().eq([&self.node.id()]));
         let Some(leadership) = alone else { return Ok(()) };
-        let command = self.book(&leadership)?.ledger.begin_extension(&state);
-        let deadline = within(slowness::stretched(PROPOSE_MAX));
+
+        let command = self.memory(&leadership)?.ledger.begin_extension(&state);
+        let deadline = within(slowness::stretched(PROPOSE_TIMEOUT));
         if let Outcome::Refused(refusal) = self.node.propose_as_leader(command, deadline).await? {
             bail!("{refusal}");
         }
-        while !self.book(&leadership)?.ledger.is_extension_confirmed() {
+
+        while !self.memory(&leadership)?.ledger.is_extension_confirmed() {
             ensure!(tokio::time::Instant::now() < deadline, "a guard has not confirmed them");
             tokio::time::sleep(Duration::from_millis(state.timing.renew_ms / 2)).await;
         }
@@ -255,24 +264,30 @@ impl Leader {
         if let Outcome::Refused(refusal) = after.apply(&leave) {
             return Err(LeaderError::Refused(refusal));
         }
+
         let (observed, _) = self.observe(&leadership)?;
         let voters = voters::voters(&after, &observed, &after.timing);
-        self.node.leave(node, voters, within(VOTERS_MAX)).await.map_err(LeaderError::Membership)
+        self.node.leave(node, voters, within(VOTER_CHANGE_TIMEOUT)).await.map_err(LeaderError::Membership)
     }
 
     /// What the leader knows, for `status` and `explain`.
     pub fn view(&self) -> Result<LeaderView, LeaderError> {
         let leadership = self.leadership()?;
         // A leader that is cut off from the others still calls itself leader.
-        let silent_ms = self.node.quorum_silent_ms().filter(|_| leadership.voters.len() > 1);
-        if silent_ms.is_some_and(|ms| ms > QUORUM_SILENT_MAX_MS) {
+        if self
+            .node
+            .quorum_silent_ms()
+            .is_some_and(|ms| leadership.voters.len() > 1 && ms > QUORUM_SILENT_MAX_MS)
+        {
             return Err(LeaderError::CutOff);
         }
+
         let (observed, _) = self.observe(&leadership)?;
         if !voters::has_quorum(&observed) {
             return Err(LeaderError::VotersSilent);
         }
-        let reasons = self.book(&leadership)?.reasons.clone();
+
+        let reasons = self.memory(&leadership)?.reasons.clone();
         let state = self.node.state().borrow();
         let warning = voters::warning(&state, &observed);
         let small_disks = small_disks(&state, &observed, now());
@@ -294,24 +309,26 @@ impl Leader {
         let now = boottime_ns();
         let state = self.node.state().borrow();
         let mut silent_ms = self.node.silent_ms();
-        let mut book = self.book(leadership)?;
-        book.known.observe(&state, now / 1_000_000);
-        for (node, (_, at)) in &book.reports {
+        let mut memory = self.memory(leadership)?;
+
+        memory.known.observe(&state, now / 1_000_000);
+        for (node, (_, at)) in &memory.reports {
             let ms = now.saturating_sub(*at) / 1_000_000;
             silent_ms.entry(*node).and_modify(|s| *s = (*s).min(ms)).or_insert(ms);
         }
         silent_ms.insert(self.node.id(), 0);
-        let fresh = book.reports.iter().filter(|(_, (_, at))| now.saturating_sub(*at) < REPORT_MAX_NS);
-        // After the silences are read, so that it knows of any blackout that explains them.
+        let fresh = memory.reports.iter().filter(|(_, (_, at))| now.saturating_sub(*at) < REPORT_AGE_MAX_NS);
+        // The connectivity is read after the silences, so that it knows of any blackout that explains them.
         let connectivity = self.node.connectivity(leadership);
+
         let mut observed = Observed {
             leader: self.node.id(),
             reports: fresh.map(|(n, (r, _))| (*n, r.clone())).collect(),
             silent_ms,
             voters: leadership.voters.clone(),
             leading_ms: now.saturating_sub(leadership.since_boottime_ns) / 1_000_000,
-            is_in_grace: connectivity == Connectivity::Grace || book.is_link_down,
-            known: book.known.clone(),
+            is_in_grace: connectivity == Connectivity::Grace || memory.is_link_down,
+            known: memory.known.clone(),
             has_won_round: self.node.plays_stand_in(),
             is_upgrading: self.is_upgrading(),
             ..Observed::default()
@@ -321,14 +338,14 @@ impl Leader {
         if resumed_ns > leadership.since_boottime_ns {
             observed.count_from_blackout(now.saturating_sub(resumed_ns) / 1_000_000);
         }
-        if resumed_ns > book.resumed_ns {
-            book.resumed_ns = resumed_ns;
-            book.probation = voters::Probation::default();
+        if resumed_ns > memory.resumed_ns {
+            memory.resumed_ns = resumed_ns;
+            memory.probation = voters::Probation::default();
         }
-        observed.on_probation = book.probation.observe(&state, &observed);
+        observed.on_probation = memory.probation.observe(&state, &observed);
 
-        book.ledger.observe_members(&observed, now);
-        let ledger = &book.ledger;
+        memory.ledger.observe_members(&observed, now);
+        let ledger = &memory.ledger;
         observed.leases =
             state.services.keys().map(|s| (s.clone(), ledger.lease_of(&state, s, now))).collect();
         observed.address_lease = ledger.lease_of_address(&state, now);
@@ -341,30 +358,33 @@ impl Leader {
         workers.spawn_together(LeaderLoop::new(self.clone()), own_link::OwnLinkMonitor::new(self.clone()));
     }
 
-    /// The pause before the next round, which ends early when a lease does.
-    fn look_in(&self) -> Duration {
-        let Ok(leading) = self.leadership() else { return FOLLOWING };
+    /// The delay before the next round, which ends early when a lease does.
+    fn next_round_delay(&self) -> Duration {
+        let Ok(leading) = self.leadership() else { return FOLLOWER_INTERVAL };
         let now = boottime_ns();
-        let Ok(book) = self.book(&leading) else { return slowness::stretched_less(LOOK_EVERY) };
-        let pause = slowness::stretched_less(if book.at_rest { LOOK_AT_REST } else { LOOK_EVERY });
-        book.until_lease_ends(now).map_or(pause, |left| left.min(pause))
+        let Ok(memory) = self.memory(&leading) else { return slowness::stretched_less(ROUND_INTERVAL) };
+        let delay =
+            slowness::stretched_less(if memory.at_rest { ROUND_INTERVAL_AT_REST } else { ROUND_INTERVAL });
+        memory.until_lease_ends(now).map_or(delay, |left| left.min(delay))
     }
 
-    async fn look(&self, leadership: &Leadership) -> Result<(), LeaderError> {
-        self.book(leadership)?.looked_ns = boottime_ns();
+    /// Observes, plans, and carries out the actions that are due.
+    async fn run_round(&self, leadership: &Leadership) -> Result<(), LeaderError> {
+        self.memory(leadership)?.last_round_ns = boottime_ns();
         // An earlier leader may have extended the leases.
-        if !self.book(leadership)?.has_caught_up {
+        if !self.memory(leadership)?.has_caught_up {
             self.node.read_index().await.map_err(LeaderError::Unproven)?;
-            self.book(leadership)?.has_caught_up = true;
+            self.memory(leadership)?.has_caught_up = true;
         }
-        // In each round, because the kernel may report a lost carrier only just before a lease ends.
+        // The link is checked in each round, because the kernel may report a lost carrier only just before a lease
+        // ends.
         let is_link_down = leadership.is_only_voter() && self.is_link_down(leadership).await;
-        self.book(leadership)?.is_link_down = is_link_down;
+        self.memory(leadership)?.is_link_down = is_link_down;
 
         let state: Arc<State> = self.node.state().borrow();
         let (observed, connectivity) = self.observe(leadership)?;
         if !connectivity.may_plan() {
-            self.book(leadership)?.at_rest = false;
+            self.memory(leadership)?.at_rest = false;
             return Err(LeaderError::CutOff);
         }
 
@@ -374,19 +394,22 @@ impl Leader {
             let tie_action = self.tie_action(&state, &observed, &plan.actions);
             plan.actions.extend(tie_action);
         }
+
         let failed = {
-            let mut book = self.book(leadership)?;
+            let mut memory = self.memory(leadership)?;
             for (service, reason) in &plan.reasons {
-                if book.reasons.get(service).is_none_or(|old| old.sentence != reason.sentence) {
+                if memory.reasons.get(service).is_none_or(|old| old.sentence != reason.sentence) {
                     info!(%service, "{}", reason.sentence);
                 }
             }
-            book.reasons = plan.reasons;
-            plan.actions.extend(book.ledger.end_extension(boottime_ns()).map(Action::Propose));
-            book.failed.retain(|(_, at)| at.elapsed() < AGAIN);
-            book.at_rest = plan.actions.is_empty() && book.failed.is_empty() && is_at_rest(&state, &observed);
-            book.failed.clone()
+            memory.reasons = plan.reasons;
+            plan.actions.extend(memory.ledger.end_extension(boottime_ns()).map(Action::Propose));
+            memory.failed.retain(|(_, at)| at.elapsed() < RETRY_DELAY);
+            memory.at_rest =
+                plan.actions.is_empty() && memory.failed.is_empty() && is_at_rest(&state, &observed);
+            memory.failed.clone()
         };
+
         let due = plan.actions.into_iter().filter(|action| failed.iter().all(|(known, _)| known != action));
         // What waits for other members must not hold up a failover.
         let (membership, commands): (Vec<_>, Vec<_>) = due.partition(needs_membership_turn);
@@ -404,8 +427,8 @@ impl Leader {
         Ok(())
     }
 
-    /// Bars a lease while a command is under way that relies on its end. `None`: the command relies on none. An error:
-    /// the lease may still be held, or another leadership may have granted it.
+    /// Bars a lease while a command is under way that relies on its end. Returns `None` if the command relies on none.
+    /// Fails if the lease may still be held, or another leadership may have granted it.
     fn stop_granting(
         &self,
         leadership: &Leadership,
@@ -427,7 +450,7 @@ impl Leader {
             }
             _ => return Ok(None),
         };
-        if self.book(leadership)?.ledger.stop_granting(right.clone(), epoch, boottime_ns()) {
+        if self.memory(leadership)?.ledger.stop_granting(right.clone(), epoch, boottime_ns()) {
             Ok(Some(right))
         } else {
             Err(LeaderError::LeaseHeld(right))
@@ -441,17 +464,40 @@ impl Leader {
             if self.may_warn(leadership) {
                 warn!(node, "a radiator stays off: by the other members' clocks its time has not come");
             }
-            return tokio::time::sleep(CLOCK_AGAIN).await;
+            return tokio::time::sleep(CLOCK_RETRY_DELAY).await;
         }
+
         let barred = match self.stop_granting(leadership, &action) {
             Ok(barred) => barred,
-            Err(why) => return info!("{why}: trying again"),
+            Err(error) => return info!("{error}: trying again"),
         };
-        let failed = match &action {
+
+        let failure = self.carry_out(leadership, &action, barred.as_ref()).await;
+
+        if let Some(error) = failure {
+            // A later round computes the action again from the state of that time.
+            debug!(?action, "a planned action failed: {error}");
+            if self.may_warn(leadership) {
+                warn!(?action, "can't carry out a planned action: {error}");
+            }
+            if let Ok(mut memory) = self.memory(leadership) {
+                memory.failed.push((action, Instant::now()));
+            }
+        }
+    }
+
+    /// Carries out an action, and returns why it has failed, if so. `barred` is the lease that was barred for it.
+    async fn carry_out(
+        &self,
+        leadership: &Leadership,
+        action: &Action,
+        barred: Option<&LeaseScope>,
+    ) -> Option<String> {
+        match action {
             Action::Propose(command) => {
-                let result = self.node.propose_as_leader(command.clone(), within(PROPOSE_MAX)).await;
-                if let (Some(right), Ok(mut book)) = (&barred, self.book(leadership)) {
-                    lift_bar_if_failed(&mut book.ledger, right, &result);
+                let result = self.node.propose_as_leader(command.clone(), within(PROPOSE_TIMEOUT)).await;
+                if let (Some(right), Ok(mut memory)) = (barred, self.memory(leadership)) {
+                    lift_bar_if_failed(&mut memory.ledger, right, &result);
                 }
                 match result {
                     Ok(Outcome::Refused(refusal)) => Some(refusal.to_string()),
@@ -459,30 +505,23 @@ impl Leader {
                     Err(e) => Some(e.to_string()),
                 }
             }
-            Action::SetVoters(voters) => {
-                self.node.set_voters(voters.clone(), within(VOTERS_MAX)).await.err().map(|e| e.to_string())
-            }
+            Action::SetVoters(voters) => self
+                .node
+                .set_voters(voters.clone(), within(VOTER_CHANGE_TIMEOUT))
+                .await
+                .err()
+                .map(|e| e.to_string()),
             Action::TransferLeader(to) => {
-                self.node.transfer_leader(*to, within(PROPOSE_MAX)).await.err().map(|e| e.to_string())
-            }
-        };
-        if let Some(why) = failed {
-            // A later round computes the action again from the state of that time.
-            debug!(?action, "a planned action failed: {why}");
-            if self.may_warn(leadership) {
-                warn!(?action, "can't carry out a planned action: {why}");
-            }
-            if let Ok(mut book) = self.book(leadership) {
-                book.failed.push((action, Instant::now()));
+                self.node.transfer_leader(*to, within(PROPOSE_TIMEOUT)).await.err().map(|e| e.to_string())
             }
         }
     }
 
     fn may_warn(&self, leadership: &Leadership) -> bool {
-        let Ok(mut book) = self.book(leadership) else { return true };
-        let is_due = book.warned.is_none_or(|at| at.elapsed() > WARN_EVERY);
+        let Ok(mut memory) = self.memory(leadership) else { return true };
+        let is_due = memory.warned.is_none_or(|at| at.elapsed() > WARN_INTERVAL);
         if is_due {
-            book.warned = Some(Instant::now());
+            memory.warned = Some(Instant::now());
         }
         is_due
     }
@@ -579,14 +618,14 @@ impl Worker for LeaderLoop {
     async fn work(&mut self) -> anyhow::Result<()> {
         self.seen = self.states.borrow();
         if let Ok(leading) = self.leader.leadership() {
-            self.leader.look(&leading).await.context("trying again")?;
+            self.leader.run_round(&leading).await.context("trying again")?;
         }
         Ok(())
     }
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            () = tokio::time::sleep(self.leader.look_in()) => {}
+            () = tokio::time::sleep(self.leader.next_round_delay()) => {}
             () = self.leader.wake.notified() => {}
             changed = placement_changed(&mut self.states, &self.seen) => changed?,
             changed = self.leadership.changed() => changed?,
@@ -618,6 +657,7 @@ mod tests {
             ..Observed::default()
         };
         assert!(is_at_rest(&state, &rest));
+
         let but = |change: fn(&mut State, &mut Observed)| {
             let mut state = state.clone();
             let mut observed = rest.clone();

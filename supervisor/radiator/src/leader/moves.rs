@@ -15,8 +15,8 @@ use thermidor_planner::placement::{
 use thermidor_raft::PeerCheck;
 
 /// How long a move waits for an obstacle to pass: a new leader, or a radiator that has just started, needs a moment.
-const PASSING_MAX: Duration = Duration::from_secs(8);
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Leader {
     /// Asks for a move, unless the radiator can't take the service.
@@ -36,8 +36,8 @@ impl Leader {
                 Some(MoveObstacle::Image(why)) => {
                     vec![format!("{service} moves only when {radiator} is ready: {why}")]
                 }
-                Some(MoveObstacle::Passing { .. }) if began.elapsed() < PASSING_MAX => {
-                    tokio::time::sleep(ASK_EVERY).await;
+                Some(MoveObstacle::Passing { .. }) if began.elapsed() < OBSTACLE_TIMEOUT => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
                 Some(MoveObstacle::Passing { why, hint } | MoveObstacle::Lasting { why, hint }) => {
@@ -45,6 +45,7 @@ impl Leader {
                     return Err(refused.with_hint(hint));
                 }
             };
+
             let done = propose_command(&self.node, Command::Wish { service, to }).await?;
             return Ok(Warned { answer: done, warnings });
         }
@@ -57,6 +58,7 @@ impl Leader {
         if off.until_ms.is_some() {
             ensure_clock_agrees(&self.node, "--until").await?;
         }
+
         let observed = self.ask_observed().await.unwrap_or_default();
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
         Ok(Warned { answer: done, warnings: off_warnings(&state, &observed, now(), node, off.power_off) })
@@ -83,13 +85,14 @@ impl Leader {
         propose_command(&self.node, stop).await?;
 
         let is_free = |state: &State| state.volumes.get(volume).is_none_or(|it| it.active.is_none());
-        if tokio::time::timeout(PASSING_MAX, states.wait_for(|state| is_free(state))).await.is_err() {
+        if tokio::time::timeout(OBSTACLE_TIMEOUT, states.wait_for(|state| is_free(state))).await.is_err() {
             tracing::info!(%volume, "its service is not recorded as stopped yet, so the promotion will be refused");
         }
         Ok(())
     }
 
-    /// As much of what the planner sees as every member can ask for. `None`: no leader answers.
+    /// Returns as much of what the planner sees as every member can ask for, or `None` if no leader responds.
+    #[deprecated = "ask_observed=>query_observed"]
     pub async fn ask_observed(&self) -> Option<Observed> {
         let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = self.ask_view().await?;
         Some(Observed { leader, reports, silent_ms, leading_ms, voters, ..Observed::default() })

@@ -68,6 +68,7 @@ impl Leader {
         if !misses_a_member(&state, self.node.id(), &self.node.silent_ms(), leading_ms) {
             return false;
         }
+
         match has_carrier(self.node.address().ip()).await {
             Ok(has_carrier) => !has_carrier,
             Err(e) => {
@@ -102,6 +103,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let leader = test_leader(dir.path()).await;
         let leadership = leader.node.leadership().wait_for(Leadership::is_only_voter).await.unwrap().clone();
+
         let is_in_grace_when_steady = async || loop {
             leader.node.note_only_voter_connected(&leadership);
             if let (observed, Connectivity::Steady) = leader.observe(&leadership).unwrap() {
@@ -111,9 +113,9 @@ mod tests {
         };
         assert!(!is_in_grace_when_steady().await);
 
-        leader.book(&leadership).unwrap().is_link_down = true;
+        leader.memory(&leadership).unwrap().is_link_down = true;
         assert!(is_in_grace_when_steady().await);
-        leader.look(&leadership).await.unwrap();
+        leader.run_round(&leadership).await.unwrap();
         assert!(!is_in_grace_when_steady().await, "each round looks at the link again");
     }
 

@@ -1,7 +1,7 @@
 //! The leader reports the end of a service in place of a radiator that is gone. From then on no lease of that epoch may
 //! be granted: the next start follows no active one, and waits for no lease.
 
-use super::late_answer_tests::{ask, since, test_leader};
+use super::late_answer_tests::{lease_request, since, test_leader};
 use super::*;
 use thermidor_model::testing::{mail, serving_home};
 
@@ -15,8 +15,9 @@ async fn no_lease_is_granted_while_its_end_is_being_recorded() {
     let epoch_was = state.services[&mail()].epoch;
     let stopped = Action::Propose(Command::Stopped { service: mail(), epoch_was, node: 2 });
     assert!(leader.stop_granting(&present, &stopped).unwrap().is_some());
+
     // The radiator is back before the home has recorded the end.
-    let granted = leader.book(&present).unwrap().ledger.grant(&state, &ask(2), now, unix_ms());
+    let granted = leader.memory(&present).unwrap().ledger.grant(&state, &lease_request(2), now, unix_ms());
     assert!(!granted.services.contains_key(&mail()), "{granted:?}");
 }
 
@@ -28,7 +29,8 @@ async fn no_end_is_reported_while_a_lease_may_be_held_nor_by_an_old_leadership()
     let present = since(10);
     let epoch_was = state.services[&mail()].epoch;
     let stopped = Action::Propose(Command::Stopped { service: mail(), epoch_was, node: 2 });
-    leader.book(&present).unwrap().ledger.grant(&state, &ask(2), boottime_ns(), unix_ms());
+
+    leader.memory(&present).unwrap().ledger.grant(&state, &lease_request(2), boottime_ns(), unix_ms());
     assert!(matches!(leader.stop_granting(&present, &stopped), Err(LeaderError::LeaseHeld(_))));
     assert!(matches!(leader.stop_granting(&since(20), &stopped), Err(LeaderError::LeadershipOver)));
 }
@@ -43,7 +45,7 @@ fn a_bar_is_lifted_only_if_no_proposal_can_take_effect_any_more() {
             assert!(ledger.stop_granting(right.clone(), state.services[&mail()].epoch, u64::MAX / 2));
             lift_bar_if_failed(&mut ledger, &right, result);
         }
-        ledger.grant(&state, &ask(2), u64::MAX / 2, 0).services.contains_key(&mail())
+        ledger.grant(&state, &lease_request(2), u64::MAX / 2, 0).services.contains_key(&mail())
     };
     let unknown = || Err(ProposeError::Unknown(String::new()));
     let never_appended = || Err(ProposeError::NoLeader(String::new()));

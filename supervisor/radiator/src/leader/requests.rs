@@ -14,8 +14,8 @@ use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, Report};
 use thermidor_model::{NodeId, Refusal};
 use thermidor_raft::{CallError, MembershipError};
 
-/// Time limit for asking the leader what it knows.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+/// The time limit for asking the leader what it knows.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the leader can't do what it is asked for.
 #[derive(Debug, thiserror::Error)]
@@ -89,12 +89,13 @@ impl MemberCall for ShowView {
 }
 
 impl Leader {
-    /// What the leader knows; `None`: no leader answers.
+    /// Returns what the leader knows, or `None` if no leader responds.
+    #[deprecated = "ask_view=>query_view"]
     pub async fn ask_view(&self) -> Option<LeaderView> {
         if let Ok(view) = self.view() {
             return Some(view);
         }
-        call_leader(&self.node, &ShowView, within(LOOK_MAX)).await.ok()
+        call_leader(&self.node, &ShowView, within(VIEW_TIMEOUT)).await.ok()
     }
 
     /// Removes a member. Only the leader does, because that changes the voters too.
@@ -104,25 +105,27 @@ impl Leader {
         if is_witness(self.node.id()) && member != self.node.id() {
             return Err(LeaderError::OnAWitness);
         }
+
         let witness_leads = self.node.leadership().borrow().leader.is_some_and(is_witness);
-        match self.ask_for_removal(member).await {
+        match self.remove_through_leader(member).await {
             // A witness that loses its vote by the removal can't finish it.
-            Err(_) if witness_leads => self.ask_for_removal(member).await,
+            Err(_) if witness_leads => self.remove_through_leader(member).await,
             done => done,
         }
     }
 
-    async fn ask_for_removal(&self, member: NodeId) -> Result<(), LeaderError> {
+    async fn remove_through_leader(&self, member: NodeId) -> Result<(), LeaderError> {
         match self.remove_member(member).await {
             Err(_) if !self.node.leadership().borrow().is_me => {
-                let told = call_leader(&self.node, &RemoveMember(member), within(COMMAND_TIMEOUT)).await;
-                told.map(drop).map_err(LeaderError::Elsewhere)
+                let response = call_leader(&self.node, &RemoveMember(member), within(COMMAND_TIMEOUT)).await;
+                response.map(drop).map_err(LeaderError::Elsewhere)
             }
             done => done,
         }
     }
 
     /// Answers a guard that requests leases.
+    #[deprecated = "answer_lease=>handle_lease_request"]
     pub async fn answer_lease(&self, from: NodeId, request: LeaseRequest) -> Result<LeaseGrant, LeaderError> {
         if request.node != from {
             return Err(LeaderError::ForeignLease { from, named: request.node });
@@ -130,13 +133,16 @@ impl Leader {
         self.grant(request).await
     }
 
+    #[deprecated = "answer_report=>handle_report"]
     pub fn answer_report(&self, from: NodeId, report: Report) -> Result<Acknowledged, LeaderError> {
         if report.node != from {
             return Err(LeaderError::ForeignReport { from, named: report.node });
         }
-        self.report(report).map(|()| Acknowledged)
+        self.report(report)?;
+        Ok(Acknowledged)
     }
 
+    #[deprecated = "answer_removal=>handle_removal"]
     pub async fn answer_removal(
         &self,
         RemoveMember(member): RemoveMember,

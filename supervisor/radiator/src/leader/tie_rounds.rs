@@ -8,7 +8,8 @@ use thermidor_planner::placement::Action;
 use thermidor_planner::voters;
 
 impl Leader {
-    /// Tells whether this member is switching versions. The tie-breaker stays disarmed meanwhile.
+    /// Records whether this member is switching versions. The tie-breaker stays disarmed meanwhile.
+    #[deprecated = "note_upgrade=>set_upgrading"]
     pub fn note_upgrade(&self, is_upgrading: bool) {
         self.is_upgrading.store(is_upgrading, Ordering::Relaxed);
     }

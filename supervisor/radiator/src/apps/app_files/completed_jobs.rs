@@ -35,7 +35,8 @@ fn runs_once(state: &State, app: &ServiceName, job: &str) -> bool {
     state.declared_app(app).is_some_and(|declared| declared.once.contains(job))
 }
 
-/// A server exits with code 0 when somebody stops it through the engine.
+/// Whether a part may be a server. Code 0 then proves nothing: a server also exits with it when somebody stops it
+/// through the engine.
 async fn is_server(
     containers: &Containers,
     state: &State,
@@ -57,6 +58,7 @@ pub async fn skip_completed_jobs(
     let state = containers.node.state().borrow();
     let repeated = state.repeated_jobs.get(app).map(|jobs| jobs & &*due).unwrap_or_default();
     let Some(declared) = state.declared_app(app) else { return Ok(()) };
+
     for job in recorded_among(&state, app, due) {
         let has_completed = if runs_once(&state, app, &job) {
             let name = completion_record(&job);
@@ -107,17 +109,19 @@ async fn is_still_complete(
             {
                 return Ok(true);
             }
+
             write_inputs(containers, app, job, None).await?;
             Ok(false)
         }
         // After an upgrade only the job's container shows that it has completed.
         None => {
-            if !has_exited_well(containers, app, job)
+            if !has_exited_successfully(containers, app, job)
                 || !engine.has_completed_unrecorded(plan, job).await?
                 || is_server(containers, state, app, job).await?
             {
                 return Ok(false);
             }
+
             let inputs = if is_repeated { None } else { engine.job_inputs(plan, job).await? };
             let has_completed = inputs.is_some();
             write_inputs(containers, app, job, inputs).await?;
@@ -126,10 +130,10 @@ async fn is_still_complete(
     }
 }
 
-/// What the volume says of a job that is not under `once:`.
+/// The record in an app's volume of a job that is not under `once:`.
 #[derive(Default, serde::Serialize, serde::Deserialize)]
 pub(super) struct JobRecord {
-    /// Those with which it has completed; `None`: it has to run again.
+    /// The inputs with which the job has completed, or `None` if it has to run again.
     pub inputs: Option<JobInputs>,
     /// Since when the app's data has had the job's work.
     pub since_ms: UnixMs,
@@ -154,9 +158,9 @@ async fn write_inputs(
 }
 
 /// Whether the last run of a part's container here has ended with code 0.
-fn has_exited_well(containers: &Containers, app: &ServiceName, part: &str) -> bool {
-    let found = containers.shared.lock();
-    found.container(app).and_then(|seen| seen.found.parts.get(part)?.exit_code) == Some(0)
+fn has_exited_successfully(containers: &Containers, app: &ServiceName, part: &str) -> bool {
+    let observed = containers.shared.lock();
+    observed.container(app).and_then(|seen| seen.found.parts.get(part)?.exit_code) == Some(0)
 }
 
 /// Watches the jobs among the parts that have just `started`, and records those that complete.
@@ -177,7 +181,7 @@ pub fn watch_adopted_jobs(containers: &Containers, state: &State) {
     for app in state.services.keys() {
         let mut jobs = state.declared_service(app).map(ServiceSpec::recorded_jobs).unwrap_or_default();
         jobs.retain(|job| {
-            run_is(containers, app, |run| run.running_since(job).is_some() || run.has_succeeded(job))
+            run_satisfies(containers, app, |run| run.running_since(job).is_some() || run.has_succeeded(job))
         });
         watch_jobs(containers, app, &jobs);
         if let Some(declared) = state.declared_app(app) {
@@ -186,7 +190,7 @@ pub fn watch_adopted_jobs(containers: &Containers, state: &State) {
     }
 }
 
-fn run_is(containers: &Containers, app: &ServiceName, test: impl FnOnce(&AppRun) -> bool) -> bool {
+fn run_satisfies(containers: &Containers, app: &ServiceName, test: impl FnOnce(&AppRun) -> bool) -> bool {
     containers.shared.lock().apps().run(app).is_some_and(test)
 }
 
@@ -199,10 +203,10 @@ async fn record_completion(containers: &Containers, app: &ServiceName, job: &str
     drop(state);
 
     let began = Instant::now();
-    while run_is(containers, app, |run| run.is_under_way(job)) {
+    while run_satisfies(containers, app, |run| run.is_under_way(job)) {
         tokio::time::sleep((began.elapsed() / 100).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)).await;
     }
-    if !run_is(containers, app, |run| run.has_succeeded(job)) {
+    if !run_satisfies(containers, app, |run| run.has_succeeded(job)) {
         return Ok(());
     }
 
@@ -211,6 +215,7 @@ async fn record_completion(containers: &Containers, app: &ServiceName, job: &str
         Some(Ok(plan)) if !is_once => containers.engine.job_inputs(plan, job).await?,
         _ => None,
     };
+
     ensure!(is_once || inputs.is_some(), "the app has been changed");
 
     // This may take long, and a restore may replace the data meanwhile.
@@ -218,9 +223,10 @@ async fn record_completion(containers: &Containers, app: &ServiceName, job: &str
     let state = containers.node.state().borrow();
     ensure!(
         state.blocked_by_restore(app).or(state.blocked_by_update(app)).is_none()
-            && run_is(containers, app, |run| run.has_succeeded(job)),
+            && run_satisfies(containers, app, |run| run.has_succeeded(job)),
         "the app is being stopped"
     );
+
     if !is_once {
         return write_inputs(containers, app, job, inputs).await;
     }

@@ -25,8 +25,10 @@ pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Res
     let app = containers.specs.sealed.app(&state, name);
     let app = &app.context("it is not declared in home.yaml, or its variables can't be opened")?;
     ensure!(!state.awaits_data(name), "it waits for its data");
+
     // What a copy has staged is deleted now.
     *session = None;
+
     let mut texts = BTreeMap::new();
     for (at, content) in &app.contents {
         let text = match &content.origin {
@@ -39,6 +41,7 @@ pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Res
         };
         texts.insert(PathBuf::from(at), text);
     }
+
     let delivery = Delivery::of(app, texts)?;
     // The lock goes with the work, which goes on if this step is given up.
     let check = move |root: &OpenFolder| anyhow::Ok((delivery.is_done(root)?, delivery, session));
@@ -46,15 +49,16 @@ pub async fn deliver(containers: &Containers, name: &ServiceName) -> anyhow::Res
     if is_done {
         return Ok(());
     }
+
     let archive = match &app.files_hash {
         None => FileArchive::default(),
         Some(hash) => {
             let packed = containers.specs.build_contexts.archive(&state, hash).await;
-            FileArchive::unpack(&packed.map_err(|why| anyhow!("it lacks its files: {why}"))?)?
+            FileArchive::unpack(&packed.map_err(|error| anyhow!("it lacks its files: {error}"))?)?
         }
     };
     let work = move |root: &OpenFolder| {
-        let _alone = session;
+        let _session_guard = session;
         delivery.deliver(root, archive)
     };
     in_volume(&containers.paths, name, work).await
@@ -69,7 +73,7 @@ pub fn apps_here(state: &State, node: NodeId) -> impl Iterator<Item = &ServiceNa
     here.map(|(name, _)| name).filter(move |name| state.declared_app(name).is_some())
 }
 
-/// Blocks.
+/// Returns warnings about files that an app keeps in its own version, and about copied data that is missing. Blocks.
 pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem> {
     let of_app = |name: &ServiceName| {
         let point = mountpoint(paths, name);
@@ -80,6 +84,7 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem>
         let (at, content) = app.contents.iter().rfind(|(at, _)| path.starts_with(at))?;
         let source: PathBuf =
             Path::new(&content.source_text(at)).join(path.strip_prefix(at).ok()?).components().collect();
+
         let more = if kept.len() > 1 { format!(" (and {} more)", kept.len() - 1) } else { String::new() };
         let text = format!(
             "{name} keeps its own version of {}{more}: both it and you have changed that",
@@ -96,27 +101,31 @@ pub fn kept_warnings(state: &State, node: NodeId, paths: &Paths) -> Vec<Problem>
         );
         Some(Problem::new(ProblemCode::FilesKept, text).about(name).advise(". ", hint).without_command())
     };
+
     let uncopied = apps_here(state, node).filter_map(|name| uncopied_warning(state, name, paths));
     apps_here(state, node).filter_map(of_app).chain(uncopied).collect()
 }
 
-/// Data that counts as copied, in a volume that was restored to an earlier time or was lost.
+/// Warns of data that counts as copied, but is not in the volume because that was restored to an earlier time or lost.
 fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<Problem> {
     if state.awaits_data(name) || state.is_restoring(name) || state.is_between_versions(name) {
         return None;
     }
+
     let app = state.declared_app(name)?;
     let settled = state.settled_contents(name);
-    // One that lies in another has come with that, or was never to be copied.
+    // A folder inside another has arrived with the outer one, or was never to be copied.
     let is_outermost = |at: &str| !settled.keys().any(|folder| folder != at && is_within(at, folder));
     let copied = app.contents.iter().filter(|(at, it)| it.arrival.is_copied_once() && is_outermost(at));
     let copied: Vec<&str> = copied.map(|(at, _)| at.as_str()).collect();
-    let lacking = never_copied(&OpenFolder::open(&mountpoint(paths, name)).ok()?, &copied).ok()?;
+    let missing = never_copied(&OpenFolder::open(&mountpoint(paths, name)).ok()?, &copied).ok()?;
+
     // `--keep` accepts what the app has written there since.
     let is_undecided = state.restores.contains_key(name);
-    let lacking = lacking.into_iter().filter(|(_, is_vacant)| *is_vacant || is_undecided);
-    let sources: Vec<String> = lacking.map(|(at, _)| app.contents[at].source_text(at)).collect();
-    let back = if is_undecided {
+    let missing = missing.into_iter().filter(|(_, is_vacant)| *is_vacant || is_undecided);
+    let sources: Vec<String> = missing.map(|(at, _)| app.contents[at].source_text(at)).collect();
+
+    let remedy = if is_undecided {
         format!("run `thermidor restore {name} --undo`")
     } else {
         "restore a later backup".into()
@@ -127,7 +136,7 @@ fn uncopied_warning(state: &State, name: &ServiceName, paths: &Paths) -> Option<
             sources.join(", ")
         );
         let hint = format!(
-            "to get it back, {back}; to copy a folder again, rename it, also in the Compose file, and run `thermidor \
+            "to get it back, {remedy}; to copy a folder again, rename it, also in the Compose file, and run `thermidor \
              apply home.yaml`"
         );
         Problem::new(ProblemCode::DataMissing, text).about(name).advise(". ", hint).without_command()

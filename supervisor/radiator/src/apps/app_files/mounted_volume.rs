@@ -61,32 +61,36 @@ pub(super) fn attached_epoch(
     app: &ServiceName,
 ) -> Result<u64, VolumeClosed> {
     let is_here = state.services.get(app).is_some_and(|s| s.active == Some(node) && s.phase == Phase::Run);
-    let Some(volume) = state.volumes.get(app.as_str()).filter(|_| is_here) else {
-        return Err(VolumeClosed::Moving(app.clone()));
+    let volume = match state.volumes.get(app.as_str()) {
+        Some(volume) if is_here => volume,
+        _ => return Err(VolumeClosed::Moving(app.clone())),
     };
-    if let Some(why) = state.blocked_by_restore(app) {
-        return Err(VolumeClosed::Restoring(app.clone(), why));
+
+    if let Some(reason) = state.blocked_by_restore(app) {
+        return Err(VolumeClosed::Restoring(app.clone(), reason));
     }
     // Going back would discard the copy, which would still count as arrived.
     if state.is_between_versions(app) {
         return Err(VolumeClosed::Updating(app.clone()));
     }
-    let found = shared.lock();
-    if !found.is_attached(app.as_str(), volume.epoch) {
+
+    let observed = shared.lock();
+    if !observed.is_attached(app.as_str(), volume.epoch) {
         return Err(VolumeClosed::Attaching(app.clone()));
     }
     Ok(volume.epoch)
 }
 
-pub(super) fn failed(app: &ServiceName, error: &anyhow::Error, is_still_open: bool) -> CopyAnswer {
-    let number = error.chain().find_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
+/// Turns an error in the volume into a response that tells the sender whether to try again.
+pub(super) fn failure_response(app: &ServiceName, error: &anyhow::Error, is_still_open: bool) -> CopyAnswer {
+    let errno = error.chain().find_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
     let text = format!("{error:#}");
-    match number {
+    match errno {
         Some(Errno::NOSPC) => CopyAnswer::Advised {
             text: format!("the volume of {app} is full ({text})"),
             hint: "raise its `size:` in home.yaml, and run `thermidor apply home.yaml`".into(),
         },
-        // As a volume fails when its lease ends.
+        // A volume fails with these errors when its lease ends.
         Some(Errno::IO | Errno::ROFS) => CopyAnswer::Again(text),
         _ if is_still_open => CopyAnswer::Refused(text),
         _ => CopyAnswer::Again(text),

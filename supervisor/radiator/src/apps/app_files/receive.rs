@@ -1,7 +1,7 @@
 //! Takes a copy on the radiator where the app's volume is attached. Only radiators may send one, and they do so only for
 //! root on their own machines.
 
-use super::mounted_volume::{VolumeClosed, attached_epoch, failed, in_volume};
+use super::mounted_volume::{VolumeClosed, attached_epoch, failure_response, in_volume};
 use crate::command_support::{COMMAND_TIMEOUT, record};
 use crate::containers::Containers;
 use crate::member_call::{Body, BodyError, MemberCall, RawBytes};
@@ -39,6 +39,7 @@ impl MemberCall for EncodedCopyRequest {
     type Answer = RawBytes;
 }
 
+#[deprecated = "answer=>handle_copy_request"]
 pub async fn answer(
     containers: &Containers,
     EncodedCopyRequest(body): EncodedCopyRequest,
@@ -46,7 +47,7 @@ pub async fn answer(
     let Containers { node, paths, shared, .. } = containers;
     let answer = match CopyRequest::decode(&body) {
         Ok((CopyRequest { app, order: CopyOrder::Live(order), .. }, from)) => {
-            answer_in_use(containers, &app, order, body.slice(from..)).await
+            handle_live_order(containers, &app, order, body.slice(from..)).await
         }
         Ok((request, from)) => carry_out(node, paths, shared, request, body.slice(from..)).await,
         Err(e) => CopyAnswer::Refused(format!("invalid request: {e:#}")),
@@ -66,6 +67,7 @@ async fn carry_out(
     let mut session = session.lock_owned().await;
     let begins = matches!(order, CopyOrder::Begin);
     let finishes = matches!(order, CopyOrder::Finish { .. });
+
     // The state here may lack the declaration that was applied a moment ago.
     let state = if begins || finishes {
         node.current_state(within(COMMAND_TIMEOUT)).await
@@ -76,14 +78,17 @@ async fn carry_out(
         Ok(state) => state,
         Err(e) => return CopyAnswer::Again(format!("the home has no leader: {e}")),
     };
+
     let awaited: BTreeSet<String> = state.awaited_contents(&app).into_keys().map(str::to_owned).collect();
     if begins && awaited.is_empty() && state.declared_app(&app).is_some() {
         return CopyAnswer::Awaited(awaited);
     }
     let epoch = match open_epoch(&state, node.id(), shared, &app) {
         Ok(epoch) => epoch,
-        Err(why) => return CopyAnswer::Again(why.to_string()),
+        Err(reason) => return CopyAnswer::Again(reason.to_string()),
     };
+
+    // Only the session that has begun last in this epoch may go on.
     match *session {
         _ if begins => *session = Some((epoch, number)),
         Some(known) if known == (epoch, number) => {}
@@ -92,6 +97,7 @@ async fn carry_out(
         }
         _ => return CopyAnswer::Again(format!("{app} has moved, or its daemon was restarted")),
     }
+
     let known = AwaitedContents { awaited: awaited.clone(), settled: state.settled_contents(&app).clone() };
     let completed_jobs = match (&order, state.declared_app(&app)) {
         (CopyOrder::Finish { completed_jobs, .. }, Some(declared)) => completed_jobs & &declared.once,
@@ -99,7 +105,7 @@ async fn carry_out(
     };
     let working = in_volume(paths, &app, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.
-        let _alone = session;
+        let _session_guard = session;
         let answer = staging::answer(root, &known, order, &bytes)?;
         completed_jobs.iter().try_for_each(|job| write_record(root, &completion_record(job), &true))?;
         Ok((answer, if begins || finishes { placing::arrived(root)? } else { BTreeSet::new() }))
@@ -108,10 +114,11 @@ async fn carry_out(
         Ok(done) => done,
         Err(e) => {
             let now = node.state().borrow();
-            return failed(&app, &e, open_epoch(&now, node.id(), shared, &app) == Ok(epoch));
+            return failure_response(&app, &e, open_epoch(&now, node.id(), shared, &app) == Ok(epoch));
         }
     };
-    match tell_arrived(node, &app, epoch, &arrived & &awaited).await {
+
+    match record_arrival(node, &app, epoch, &arrived & &awaited).await {
         Ok(()) => answer,
         Err(e) => CopyAnswer::Again(format!("the home has not recorded that the data is there: {e:#}")),
     }
@@ -128,13 +135,13 @@ fn open_epoch(
         return Err(VolumeClosed::AwaitsNoData(app.clone()));
     }
     let epoch = attached_epoch(state, node, shared, app)?;
-    match shared.lock().is_in_use(app) {
-        true => Err(VolumeClosed::Stopping(app.clone())),
-        false => Ok(epoch),
+    if shared.lock().is_in_use(app) {
+        return Err(VolumeClosed::Stopping(app.clone()));
     }
+    Ok(epoch)
 }
 
-async fn tell_arrived(
+async fn record_arrival(
     node: &Node,
     app: &ServiceName,
     epoch: u64,
@@ -146,7 +153,9 @@ async fn tell_arrived(
     record(node, Command::DataArrived { app: app.clone(), epoch, contents }).await
 }
 
-/// A restored volume has what was copied into it, also if the home was recovered as it was before that.
+/// Records the data that a restored volume contains as arrived. The home may have been recovered to a time before that
+/// data was copied.
+#[deprecated = "tell_restored=>record_restored_data"]
 pub async fn tell_restored(
     node: &Node,
     paths: &Paths,
@@ -157,11 +166,11 @@ pub async fn tell_restored(
         return Ok(());
     };
     let arrived = in_volume(paths, app, placing::arrived).await?;
-    tell_arrived(node, app, volume.epoch, arrived).await
+    record_arrival(node, app, volume.epoch, arrived).await
 }
 
 /// Answers `cp` and `apply` about a volume that its app already uses.
-async fn answer_in_use(
+async fn handle_live_order(
     containers: &Containers,
     app: &ServiceName,
     order: LiveOrder,
@@ -171,6 +180,7 @@ async fn answer_in_use(
     if matches!(order, LiveOrder::ImageVolumes) {
         return image_volumes(containers, app).await;
     }
+
     let session = shared.copy_lock(app);
     let session = session.lock_owned().await;
     let writes = order.writes();
@@ -178,7 +188,7 @@ async fn answer_in_use(
         let state = node.state().borrow();
         // The awaited copy would find its place taken, and a restore would replace what is written now.
         match state.awaited_data_text(app) {
-            Some(words) if writes => Err(VolumeClosed::AwaitsData(app.clone(), words)),
+            Some(text) if writes => Err(VolumeClosed::AwaitsData(app.clone(), text)),
             _ if writes && state.is_restoring(app) => {
                 Err(VolumeClosed::Restoring(app.clone(), "is being restored"))
             }
@@ -187,22 +197,24 @@ async fn answer_in_use(
     };
     let epoch = match epoch_now() {
         Ok(epoch) => epoch,
-        Err(why) => return CopyAnswer::Again(why.to_string()),
+        Err(reason) => return CopyAnswer::Again(reason.to_string()),
     };
+
     // `thermidor stop` does not wait, and a database is still written while its server ends.
     let is_stopped = stays_stopped(&node.state().borrow(), app);
     if is_stopped && shared.lock().is_in_use(app) {
         return CopyAnswer::Again(VolumeClosed::Stopping(app.clone()).to_string());
     }
+
     let working = in_volume(paths, app, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.
-        let _alone = session;
+        let _session_guard = session;
         volume_end::answer(root, order, &bytes, is_stopped)
     });
     match (working.await, epoch_now() == Ok(epoch)) {
         (Ok(answer), true) => CopyAnswer::Live(answer),
         (Ok(_), false) => CopyAnswer::Again(format!("{app} is moving")),
-        (Err(e), is_still_open) => failed(app, &e, is_still_open),
+        (Err(e), is_still_open) => failure_response(app, &e, is_still_open),
     }
 }
 
@@ -237,12 +249,14 @@ mod tests {
         let mut state = joined(1);
         let shared = SharedObserved::default();
         let wiki = ServiceName::new("wiki").unwrap();
+
         let command = declare(
             &state,
             home_with_app("wiki", app_with_contents(&[("folder/data", Arrival::CopiedOnce)])),
         );
         done(&mut state, command);
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err(VolumeClosed::Moving(wiki.clone())));
+
         state.services.get_mut("wiki").unwrap().active = Some(1);
         state.volumes.get_mut("wiki").unwrap().epoch = 2;
         shared.record_device(&"wiki".parse().unwrap(), Device::Attached(1), None);
@@ -253,6 +267,7 @@ mod tests {
         shared.record_device(&"wiki".parse().unwrap(), Device::Attached(2), None);
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Ok(2));
         assert!(open_epoch(&state, 2, &shared, &wiki).is_err());
+
         let wish = UpdateWish { changes: Default::default(), wait_s: 1, timeout_s: 1 };
         let update = Update {
             number: 1,
@@ -267,6 +282,7 @@ mod tests {
         };
         state.updates.insert(wiki.clone(), update);
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err(VolumeClosed::Updating(wiki.clone())));
+
         state.volumes.get_mut("wiki").unwrap().settled.insert("folder/data".into(), Arrival::CopiedOnce);
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Err(VolumeClosed::AwaitsNoData(wiki.clone())));
     }
@@ -275,7 +291,7 @@ mod tests {
     fn a_full_volume_ends_a_copy_and_a_fenced_one_only_interrupts_it() {
         let wiki = ServiceName::new("wiki").unwrap();
         let after = |number: Errno| {
-            failed(&wiki, &anyhow::Error::from(std::io::Error::from(number)).context("a"), true)
+            failure_response(&wiki, &anyhow::Error::from(std::io::Error::from(number)).context("a"), true)
         };
         assert!(matches!(after(Errno::NOSPC), CopyAnswer::Advised { hint, .. } if hint.contains("`size:`")));
         assert!(matches!(after(Errno::IO), CopyAnswer::Again(_)));

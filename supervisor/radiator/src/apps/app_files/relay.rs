@@ -19,40 +19,43 @@ use thermidor_raft::Node;
 use tokio_util::codec::LengthDelimitedCodec;
 
 /// How long a request waits for its app to get a radiator. Each attempt before that fetches the leader's whole view.
-const PLACED_MAX: Duration = Duration::from_secs(2);
+const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// After its first line the connection has messages that begin with their length.
+/// Relays the requests on a connection until it closes. After the first line, each message begins with its length.
 pub async fn relay(
     node: &Node,
     leader: &Leader,
     holds: &AppHolds,
-    line: ApiConnection,
+    connection: ApiConnection,
     app: ServiceName,
 ) -> anyhow::Result<()> {
     let mut messages =
-        line.map_codec(|_| LengthDelimitedCodec::builder().max_frame_length(MESSAGE_MAX).new_codec());
+        connection.map_codec(|_| LengthDelimitedCodec::builder().max_frame_length(MESSAGE_MAX).new_codec());
     let mut held = None;
     while let Some(request) = messages.next().await {
         let request = EncodedCopyRequest(request?.freeze());
-        let passing = async {
+        let forwarding = async {
             match CopyRequest::decode(&request.0).map(|(request, _)| request.order) {
-                Ok(CopyOrder::Live(LiveOrder::ImageVolumes)) => return ask_any(node, &app, &request).await,
+                Ok(CopyOrder::Live(LiveOrder::ImageVolumes)) => {
+                    return query_any_holder(node, &app, &request).await;
+                }
                 Ok(CopyOrder::Live(_)) => hold_if_stopped(node, holds, &app, &mut held).await?,
                 // The app's radiator says what is wrong with a request.
                 _ => {}
             }
-            pass_on(node, leader, &app, &request).await
+            forward(node, leader, &app, &request).await
         };
-        let answer = match passing.await {
-            Ok(answer) => answer,
-            Err(own) => Bytes::from(serde_json::to_vec(&own)?),
+
+        let response = match forwarding.await {
+            Ok(response) => response,
+            Err(local_response) => Bytes::from(serde_json::to_vec(&local_response)?),
         };
-        messages.send(answer).await?;
+        messages.send(response).await?;
     }
     Ok(())
 }
 
-/// A stopped app has its volume only while it is held.
+/// Takes a hold on a stopped app, which has its volume only while it is held.
 async fn hold_if_stopped(
     node: &Node,
     holds: &AppHolds,
@@ -61,60 +64,68 @@ async fn hold_if_stopped(
 ) -> Result<(), CopyAnswer> {
     let state = node.state().borrow();
     if state.overrides.stopped.contains(app) && (held.is_none() || !state.is_held(app)) {
-        let unheld = |e: thermidor_api::CommandError| match e.problem() {
+        let to_response = |e: thermidor_api::CommandError| match e.problem() {
             problem if e.is_no_quorum() => CopyAnswer::Again(problem.text),
             Problem { text, hint: Some(hint), .. } => CopyAnswer::Advised { text, hint },
             problem => CopyAnswer::Refused(problem.text),
         };
-        *held = Some(holds.hold(app, Default::default()).await.map_err(unheld)?);
+        *held = Some(holds.hold(app, Default::default()).await.map_err(to_response)?);
     }
     Ok(())
 }
 
-/// The first answer of a radiator that has the app's containers.
-async fn ask_any(node: &Node, app: &ServiceName, request: &EncodedCopyRequest) -> Result<Bytes, CopyAnswer> {
+/// Returns the first response from a radiator that has the app's containers.
+async fn query_any_holder(
+    node: &Node,
+    app: &ServiceName,
+    request: &EncodedCopyRequest,
+) -> Result<Bytes, CopyAnswer> {
     let holders = node.state().borrow().members_with_data(app);
     let mut calls: FuturesUnordered<_> =
         holders.into_iter().map(|member| call(node, member, request, COMMAND_TIMEOUT)).collect();
-    while let Some(answer) = calls.next().await {
-        if let Ok(answer) = answer
-            && matches!(serde_json::from_slice(&answer.0), Ok(CopyAnswer::Live(_)))
+    while let Some(response) = calls.next().await {
+        if let Ok(response) = response
+            && matches!(serde_json::from_slice(&response.0), Ok(CopyAnswer::Live(_)))
         {
-            return Ok(answer.0);
+            return Ok(response.0);
         }
     }
     Err(CopyAnswer::Again(format!("no radiator that has the containers of {app} answers")))
 }
 
-async fn pass_on(
+async fn forward(
     node: &Node,
     leader: &Leader,
     app: &ServiceName,
     request: &EncodedCopyRequest,
 ) -> Result<Bytes, CopyAnswer> {
     let mut states = node.state();
-    let place =
+    let placement =
         |state: &State| state.services.get(app).and_then(|placed| Some((placed.active?, placed.epoch)));
-    let is_placed = async { states.wait_for(|now| place(now).is_some()).await.is_ok() };
-    let _explained_below = tokio::time::timeout(PLACED_MAX, is_placed).await;
+    let is_placed = async { states.wait_for(|now| placement(now).is_some()).await.is_ok() };
+    let _explained_below = tokio::time::timeout(PLACEMENT_TIMEOUT, is_placed).await;
+
     let state = states.borrow_and_update();
-    let Some((active, epoch)) = place(&state) else { return Err(why_not_placed(node, leader, app).await) };
-    let has_moved = async { states.wait_for(|now| place(now) != Some((active, epoch))).await.is_ok() };
+    let Some((active, epoch)) = placement(&state) else {
+        return Err(explain_missing_placement(node, leader, app).await);
+    };
+    let has_moved = async { states.wait_for(|now| placement(now) != Some((active, epoch))).await.is_ok() };
     tokio::select! {
-        answer = call(node, active, request, ORDER_MAX) => {
+        response = call(node, active, request, ORDER_MAX) => {
             let silent = |e| CopyAnswer::Again(format!("{} does not answer: {e}", state.name_of(active)));
-            answer.map(|answer| answer.0).map_err(silent)
+            response.map(|response| response.0).map_err(silent)
         }
         _ = has_moved => Err(CopyAnswer::Again(format!("{app} has moved"))),
     }
 }
 
-async fn why_not_placed(node: &Node, leader: &Leader, app: &ServiceName) -> CopyAnswer {
+async fn explain_missing_placement(node: &Node, leader: &Leader, app: &ServiceName) -> CopyAnswer {
     let (Ok(state), Some(view)) =
         (node.current_state(within(COMMAND_TIMEOUT)).await, leader.ask_view().await)
     else {
         return CopyAnswer::Again("the home has no leader".into());
     };
+
     if state.declared_app(app).is_none() {
         return CopyAnswer::Refused(format!("{app} is no longer an app of home.yaml"));
     }
@@ -124,7 +135,8 @@ async fn why_not_placed(node: &Node, leader: &Leader, app: &ServiceName) -> Copy
             hint: format!("run `thermidor service start {app}`"),
         };
     }
-    let why = view
+
+    let reason_text = view
         .reasons
         .get(app)
         .map_or_else(|| format!("{app} has no radiator yet"), |reason| reason.sentence.clone());
@@ -133,8 +145,8 @@ async fn why_not_placed(node: &Node, leader: &Leader, app: &ServiceName) -> Copy
     };
     let holders = state.members_with_data(app);
     if !holders.is_empty() && holders.iter().all(has_failed) {
-        CopyAnswer::Refused(why)
+        CopyAnswer::Refused(reason_text)
     } else {
-        CopyAnswer::Again(why)
+        CopyAnswer::Again(reason_text)
     }
 }

@@ -22,7 +22,8 @@ pub fn jobs_with_inputs(state: &State, service: &ServiceName) -> BTreeSet<PartNa
     spec.app.as_ref().map(|app| &spec.recorded_jobs() - &app.once).unwrap_or_default()
 }
 
-/// To be called with the app's volume after each swap of a restore, before the app starts. Blocks.
+/// Marks the jobs whose work the restore may have undone, so that they run again. Call this with the app's volume
+/// after each swap, before the app starts. Blocks.
 pub fn repeat_restored_jobs(
     volume: &Path,
     jobs: &BTreeSet<PartName>,
@@ -38,23 +39,24 @@ pub fn repeat_restored_jobs(
     let made_ms: UnixMs = restore.source.as_ref().map_or(0, |source| source.made_ms);
     for name in jobs.iter().map(|job| inputs_record(job)) {
         // A whole volume brings its own records. Without one, the job's old container would count as proof.
-        let is_true = read_record::<Option<JobRecord>>(&root, &name)?.is_some_and(|record| {
+        let is_valid = read_record::<Option<JobRecord>>(&root, &name)?.is_some_and(|record| {
             restore.wish.path.is_none() || record.since_ms + BACKUP_DELAY_MAX_MS < made_ms
         });
-        if !is_true {
+        if !is_valid {
             write_record(&root, &name, &JobRecord::default())?;
         }
     }
     Ok(())
 }
 
-/// Takes a `VOLUME/PATH`, which may be in a `host:` folder.
+/// Whether `path` is a folder or belongs to a database. It has the form `VOLUME/PATH`, and may be in a `host:` folder.
 fn is_folder_or_database(volume: &OpenFolder, path: &str) -> std::io::Result<bool> {
     let is_at = |mut root: &OpenFolder, below: &Path| -> std::io::Result<bool> {
         Ok(below.as_os_str().is_empty()
             || root.folder(below)?.is_some()
             || database_owning(&mut root, below)?.is_some())
     };
+
     let Some(on_host) = path_on_radiator(path).map(PathBuf::from) else {
         let names = Path::new(path).components().filter(|it| matches!(it, Component::Normal(_)));
         return is_at(volume, &names.skip(1).collect::<PathBuf>());
@@ -94,6 +96,7 @@ mod tests {
             fs::write(dir.path().join("db/notes.db"), [&b"SQLite format 3\0"[..], &[0; 4080]].concat())
                 .unwrap();
             fs::write(dir.path().join("photo.jpg"), "pixels").unwrap();
+
             let root = OpenFolder::open(dir.path()).unwrap();
             let name = inputs_record("migrate");
             if let Some(day) = completed {

@@ -25,15 +25,15 @@ use tokio::time::timeout;
 pub use transfer::{HoldContext, ReadContext};
 
 /// How often the files are checked against their hashes, and unused ones are looked for.
-const CHECK_EVERY: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// How soon the others are asked again for a context that none of them had.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// How long a file that nothing uses is kept: far longer than an `apply` takes from storing it to declaring it.
-const UNUSED_MAX: Duration = Duration::from_secs(3600);
+const UNUSED_AGE_MAX: Duration = Duration::from_secs(3600);
 
-/// Cheap to clone.
+/// The build contexts on this radiator. Cheap to clone.
 #[derive(Clone)]
 pub struct BuildContexts {
     node: Node,
@@ -68,15 +68,17 @@ impl BuildContexts {
         self.changes.load(Ordering::SeqCst)
     }
 
-    /// A context, if this radiator has it now. The error says why one that should be in a file is not.
+    /// Returns a context, if this radiator has it now. The error says why a context that should be in a file is
+    /// missing.
     pub fn for_build(&self, state: &State, hash: &str) -> Result<Option<Bytes>, ContextError> {
         if !state.is_context_file(hash) {
             return Ok(state.contexts.get(hash).map(|bytes| Bytes::copy_from_slice(bytes)));
         }
+
         let found = self.found.lock().get(hash).cloned();
         match found.unwrap_or_else(|| Err(ContextError::OnItsWay)) {
             Ok(bytes) => Ok(Some(bytes)),
-            Err(why) => self.files.read(hash).map(|bytes| Some(Bytes::from(bytes))).ok_or(why),
+            Err(error) => self.files.read(hash).map(|bytes| Some(Bytes::from(bytes))).ok_or(error),
         }
     }
 
@@ -95,7 +97,7 @@ impl BuildContexts {
         for (service, hash) in state.used_context_files() {
             match self.get(&hash, None).await {
                 Ok(bytes) => drop(whole.contexts.insert(hash, bytes.to_vec().into())),
-                Err(why) => tracing::warn!(%service, "the home's backup lacks its build context: {why}"),
+                Err(error) => tracing::warn!(%service, "the home's backup lacks its build context: {error}"),
             }
         }
         whole
@@ -106,26 +108,29 @@ impl BuildContexts {
         if let Some(bytes) = self.read(hash).await {
             return Ok(bytes);
         }
-        let _alone = self.downloading.lock().await;
+
+        let _download_guard = self.downloading.lock().await;
         if let Some(bytes) = self.read(hash).await {
             return Ok(bytes);
         }
+
         // The copy in memory may be the last one.
-        let mut got = self.found.lock().get(hash).and_then(|found| found.clone().ok());
-        if got.is_none() {
-            got = self.read_former(hash).await;
+        let mut fetched = self.found.lock().get(hash).and_then(|found| found.clone().ok());
+        if fetched.is_none() {
+            fetched = self.read_former(hash).await;
         }
-        if got.is_none() {
-            got = transfer::download(&self.node, hash, first).await;
+        if fetched.is_none() {
+            fetched = transfer::download(&self.node, hash, first).await;
         }
-        let Some(bytes) = got else {
+        let Some(bytes) = fetched else {
             return Err(ContextError::Nowhere);
         };
+
         self.write(hash, bytes.clone()).await.map_err(|e| ContextError::Unstored(e.to_string()))?;
         Ok(bytes)
     }
 
-    /// Reads a file, which is then kept for another [`UNUSED_MAX`].
+    /// Reads a file, which is then kept for another [`UNUSED_AGE_MAX`].
     async fn read(&self, hash: &str) -> Option<Bytes> {
         let this = self.clone();
         let hash = hash.to_owned();
@@ -137,8 +142,8 @@ impl BuildContexts {
         read.await.ok().flatten().map(Bytes::from)
     }
 
-    /// Reads a file that `join` has put aside. They are only copied from there, one by one: in the present folder, those
-    /// of another home would be deleted as unused.
+    /// Reads a file that `join` has put aside. Such files are only copied from there, one by one: in the present
+    /// folder, those of another home would be deleted as unused.
     async fn read_former(&self, hash: &str) -> Option<Bytes> {
         let paths = self.paths.clone();
         let hash = hash.to_owned();
@@ -163,21 +168,22 @@ impl BuildContexts {
     /// Gets every context in use. Returns why those of some services are not here.
     pub async fn get_all(&self, used: &BTreeSet<(ServiceName, String)>) -> BTreeMap<ServiceName, Failure> {
         self.found.lock().retain(|hash, _| used.iter().any(|(_, wanted)| wanted == hash));
+
         let mut missing = BTreeMap::new();
         for (service, hash) in used {
-            let got = self.get(hash, None).await;
-            if let Err(why) = &got {
-                missing.insert(service.clone(), why.failure());
+            let fetched = self.get(hash, None).await;
+            if let Err(error) = &fetched {
+                missing.insert(service.clone(), error.failure());
             }
-            self.note(hash, got);
+            self.cache_result(hash, fetched);
         }
         missing
     }
 
-    fn note(&self, hash: &str, got: Result<Bytes, ContextError>) {
+    fn cache_result(&self, hash: &str, fetched: Result<Bytes, ContextError>) {
         let mut found = self.found.lock();
-        if found.get(hash) != Some(&got) {
-            found.insert(hash.to_owned(), got);
+        if found.get(hash) != Some(&fetched) {
+            found.insert(hash.to_owned(), fetched);
             self.changes.fetch_add(1, Ordering::SeqCst);
         }
     }
@@ -191,9 +197,11 @@ impl BuildContexts {
         if unused.is_empty() {
             return Ok(());
         }
+
         // A radiator that is cut off may hold a context for a declaration that it has not seen.
         let current = self.node.current_state(within(COMMAND_TIMEOUT)).await?;
         drop_used(&mut unused, &current);
+
         let this = self.clone();
         let deleted = spawn_blocking(move || -> io::Result<()> {
             let mut unused_since = this.unused_since.lock();
@@ -245,7 +253,7 @@ impl Worker for BuildContextKeeper {
 
     async fn work(&mut self) -> anyhow::Result<()> {
         if self.is_deletion_due
-            && let Err(e) = self.contexts.delete_unused(UNUSED_MAX).await
+            && let Err(e) = self.contexts.delete_unused(UNUSED_AGE_MAX).await
         {
             tracing::debug!("can't delete unused build contexts now: {e:#}");
         }
@@ -258,7 +266,7 @@ impl Worker for BuildContextKeeper {
     }
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
-        let delay = if self.is_any_missing { ASK_AGAIN } else { CHECK_EVERY };
+        let delay = if self.is_any_missing { RETRY_DELAY } else { CHECK_INTERVAL };
         let others_are_used = self.states.wait_for(|state| state.used_context_files() != self.used);
         let waited = timeout(delay, others_are_used).await;
         self.is_deletion_due = waited.is_err();

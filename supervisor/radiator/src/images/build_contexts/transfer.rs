@@ -24,19 +24,19 @@ use thermidor_raft::Node;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
-/// How much is sent at once, bytes. Other answers share the connection, and wait behind one part at most.
+/// How much is sent at once. Other responses share the connection, and wait behind one part at most.
 const PART_BYTES: usize = 32 << 10;
 
-const PART_MAX: Duration = Duration::from_secs(10);
+const PART_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long another radiator may take to fetch and store one context.
-const HOLD_MAX: Duration = Duration::from_secs(120);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long `apply` waits for the remaining radiators once enough have its contexts. Any of them may be the one on which
 /// the home is rescued.
-const REST_MAX: Duration = Duration::from_secs(3);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The answer is `PART_BYTES` of the file; fewer at its end.
+/// Requests a part of a context. The response is `PART_BYTES` of the file, or fewer at its end.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ReadContext {
@@ -48,7 +48,7 @@ impl MemberCall for ReadContext {
     type Answer = RawBytes;
 }
 
-/// The answer comes once the context is on the disk.
+/// Asks a radiator to store a context. The response comes once the context is on the disk.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HoldContext {
@@ -83,7 +83,7 @@ async fn download_from(node: &Node, from: NodeId, hash: &str) -> anyhow::Result<
     let mut bytes: Vec<u8> = Vec::new();
     loop {
         let request = ReadContext::Part { hash: hash.to_owned(), offset: bytes.len() as u64 };
-        let RawBytes(part) = call(node, from, &request, PART_MAX).await?;
+        let RawBytes(part) = call(node, from, &request, PART_TIMEOUT).await?;
         bytes.extend_from_slice(&part);
         ensure!(bytes.len() <= CONTEXT_MAX_BYTES, "its copy is too large");
         if part.len() < PART_BYTES {
@@ -94,9 +94,9 @@ async fn download_from(node: &Node, from: NodeId, hash: &str) -> anyhow::Result<
 }
 
 /// Has a radiator store these contexts.
-async fn have_held(node: Node, by: NodeId, hashes: BTreeSet<String>) -> (NodeId, anyhow::Result<()>) {
+async fn request_holds(node: Node, by: NodeId, hashes: BTreeSet<String>) -> (NodeId, anyhow::Result<()>) {
     for hash in hashes {
-        if let Err(e) = call(&node, by, &HoldContext::Hold { hash }, HOLD_MAX).await {
+        if let Err(e) = call(&node, by, &HoldContext::Hold { hash }, HOLD_TIMEOUT).await {
             return (by, Err(e.into()));
         }
     }
@@ -109,10 +109,12 @@ impl BuildContexts {
     }
 
     /// Gives another radiator a part of a context.
+    #[deprecated = "answer_read=>handle_read"]
     pub async fn answer_read(&self, request: ReadContext) -> Result<RawBytes, ContextError> {
         if self.is_witness() {
             return Err(ContextError::OnAWitness);
         }
+
         let ReadContext::Part { hash, offset } = request;
         let files = self.files.clone();
         let read = spawn_blocking(move || files.read_part(&hash, offset, PART_BYTES)).await;
@@ -121,6 +123,7 @@ impl BuildContexts {
     }
 
     /// Stores a context that another radiator has.
+    #[deprecated = "answer_hold=>handle_hold"]
     pub async fn answer_hold(
         &self,
         from: NodeId,
@@ -130,7 +133,8 @@ impl BuildContexts {
             return Err(ContextError::OnAWitness);
         }
         let HoldContext::Hold { hash } = request;
-        self.get(&hash, Some(from)).await.map(|_| Acknowledged)
+        self.get(&hash, Some(from)).await?;
+        Ok(Acknowledged)
     }
 
     /// Stores the contexts that `apply` has brought, and returns once enough radiators have those that are new to the home.
@@ -146,8 +150,10 @@ impl BuildContexts {
             if self.is_witness() {
                 return Err(not_on_a_witness());
             }
+
             let is_new = !in_use.contains(&hash);
-            let refused = |why: String| CommandError::new(format!("the build context of {service} {why}"));
+            let refused =
+                |reason: String| CommandError::new(format!("the build context of {service} {reason}"));
             if let Some(bytes) = brought.get(&hash) {
                 if bytes.len() > CONTEXT_MAX_BYTES {
                     return Err(refused(format!("has more than {CONTEXT_MAX_BYTES} bytes")));
@@ -157,6 +163,7 @@ impl BuildContexts {
             } else if is_new && self.read(&hash).await.is_none() {
                 return Err(refused("has not arrived".to_owned()).with_hint("run the command again"));
             }
+
             if is_new {
                 new.insert(hash);
             }
@@ -167,14 +174,15 @@ impl BuildContexts {
     async fn spread(&self, state: &State, hashes: BTreeSet<String>) -> Result<(), CommandError> {
         let node = &self.node;
         let voters = node.leadership().borrow().voters.clone();
-        let mut asked = FuturesUnordered::new();
+        let mut requests = FuturesUnordered::new();
         for other in other_radiators(node, None) {
-            asked.push(have_held(node.clone(), other, hashes.clone()));
+            requests.push(request_holds(node.clone(), other, hashes.clone()));
         }
+
         let mut holders = BTreeSet::from([node.id()]);
         let mut failures: Vec<String> = Vec::new();
         while !state.are_enough_context_holders(&voters, &holders) {
-            match asked.next().await {
+            match requests.next().await {
                 Some((other, Ok(()))) => {
                     holders.insert(other);
                 }
@@ -182,8 +190,9 @@ impl BuildContexts {
                 None => return Err(too_few_holders(node, &failures).await),
             }
         }
-        let until = within(REST_MAX);
-        while let Ok(Some(_)) = timeout_at(until, asked.next()).await {}
+
+        let deadline = within(STRAGGLER_TIMEOUT);
+        while let Ok(Some(_)) = timeout_at(deadline, requests.next()).await {}
         Ok(())
     }
 }
