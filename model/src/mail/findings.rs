@@ -239,11 +239,14 @@ fn incoming(line: &LineFacts, address: IpAddr, greeting: &Result<String, Unseen>
             good(key, format!("port 25 of {address} leads to this mail server, seen from {from}"))
         }
         Err(error) if seen_from == Vantage::Outside => {
-problem(key, MailFault::Unreachable { address, gateway: receiver.cloned(), error: error.clone() })
-}
-Err(error) if receiver.is_some() => unchecked(key, "port 25 from the internet", error)
-.advise("Send yourself a message from elsewhere").advise(&open_port_advice(receiver)),
-Ok(line) => problem(key, MailFault::OtherServer { address, gateway: receiver.cloned(), greeting: line.clone() }),
+            problem(key, MailFault::Unreachable { address, gateway: receiver.cloned(), error: error.clone() })
+        }
+        Err(error) if receiver.is_some() => unchecked(key, "port 25 from the internet", error)
+            .advise("Send yourself a message from elsewhere")
+            .advise(&open_port_advice(receiver)),
+        Ok(line) => {
+            problem(key, MailFault::OtherServer { address, gateway: receiver.cloned(), greeting: line.clone() })
+        }
         Err(error) => unchecked(key, "port 25 from the internet", error).advise(
             "Many routers do not let the home reach its own outer address. Send yourself a message from elsewhere; if it \
              does not arrive, let the router forward port 25 to the home's floating address, and ask the provider whether \

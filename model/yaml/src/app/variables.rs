@@ -88,12 +88,14 @@ pub(super) fn interpolate(
                 }
                 Ok(expanded) => {
                     findings.variables.note(text, variables, &expanded.unset);
-if let Some(path) = example && !expanded.unset.is_empty() {
+                    if let Some(path) = example
+                        && !expanded.unset.is_empty()
+                    {
                         findings.sum_up(place, NO_ENV_FILE, path);
                     }
-for name in expanded.unset {
-findings.sum_up(place, UNSET, name);
-}
+                    for name in expanded.unset {
+                        findings.sum_up(place, UNSET, name);
+                    }
                     *text = expanded.text;
                 }
                 Err(VariableError::Required { name, message }) => {

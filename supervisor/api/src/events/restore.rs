@@ -69,9 +69,10 @@ fn of_step(service: &ServiceName, step: &RestoreStep) -> Wording {
             backups_of(places)
         )),
         RestoreStep::Impossible(reason) => {
-let reason = Wording::of_impossible(service, reason);
-Wording { text: format!("the restore of {service} ended and has changed nothing: {}", reason.text), ..reason }
-}
+            let reason = Wording::of_impossible(service, reason);
+            let text = format!("the restore of {service} ended and has changed nothing: {}", reason.text);
+            Wording { text, ..reason }
+        }
         RestoreStep::Cancelled => Wording::new(format!("the restore of {service} was cancelled; its data is unchanged")),
         RestoreStep::MergeCancelled => {
             Wording::new(format!("the restore of {service} was cancelled; the files that are back stay"))

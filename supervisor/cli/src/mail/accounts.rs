@@ -295,10 +295,11 @@ pub(super) fn account_named(
 
     let address = given.to_ascii_lowercase();
     settings.account_in(&address).map(str::to_owned).ok_or_else(|| {
-CommandError::new(format!("{given} is not in a domain of {service}, so it names no account")).with_hint(
-"`thermidor mail account ls` lists the accounts. To forward mail, give an account a Sieve filter with \
-             `redirect :copy`")
-})
+        CommandError::new(format!("{given} is not in a domain of {service}, so it names no account")).with_hint(
+            "`thermidor mail account ls` lists the accounts. To forward mail, give an account a Sieve filter with \
+             `redirect :copy`",
+        )
+    })
 }
 
 pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(), CommandError> {

@@ -37,13 +37,13 @@ impl KeptApp {
         }
 
         match project.made_up_secrets.first() {
-Some(secret) if self.has_data => Err(CommandError::new(format!(
+            Some(secret) if self.has_data => Err(CommandError::new(format!(
                 "this home still has the data of {name}, which would not open without the secret {secret}; nothing \
                  was changed"
-))
-.with_hint(format!("run `thermidor secret set {secret}`, or choose another name with `--name`"))),
-_ => Ok(()),
-}
+            ))
+            .with_hint(format!("run `thermidor secret set {secret}`, or choose another name with `--name`"))),
+            _ => Ok(()),
+        }
     }
 
     /// Fails if the app's former folder is needed and gone, or differs from what the store and the answers give now.
