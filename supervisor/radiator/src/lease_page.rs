@@ -16,7 +16,7 @@ impl GuardLeasePage {
         Self { path, open: OnceLock::new() }
     }
 
-    /// The lease that is held under a name.
+    /// Returns the lease that is held under `name`, if there is one.
     pub fn held(&self, name: &str, now_ns: u64) -> Option<PageLease> {
         self.page()?.held(name, now_ns)
     }

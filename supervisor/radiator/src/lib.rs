@@ -1,5 +1,28 @@
-//! The core of a radiator: what runs on it, what the home wants of it, and the steps between the two. It also leads the
-//! home when it is elected. Heat, mail and friends build on it, and it imports none of them.
+//! The core of a radiator's daemon. It observes what runs on this radiator, compares that with what the home wants,
+//! and carries out the steps between the two. It also leads the home when it is elected. Heat, mail and friends build
+//! on this crate, and it imports none of them.
+//!
+//! - [`observed`] holds what is known about this radiator. The daemon's workers share it.
+//! - [`containers`] and [`volumes`] manage the containers and the volume processes.
+//! - [`reconciler`] gives each service its next step, and [`executor`] carries the step out.
+//! - [`reporter`] sends the observed state to the [`leader`], which decides what runs where.
+//! - [`member_call`] defines the calls between members, and [`notify`] sends notifications to the household.
+//!
+//! One round of the reconciler, which the daemon repeats for as long as it runs:
+//!
+//! ```no_run
+//! use thermidor_radiator::containers::Containers;
+//! use thermidor_radiator::reconciler::Reconciler;
+//! use thermidor_radiator::volumes::Volumes;
+//! use thermidor_worker::Worker;
+//!
+//! # async fn example(containers: Containers, volumes: Volumes) -> anyhow::Result<()> {
+//! let mut reconciler = Reconciler::new(containers, volumes);
+//! reconciler.start().await;
+//! reconciler.work().await?;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! Calls between members. Each is a type that names the call and its answer, for the caller and for the handler.
+//! Calls between members. Each call is a type that gives the caller and the handler its name and its response type.
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -20,7 +20,7 @@ pub trait MemberCall: Body + Send + 'static {
     type Answer: Body;
 }
 
-/// What travels as a request or an answer. A type that serde knows travels as JSON.
+/// The body of a request or a response. A type that serde knows is sent as JSON.
 pub trait Body: Sized {
     fn to_bytes(&self) -> Result<Bytes, BodyError>;
     fn from_bytes(bytes: Bytes) -> Result<Self, BodyError>;
@@ -44,11 +44,11 @@ impl<T: Serialize + DeserializeOwned> Body for T {
     }
 }
 
-/// The answer that only says that the call has succeeded.
+/// A response that only confirms that the call has succeeded.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Acknowledged;
 
-/// An answer that is a part of a file, or what a program has printed.
+/// A response that is a part of a file, or the output of a program.
 #[derive(Debug)]
 pub struct RawBytes(pub Bytes);
 
@@ -67,7 +67,7 @@ pub enum MemberError {
     /// The member was not reached, or it has refused.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The request can't be written, or the answer can't be read.
+    /// The request can't be encoded, or the response can't be decoded.
     #[error(transparent)]
     Body(#[from] BodyError),
 }
@@ -77,13 +77,13 @@ pub async fn call<C: MemberCall>(
     node: &Node,
     to: NodeId,
     request: &C,
-    limit: Duration,
+    timeout: Duration,
 ) -> Result<C::Answer, MemberError> {
     let body = request.to_bytes()?;
-    Ok(Body::from_bytes(node.call(to, C::NAME, body, limit).await?)?)
+    Ok(Body::from_bytes(node.call(to, C::NAME, body, timeout).await?)?)
 }
 
-/// Calls the leader, and again until the deadline as long as the call was certainly not handled.
+/// Calls the leader. Retries until the deadline, as long as the call was certainly not handled.
 pub async fn call_leader<C: MemberCall>(
     node: &Node,
     request: &C,
@@ -93,7 +93,7 @@ pub async fn call_leader<C: MemberCall>(
     Ok(Body::from_bytes(node.call_leader(C::NAME, body, deadline).await?)?)
 }
 
-/// The calls that a member answers with its parts `P`. It refuses them until the parts are put together.
+/// The handlers of a member's calls. They share the daemon's parts `P`, and refuse all calls until those exist.
 pub struct Handlers<P> {
     parts: Arc<OnceLock<Arc<P>>>,
     by_name: BTreeMap<&'static str, Handler>,
@@ -105,26 +105,31 @@ impl<P: Send + Sync + 'static> Handlers<P> {
     }
 
     /// Adds the handler of the call `C`. Its error reaches the caller as [`CallError::Refused`], with its code and hint.
-    pub fn with<C, E, F>(mut self, answer: impl Fn(Arc<P>, NodeId, C) -> F + Send + Sync + 'static) -> Self
+    pub fn with<C, E, F>(mut self, handle: impl Fn(Arc<P>, NodeId, C) -> F + Send + Sync + 'static) -> Self
     where
         C: MemberCall,
         E: Into<anyhow::Error> + 'static,
         F: Future<Output = Result<C::Answer, E>> + Send + 'static,
     {
         let parts = self.parts.clone();
-        let namesake = self.by_name.remove(C::NAME);
+        let same_name_handler = self.by_name.remove(C::NAME);
+
         let handler: Handler = Arc::new(move |from, body: Bytes| {
             let Some(parts) = parts.get() else {
                 let early =
                     CommandError::advised("this member has just started", ": ", "try again in a moment");
                 return ready(Err(refusal(early))).boxed();
             };
-            match (C::from_bytes(body.clone()), &namesake) {
-                (Ok(request), _) => answer(parts.clone(), from, request).map(encoded::<C::Answer, E>).boxed(),
-                (Err(_), Some(namesake)) => namesake(from, body),
+
+            match (C::from_bytes(body.clone()), &same_name_handler) {
+                (Ok(request), _) => {
+                    handle(parts.clone(), from, request).map(encode_response::<C::Answer, E>).boxed()
+                }
+                (Err(_), Some(same_name_handler)) => same_name_handler(from, body),
                 (Err(e), None) => ready(Err(refusal(e))).boxed(),
             }
         });
+
         self.by_name.insert(C::NAME, handler);
         self
     }
@@ -134,8 +139,8 @@ impl<P: Send + Sync + 'static> Handlers<P> {
     }
 }
 
-fn encoded<A: Body, E: Into<anyhow::Error>>(answer: Result<A, E>) -> Result<Bytes, Box<Problem>> {
-    answer.map_err(refusal)?.to_bytes().map_err(refusal)
+fn encode_response<A: Body, E: Into<anyhow::Error>>(response: Result<A, E>) -> Result<Bytes, Box<Problem>> {
+    response.map_err(refusal)?.to_bytes().map_err(refusal)
 }
 
 fn refusal(error: impl Into<anyhow::Error>) -> Box<Problem> {
@@ -186,13 +191,15 @@ mod tests {
                 ready(if name.is_empty() { Err(anyhow::anyhow!("nobody")) } else { Ok(Acknowledged) })
             })
             .by_name();
-        let ask = |body: &'static str| handlers["shared"](1, Bytes::from(body));
-        assert!(ask("4").await.unwrap_err().text.contains("has just started"));
+
+        let send = |body: &'static str| handlers["shared"](1, Bytes::from(body));
+        assert!(send("4").await.unwrap_err().text.contains("has just started"));
+
         parts.set(Arc::new(())).unwrap();
-        assert_eq!(ask("4").await.unwrap(), "2");
-        let odd = ask("3").await.unwrap_err();
+        assert_eq!(send("4").await.unwrap(), "2");
+        let odd = send("3").await.unwrap_err();
         assert_eq!((odd.text.as_str(), odd.hint.as_deref()), ("it is odd", Some("add one")));
-        assert_eq!(ask("\"salon\"").await.unwrap(), "null");
-        assert!(ask("{}").await.unwrap_err().text.contains("invalid type"));
+        assert_eq!(send("\"salon\"").await.unwrap(), "null");
+        assert!(send("{}").await.unwrap_err().text.contains("invalid type"));
     }
 }

@@ -21,18 +21,19 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
-/// How often refusals are read while a container runs, and what has failed is tried again.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// How often refusals are read while a container runs, and how often a failed update is retried.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Least time between two rounds: the state may change hundreds of times a second.
-const ROUND_EVERY: Duration = Duration::from_millis(200);
+/// The shortest time between two rounds, because the state may change hundreds of times a second.
+const ROUND_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
 /// How many refused addresses of a service are named.
-const NAMED_MAX: usize = 3;
+const NAMED_REFUSALS_MAX: usize = 3;
 
-/// Why this radiator has no rules, and who can't run here for that reason.
+/// Why this radiator has no firewall rules, and which services can't run here for that reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingRules {
+    #[deprecated = "why=>error"]
     pub why: FirewallError,
     pub confined: BTreeSet<String>,
 }
@@ -50,6 +51,7 @@ impl MissingRules {
 pub async fn before_start(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
     let mut firewall = containers.firewall.lock().await;
     let Some(rules) = wanted_rules(containers, &firewall) else { return Ok(()) };
+
     let is_confined = rules.confined.contains(service.as_str());
     if is_confined && firewall.failure().is_some() {
         firewall.verify(&rules).await;
@@ -81,7 +83,7 @@ pub struct RuleKeeper {
     /// When the next periodic round is due.
     check_at: Instant,
     /// The earliest time for the next round.
-    rested_at: Instant,
+    next_round_at: Instant,
     /// Whether the next round compares the kernel's rules too.
     must_verify: bool,
     has_failed: bool,
@@ -93,7 +95,7 @@ impl RuleKeeper {
             changes: None,
             states: containers.node.state(),
             check_at: Instant::now(),
-            rested_at: Instant::now(),
+            next_round_at: Instant::now(),
             must_verify: false,
             has_failed: false,
             containers,
@@ -130,15 +132,15 @@ impl Worker for RuleKeeper {
 
         self.has_failed = firewall.failure().is_some();
         drop(firewall);
-        self.rested_at = Instant::now() + ROUND_EVERY;
+        self.next_round_at = Instant::now() + ROUND_INTERVAL_MIN;
         Ok(())
     }
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         self.must_verify = tokio::select! {
             () = sleep_until(self.check_at) => {
-                self.check_at = next_tick(slowness::stretched_less(LOOK_EVERY));
-                self.has_failed || !running(&self.containers).is_empty()
+                self.check_at = next_tick(slowness::stretched_less(POLL_INTERVAL));
+                self.has_failed || !running_services(&self.containers).is_empty()
             }
             () = next_change(&mut self.changes), if !self.has_failed => true,
             changed = self.states.changed() => {
@@ -146,7 +148,7 @@ impl Worker for RuleKeeper {
                 false
             }
         };
-        sleep_until(self.rested_at).await;
+        sleep_until(self.next_round_at).await;
         Ok(())
     }
 }
@@ -159,16 +161,17 @@ pub(crate) async fn next_change(changes: &mut Option<RulesetChanges>) {
     }
 }
 
-fn warn_of_no_changes(why: &std::io::Error) {
-    warn!("can't follow changes of nftables, so removed rules return only after some seconds: {why}");
+fn warn_of_no_changes(error: &std::io::Error) {
+    warn!("can't follow changes of nftables, so removed rules return only after some seconds: {error}");
 }
 
-fn running(containers: &Containers) -> BTreeSet<ServiceName> {
-    let found = containers.shared.lock();
-    found.containers().iter().filter(|(_, seen)| seen.found.running).map(|(name, _)| name.clone()).collect()
+fn running_services(containers: &Containers) -> BTreeSet<ServiceName> {
+    let observed = containers.shared.lock();
+    let running = observed.containers().iter().filter(|(_, seen)| seen.found.running);
+    running.map(|(name, _)| name.clone()).collect()
 }
 
-/// `None` while no container has had a network of its own: such a home needs no nft.
+/// Returns `None` while no container has had a network of its own, because such a home needs no nft.
 fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<FirewallRules> {
     let state = containers.node.state().borrow();
     let has_networks = |spec: &HomeSpec| {
@@ -182,12 +185,13 @@ fn wanted_rules(containers: &Containers, firewall: &Firewall) -> Option<Firewall
     if !firewall.is_used() && !has_networks(state.spec()?) {
         return None;
     }
+
     let routes = kernel_routes().inspect_err(|e| warn!("can't read the table of routes: {e}"));
     let declared = declared_rules(&state, |network| containers.engine.bridge(&network));
     Some(FirewallRules { routes: routes.unwrap_or_default(), ..declared })
 }
 
-/// The bridges of a service or an app. `bridge` names that of a network.
+/// Returns the bridges of a service or an app. `bridge` returns the name of a network's bridge.
 fn bridges_of(name: &ServiceName, service: &ServiceSpec, bridge: &impl Fn(&str) -> String) -> Vec<String> {
     match &service.app {
         Some(app) => {
@@ -201,10 +205,12 @@ fn app_rules(spec: &HomeSpec, bridge: &impl Fn(&str) -> String) -> Option<AppRul
     if !spec.services.values().any(sees_clients) {
         return None;
     }
+
     let ports = |kind: PortKind| -> BTreeSet<u16> {
         let all = spec.services.values().flat_map(publications);
         all.filter(|port| port.kind == kind).map(|port| port.published).collect()
     };
+
     let mut rules = AppRules { published_udp: ports(PortKind::Udp), ..AppRules::default() };
     for (name, service) in &spec.services {
         if service.app.is_some() {
@@ -224,6 +230,7 @@ fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRul
         IpAddr::V4(ip) => Some(ip),
         IpAddr::V6(_) => None,
     };
+
     let senders =
         BTreeSet::from_iter(state.senders_through_gateway().into_iter().map(|name| bridge(name.as_str())));
     let bridges = |with_lan: bool| -> BTreeSet<String> {
@@ -231,6 +238,7 @@ fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRul
         chosen.flat_map(|(name, service)| bridges_of(name, service, &bridge)).collect()
     };
     let confined = services().filter(|(_, service)| service.own_network && !service.reaches_lan());
+
     FirewallRules {
         confined: confined.map(|(name, _)| name.to_string()).collect(),
         senders: (!senders.is_empty()).then_some((senders, thermidor_model::gateway::OUTGOING_PORT)),
@@ -244,27 +252,30 @@ fn declared_rules(state: &State, bridge: impl Fn(&str) -> String) -> FirewallRul
 }
 
 fn problems(containers: &Containers, firewall: &Firewall) -> Vec<String> {
-    if let Some(why) = firewall.failure() {
+    if let Some(error) = firewall.failure() {
         return vec![format!(
-            "only services with `lan: true` can start here, for lack of firewall rules: {why}"
+            "only services with `lan: true` can start here, for lack of firewall rules: {error}"
         )];
     }
+
     let state = containers.node.state().borrow();
-    let told = |name: ServiceName| {
-        // Who has written `lan: false` wants it refused.
+    let refusal_message = |name: ServiceName| {
+        // A user who has written `lan: false` expects the refusals.
         let service = state.declared_service(&name).filter(|service| service.lan.is_none())?;
         let bridges = bridges_of(&name, service, &|network: &str| containers.engine.bridge(&network));
         refusals(&name, &bridges, firewall.refused())
     };
-    running(containers).into_iter().filter_map(told).collect()
+    running_services(containers).into_iter().filter_map(refusal_message).collect()
 }
 
 fn refusals(service: &ServiceName, bridges: &[String], all: &[RefusedTarget]) -> Option<String> {
     let own = all.iter().filter(|refused| bridges.contains(&refused.bridge));
     let mut tried: Vec<String> = own.map(|refused| format!("{}/{}", refused.to, refused.protocol)).collect();
-    let more = tried.len().saturating_sub(NAMED_MAX);
-    tried.truncate(NAMED_MAX);
+
+    let more = tried.len().saturating_sub(NAMED_REFUSALS_MAX);
+    tried.truncate(NAMED_REFUSALS_MAX);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+
     (!tried.is_empty()).then(|| {
         format!(
             "{service}: it was kept from reaching {}{more}. In home.yaml, `lan: true` allows that, and `lan: false` \
@@ -299,7 +310,7 @@ impl Worker for NetworkCleaner {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(slowness::stretched_less(LOOK_EVERY))
+        Some(slowness::stretched_less(POLL_INTERVAL))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -309,6 +320,7 @@ impl Worker for NetworkCleaner {
         let apps = state.services.keys().filter_map(|name| state.declared_app(name));
         let shared: BTreeSet<String> = apps.flat_map(|app| app.shared_networks()).map(String::from).collect();
         let used = UsedNetworks { of_services, shared };
+
         if state.spec().is_none() || self.kept.as_ref() == Some(&used) {
             return Ok(());
         }
@@ -341,9 +353,11 @@ mod tests {
         spec.services
             .insert("hub".parse().unwrap(), ServiceSpec { lan: Some(true), ports, ..plain_service() });
         spec.services.insert("feeds".parse().unwrap(), ServiceSpec { own_network: true, ..plain_service() });
+
         let mut state = joined(3);
         let declared = declare(&state, spec);
         done(&mut state, declared);
+
         let rules = declared_rules(&state, str::to_owned);
         assert_eq!(rules.apps, None);
         assert_eq!(rules.confined, BTreeSet::from(["feeds".to_owned()]));
@@ -363,10 +377,12 @@ mod tests {
         let recipe = Some(RecipeSpec::Web(WebSpec::default()));
         let ports =
             [80, 443].map(|port| PortSpec { published: port, target: port, proxy_protocol: false }).into();
+
         let mut spec = home_spec(1);
         spec.services
             .insert("cloud".parse().unwrap(), ServiceSpec { app, web: vec![site], ..plain_service() });
         spec.services.insert("web".parse().unwrap(), ServiceSpec { recipe, ports, ..plain_service() });
+
         let wanted = AppRules {
             bridges: ["cloud/back", "cloud/default"].map(str::to_owned).into(),
             published_udp: [443].into(),

@@ -38,16 +38,18 @@ use thermidor_services::docker;
 use tokio::sync::{Notify, mpsc, watch};
 
 /// How long the engine may be away, for an upgrade for example, before services whose containers ended with it move.
-const ENGINE_AWAY_MAX: Duration = Duration::from_millis(ENGINE_RESTART_MAX_MS);
+const ENGINE_RESTART_TIMEOUT: Duration = Duration::from_millis(ENGINE_RESTART_MAX_MS);
 
 /// A service's container as last observed.
 #[derive(Debug, Clone)]
 pub struct ObservedContainer {
     /// What the engine reports.
+    #[deprecated = "found=>status"]
     pub found: docker::ContainerStatus,
-    /// Whether it matches the present declaration.
+    /// Whether the container matches the present declaration.
+    #[deprecated = "current=>is_current"]
     pub current: bool,
-    /// It runs as declared before, because the new image is not here yet.
+    /// Whether the container runs as it was declared before, because the new image is not here yet.
     pub awaits_image: bool,
 }
 
@@ -57,43 +59,48 @@ pub struct Observed {
     /// The engine's last list.
     containers: BTreeMap<ServiceName, ObservedContainer>,
     services: ServiceRecords,
-    /// Why the engine does not answer; `None` if it does.
-    engine_trouble: Option<String>,
-    /// When the packages in the built images of recipes were installed, by the image's id, Unix ms.
+    /// Why the engine does not answer, or `None` if it does.
+    engine_error: Option<String>,
+
+    /// When the packages in the built images of recipes were installed, in Unix milliseconds, by the image's id.
     packages_installed_ms: BTreeMap<String, u64>,
     /// A hash of the contents of each service's image, by the image's id.
     image_identities: BTreeMap<String, String>,
+
     devices: BTreeMap<VolumeName, Device>,
-    /// Replicas, for the report.
+    /// The state of each replica, for the report.
     replicas: BTreeMap<VolumeName, ReplicaReport>,
     file_systems: BTreeMap<VolumeName, thermidor_volume::health::Health>,
     /// Why replicas are smaller than their volumes should be, or can't be reached.
-    short: BTreeMap<VolumeName, String>,
+    shortfalls: BTreeMap<VolumeName, String>,
     /// The disk that holds the volumes.
     disk: Option<DiskSpace>,
-    /// Space there that new replicas have already, bytes.
+    /// The space on that disk that new replicas already occupy.
     reusable_bytes: BTreeMap<VolumeName, u64>,
     /// A warning about a full disk.
-    space_trouble: Option<Problem>,
+    disk_problem: Option<Problem>,
     /// Warnings about volumes that are full, or nearly, and about files that apps have kept there.
     full_volumes: Vec<Problem>,
+
     /// Why the firewall's rules can't be loaded, or what they have refused.
-    network_troubles: Vec<String>,
+    network_problems: Vec<String>,
     missing_rules: Option<crate::networks::MissingRules>,
     /// A warning that no ingress runs.
-    ingress_trouble: Option<String>,
+    ingress_problem: Option<String>,
     /// What is wrong with the guard.
-    guard_trouble: Option<String>,
+    guard_problem: Option<String>,
     /// Why the guard can't add or remove the floating address.
-    address_trouble: Option<String>,
+    address_error: Option<String>,
     /// Set while the guard does not answer.
     missing_guard: Option<MissingGuard>,
-    /// When the handover began, if its machine is shutting down. That is in the future while it has to wait.
+
+    /// When the handover began, if the machine is shutting down. The time is in the future while the handover waits.
     shutdown_began: Option<Instant>,
-    /// `None`: the home has no tie-breaker, or it has not been probed yet.
+    /// `None` if the home has no tie-breaker, or it has not been probed yet.
     tie: Option<TieReport>,
     /// The daemon is about to end, so the tie-breaker must not be armed.
     is_ending: bool,
+
     /// Whether services are starting, so that other work for the engine should wait.
     is_busy_with_starts: bool,
     apps: AppRuns,
@@ -102,21 +109,22 @@ pub struct Observed {
     set_aside: Vec<docker::SetAside>,
     /// What the features have found wrong here.
     feature_problems: BTreeMap<ProblemCode, Vec<Problem>>,
+
     /// Since when the engine does not answer.
     engine_away_since: Option<Instant>,
     /// Whether the engine has ever answered this daemon.
     has_engine_answered: bool,
-    /// It has not, but may still be starting, as after a boot.
+    /// Whether the engine has never answered but may still be starting, as after a boot.
     is_engine_starting: bool,
 }
 
-/// Shared by the tasks of one daemon; each locks it for a moment only.
+/// The observed state as the tasks of one daemon share it. Each task locks it for a moment only.
 #[derive(Clone, Default)]
 pub struct SharedObserved {
-    found: Arc<Mutex<Observed>>,
+    observed: Arc<Mutex<Observed>>,
     /// Wakes the reconciler.
     wake: Arc<Notify>,
-    /// Has a report sent now.
+    /// Wakes the reporter.
     report_now: Arc<Notify>,
     /// Wakes the task that asks the guard for its status: the lease page has changed.
     leases_changed: Arc<Notify>,
@@ -130,11 +138,13 @@ impl SharedObserved {
     /// Begins with the runs of apps that the previous daemon has left.
     pub fn new(apps: AppRuns) -> Self {
         let observed = Observed { apps, ..Observed::default() };
-        Self { found: Arc::new(Mutex::new(observed)), ..Self::default() }
+        Self { observed: Arc::new(Mutex::new(observed)), ..Self::default() }
     }
 
-    /// Held during a start, while a restore exchanges the service's files, and while a new container needs folders among
-    /// them. An app's is taken before those of its shared folders, and these in the order of their names.
+    /// Takes the service's start lock. It is held during a start, while a restore exchanges the service's files, and
+    /// while a new container needs folders among them. An app's lock is taken before the locks of its shared folders,
+    /// which are taken in the order of their names.
+    #[deprecated = "no_start=>lock_start"]
     pub async fn no_start(&self, service: &ServiceName) -> tokio::sync::OwnedMutexGuard<u64> {
         let starts = self.lock().services.edit(service).start_lock.clone();
         starts.lock_owned().await
@@ -148,7 +158,7 @@ impl SharedObserved {
     /// Locks the observed state, to read or to write.
     pub fn lock(&self) -> MutexGuard<'_, Observed> {
         // Every writer leaves it consistent, so a panic elsewhere does not spoil it.
-        self.found.lock()
+        self.observed.lock()
     }
 }
 
@@ -158,7 +168,7 @@ impl Observed {
         self.crashes.listen()
     }
 
-    /// How long the engine has not answered, ms; 0: it answers.
+    /// How long the engine has not answered, or 0 if it answers.
     pub fn engine_away_ms(&self, now: Instant) -> u64 {
         self.engine_away_since.map_or(0, |since| now.duration_since(since).as_millis() as u64)
     }
@@ -169,10 +179,11 @@ impl Observed {
         {
             return Readiness::Failed(missing.failure());
         }
+
         let known = || self.services.of(service).readiness.clone();
         match self.engine_away_since.map(|since| now.duration_since(since)) {
             None => known().unwrap_or(Readiness::Preparing("not checked yet".into())),
-            Some(away) if away < ENGINE_AWAY_MAX || self.is_engine_starting => {
+            Some(away) if away < ENGINE_RESTART_TIMEOUT || self.is_engine_starting => {
                 Readiness::Preparing("the container engine does not answer".into())
             }
             Some(_) => {
@@ -190,7 +201,7 @@ impl Observed {
         self.is_running(service) && self.services.of(service).changed_at.is_some_and(|at| at.elapsed() > time)
     }
 
-    /// The input of `reconcile`.
+    /// Returns the observed state in the form that `reconcile` takes.
     pub fn actual(&self, leases: BTreeMap<ServiceName, u64>, now: Instant) -> Actual {
         let container = |s: &ObservedContainer| Container {
             running: s.found.running,
@@ -198,9 +209,10 @@ impl Observed {
             current: s.current,
         };
         let awaiting = self.containers.iter().filter(|(_, seen)| seen.awaits_image);
+
         Actual {
             containers: self.containers.iter().map(|(n, s)| (n.clone(), container(s))).collect(),
-            engine_answers: self.engine_trouble.is_none(),
+            engine_answers: self.engine_error.is_none(),
             devices: self.devices.clone(),
             leases,
             paused: self.services.select(|it| it.paused_lease.map(|lease| lease.epoch)),
@@ -226,7 +238,7 @@ impl Observed {
     pub fn standbys(&self, state: &State, node: NodeId) -> Option<Vec<ServiceName>> {
         let is_active = state.services.values().any(|service| service.active == Some(node));
         let waits = |seen: &ObservedContainer| seen.current && !seen.awaits_image && !seen.found.running;
-        let all_wait = !is_active && self.engine_trouble.is_none() && self.containers.values().all(waits);
+        let all_wait = !is_active && self.engine_error.is_none() && self.containers.values().all(waits);
         all_wait.then(|| self.containers.keys().cloned().collect())
     }
 
@@ -256,12 +268,13 @@ impl Observed {
             && attached.is_some_and(|attached| self.devices.get(folder.as_str()) == Some(&attached))
     }
 
-    /// For the report: a shared folder runs while it is open.
+    /// Returns a shared folder's instance for the report. A folder counts as running while it is open.
     pub fn folder_instance(&self, state: &State, node: NodeId, folder: &ServiceName) -> Option<Instance> {
         let placed = state
             .services
             .get(folder)
             .filter(|it| it.active == Some(node) && state.is_shared_folder(folder))?;
+
         let running = self.is_folder_open(state, node, folder);
         Some(Instance {
             epoch: placed.epoch,

@@ -1,5 +1,5 @@
-//! Tells changes that may bear on what runs where from those that come in bursts and give most loops nothing to do:
-//! secrets, accounts, build contexts, and records of backups and energy.
+//! Detects the changes of the state that may affect what runs where. It ignores those that come in bursts and give most
+//! loops nothing to do: secrets, accounts, build contexts, and records of backups and energy.
 
 use std::sync::Arc;
 use thermidor_model::State;
@@ -54,6 +54,7 @@ mod tests {
             let (_sender, state) = watch::channel(Arc::new(now));
             placement_changed(&mut state.into(), &seen).map(|it| it.is_ok()).now_or_never() == Some(true)
         };
+
         assert!(!ends_wait(|state| {
             let sealed = Some(Sealed { nonce: [0; 12], bytes: vec![1], key: state.keys.sealed_under });
             done(state, Command::SetSecret { name: "token".into(), sealed });

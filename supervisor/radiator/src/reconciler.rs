@@ -25,20 +25,20 @@ use tokio::time::sleep_until;
 use tracing::debug;
 
 /// How often the lease page is read while this radiator has a service: nothing reports that it has changed.
-const PAGE_EVERY: Duration = Duration::from_millis(100);
+const PAGE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often everything is compared when nothing has happened.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often the page is read while a service waits for its lease, which is about to come, and for how long.
-const LEASE_EVERY: Duration = Duration::from_millis(10);
-const LEASE_SOON: Duration = Duration::from_secs(2);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
+const FAST_POLL_DURATION: Duration = Duration::from_secs(2);
 
-/// How long a service pauses after one of its steps failed.
-const FAILED_REST: Duration = Duration::from_millis(500);
+/// How long a service waits after one of its steps has failed.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Size of the queue of finished steps: each service has at most one step in progress.
-const DONE_MAX: usize = 256;
+const END_QUEUE_CAPACITY: usize = 256;
 
 /// The end of a step that ran beside the loop.
 struct StepEnd {
@@ -58,7 +58,7 @@ pub struct Reconciler {
     end_receiver: mpsc::Receiver<StepEnd>,
     /// The services that get no new step: one is in progress, or has failed and is followed by a delay until that time.
     busy: BTreeMap<ServiceName, Option<Instant>>,
-    /// The last step of each service, and how it is given up.
+    /// The last step of each service, and the signal that cancels it.
     begun: BTreeMap<ServiceName, (Step, Arc<Notify>)>,
     starts: StartQueue,
     /// Since when a service has been waiting for its lease.
@@ -68,7 +68,7 @@ pub struct Reconciler {
 
 impl Reconciler {
     pub fn new(containers: Containers, volumes: Volumes) -> Self {
-        let (end_sender, end_receiver) = mpsc::channel(DONE_MAX);
+        let (end_sender, end_receiver) = mpsc::channel(END_QUEUE_CAPACITY);
         Self {
             states: containers.node.state(),
             containers,
@@ -112,7 +112,7 @@ impl Reconciler {
                 result = executor::execute(&containers, &volumes, &service, &step) => result,
                 () = given_up.notified() => Ok(()),
             };
-            note_step(&containers.shared, &service, &step, result.as_ref().err());
+            record_step_result(&containers.shared, &service, &step, result.as_ref().err());
             // The loop outlives every step; if it is gone, the daemon is ending.
             let _ended_daemon = end_sender.send(StepEnd { service, has_succeeded: result.is_ok() }).await;
         });
@@ -125,7 +125,7 @@ impl Reconciler {
         if has_succeeded {
             self.busy.remove(&service);
         } else {
-            self.busy.insert(service, Some(Instant::now() + FAILED_REST));
+            self.busy.insert(service, Some(Instant::now() + RETRY_DELAY));
         }
     }
 }
@@ -153,10 +153,11 @@ impl Worker for Reconciler {
         let containers = &self.containers;
         let shared = &containers.shared;
         let now = Instant::now();
-        self.busy.retain(|_, rest| rest.is_none_or(|until| until > now));
+        self.busy.retain(|_, retry_at| retry_at.is_none_or(|until| until > now));
+
         self.home = self.states.borrow_and_update();
         let leases = held_leases(&containers.page, &self.home);
-        if self.last_comparison.note(&leases, now) {
+        if self.last_comparison.record(&leases, now) {
             shared.wake_guard_client();
         }
 
@@ -165,7 +166,7 @@ impl Worker for Reconciler {
         self.part_tests.begin_wanted(containers);
 
         let (mut steps, next_retry) = next_steps(containers.node.id(), shared, &self.home, leases, now);
-        self.last_comparison.again = next_retry;
+        self.last_comparison.next_retry = next_retry;
         self.awaits_lease_since = if steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {
             Some(self.awaits_lease_since.unwrap_or(now))
         } else {
@@ -182,13 +183,16 @@ impl Worker for Reconciler {
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         loop {
-            let is_lease_near = self.awaits_lease_since.is_some_and(|since| since.elapsed() < LEASE_SOON);
+            let is_lease_near =
+                self.awaits_lease_since.is_some_and(|since| since.elapsed() < FAST_POLL_DURATION);
             let stands_by =
                 self.busy.is_empty() && self.last_comparison.stands_by(&self.home, self.containers.node.id());
-            let due = match (is_lease_near, stands_by) {
-                (true, _) => tokio::time::Instant::now() + slowness::stretched_less(LEASE_EVERY),
-                (false, false) => next_tick(slowness::stretched_less(PAGE_EVERY)),
-                (false, true) => next_tick(LOOK_EVERY),
+            let due = if is_lease_near {
+                tokio::time::Instant::now() + slowness::stretched_less(FAST_POLL_INTERVAL)
+            } else if stands_by {
+                next_tick(RECONCILE_INTERVAL)
+            } else {
+                next_tick(slowness::stretched_less(PAGE_POLL_INTERVAL))
             };
 
             tokio::select! {
@@ -213,36 +217,36 @@ impl Worker for Reconciler {
 struct LastComparison {
     leases: BTreeMap<ServiceName, u64>,
     at: Option<Instant>,
-    /// When the pause of the next service ends.
-    again: Option<Instant>,
+    /// When the first backoff of a service or a part ends.
+    next_retry: Option<Instant>,
 }
 
 impl LastComparison {
     /// Whether leases have changed since, or the time for the next comparison has come.
     fn is_due(&self, leases: &BTreeMap<ServiceName, u64>) -> bool {
         let now = Instant::now();
-        let old = self.at.is_none_or(|at| now.duration_since(at) >= LOOK_EVERY);
-        old || self.leases != *leases || self.again.is_some_and(|again| now >= again)
+        let is_stale = self.at.is_none_or(|at| now.duration_since(at) >= RECONCILE_INTERVAL);
+        is_stale || self.leases != *leases || self.next_retry.is_some_and(|next_retry| now >= next_retry)
     }
 
-    /// Whether the lease page is of no concern here, and no pause has to end on time.
+    /// Whether the lease page is of no concern here, and no backoff has to end on time.
     fn stands_by(&self, state: &State, node: NodeId) -> bool {
         let is_active = state.services.values().any(|service| service.active == Some(node));
-        !is_active && self.leases.is_empty() && self.again.is_none()
+        !is_active && self.leases.is_empty() && self.next_retry.is_none()
     }
 
     /// Stores the present leases; returns whether they have changed.
-    fn note(&mut self, leases: &BTreeMap<ServiceName, u64>, now: Instant) -> bool {
+    fn record(&mut self, leases: &BTreeMap<ServiceName, u64>, now: Instant) -> bool {
         self.at = Some(now);
-        let news = self.leases != *leases;
-        if news {
+        let has_changed = self.leases != *leases;
+        if has_changed {
             self.leases = leases.clone();
         }
-        news
+        has_changed
     }
 }
 
-/// The next step of each service, and when the first of the pauses ends.
+/// Returns the next step of each service, and when the first backoff ends.
 fn next_steps(
     node: NodeId,
     shared: &SharedObserved,
@@ -250,18 +254,21 @@ fn next_steps(
     leases: BTreeMap<ServiceName, u64>,
     now: Instant,
 ) -> (BTreeMap<ServiceName, Step>, Option<Instant>) {
-    let mut found = shared.lock();
+    let mut observed = shared.lock();
     for (name, service) in &state.services {
-        found.reset_backoff(name, service.epoch);
+        observed.reset_backoff(name, service.epoch);
     }
-    let actual = found.actual(leases, now);
+
+    let actual = observed.actual(leases, now);
     let mut steps = reconcile(state, node, &actual);
     // A one-off command starts outside of these steps, and is not listed yet.
     steps.retain(|service, step| {
-        !(matches!(step, Step::Detach { force: false, .. }) && found.service(service).is_start_request_open())
+        !(matches!(step, Step::Detach { force: false, .. })
+            && observed.service(service).is_start_request_open())
     });
-    found.forget_settled_errors(&steps);
-    (steps, found.next_retry(now))
+
+    observed.forget_settled_errors(&steps);
+    (steps, observed.next_retry(now))
 }
 
 fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u64> {
@@ -270,7 +277,12 @@ fn held_leases(page: &GuardLeasePage, state: &State) -> BTreeMap<ServiceName, u6
 }
 
 /// Stores why a step failed for the report, and logs each reason once.
-fn note_step(shared: &SharedObserved, service: &ServiceName, step: &Step, failed: Option<&anyhow::Error>) {
+fn record_step_result(
+    shared: &SharedObserved,
+    service: &ServiceName,
+    step: &Step,
+    failed: Option<&anyhow::Error>,
+) {
     shared.lock().record_step_result(service, step, failed.map(failure_of));
 }
 
@@ -286,10 +298,11 @@ mod tests {
         let mut last_comparison = LastComparison::default();
         assert!(last_comparison.stands_by(&state, 2));
         assert!(!last_comparison.stands_by(&state, 1), "its lease is about to come");
-        last_comparison.again = Some(now);
+
+        last_comparison.next_retry = Some(now);
         assert!(!last_comparison.stands_by(&state, 2));
-        last_comparison.again = None;
-        last_comparison.note(&[(mail(), 4)].into(), now);
+        last_comparison.next_retry = None;
+        last_comparison.record(&[(mail(), 4)].into(), now);
         assert!(!last_comparison.stands_by(&state, 2), "it still has a lease");
     }
 
@@ -299,15 +312,17 @@ mod tests {
         let held: BTreeMap<ServiceName, u64> = [("lamp".parse().unwrap(), 4)].into();
         let mut last_comparison = LastComparison::default();
         assert!(last_comparison.is_due(&held), "nobody has looked yet");
-        assert!(last_comparison.note(&held, now) && !last_comparison.note(&held, now), "told once");
+        assert!(last_comparison.record(&held, now) && !last_comparison.record(&held, now), "told once");
         assert!(!last_comparison.is_due(&held));
+
         assert!(last_comparison.is_due(&BTreeMap::new()), "it was lost");
         let newer = held.keys().map(|service| (service.clone(), 5)).collect();
         assert!(last_comparison.is_due(&newer));
-        last_comparison.again = Some(now);
+
+        last_comparison.next_retry = Some(now);
         assert!(last_comparison.is_due(&held), "one has rested for long enough");
-        last_comparison.again = None;
-        if let Some(long_ago) = now.checked_sub(LOOK_EVERY) {
+        last_comparison.next_retry = None;
+        if let Some(long_ago) = now.checked_sub(RECONCILE_INTERVAL) {
             last_comparison.at = Some(long_ago);
             assert!(last_comparison.is_due(&held));
         }

@@ -23,16 +23,15 @@ use thermidor_raft::{Leadership, Node};
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 
-/// Time limit for sending a report.
-const REPORT_MAX: Duration = Duration::from_millis(800);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How soon a new report is sent after a failure.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a requested report waits, so that it covers the changes that come with the first.
 const GATHER_DELAY: Duration = Duration::from_millis(20);
 
-/// Draws this radiator's reports, and sends them to the leader.
+/// Builds this radiator's reports, and sends them to the leader.
 pub struct Reporter {
     node: Node,
     declaration: SealedDeclaration,
@@ -92,7 +91,7 @@ impl Worker for Reporter {
     async fn work(&mut self) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
         let reading = self.dial.read(&self.declaration.state_with_settings()).await;
-        let mut report = draw(self.node.id(), &self.shared.lock(), &state, reading);
+        let mut report = build_report(self.node.id(), &self.shared.lock(), &state, reading);
         report.tie = tie_report(&self.shared.lock(), &state, self.leader.gives_up_round());
         self.blocked_ports.add_to(&mut report, &self.run_dir, &state, Instant::now());
         self.reports.send_replace(Some(report.clone()));
@@ -102,13 +101,14 @@ impl Worker for Reporter {
         // way to the previous one is given up.
         let delivered = tokio::select! {
             delivered = deliver(&self.node, &self.leader, report) => delivered,
-            () = another_leads(&mut self.leadership, self.recipient) => {
+            () = wait_for_other_leader(&mut self.leadership, self.recipient) => {
                 self.due = None;
                 return Ok(());
             }
         };
 
-        self.due = Some(if delivered.is_ok() { next_tick(self.report_interval) } else { within(AGAIN) });
+        self.due =
+            Some(if delivered.is_ok() { next_tick(self.report_interval) } else { within(RETRY_DELAY) });
         delivered.context("can't send the report to the leader")
     }
 
@@ -117,43 +117,45 @@ impl Worker for Reporter {
         tokio::select! {
             () = tokio::time::sleep_until(due) => {}
             () = self.shared.wait_for_report_request() => tokio::time::sleep(GATHER_DELAY).await,
-            () = another_leads(&mut self.leadership, self.recipient) => {}
+            () = wait_for_other_leader(&mut self.leadership, self.recipient) => {}
         }
         Ok(())
     }
 }
 
-/// Returns when another member than `told` leads.
-async fn another_leads(leadership: &mut watch::Receiver<Leadership>, told: Option<NodeId>) {
-    let another = |l: &Leadership| l.leader.is_some() && l.leader != told;
+/// Returns when a member other than `recipient` leads.
+async fn wait_for_other_leader(leadership: &mut watch::Receiver<Leadership>, recipient: Option<NodeId>) {
+    let another = |l: &Leadership| l.leader.is_some() && l.leader != recipient;
     if leadership.wait_for(another).await.is_err() {
         // The daemon is ending.
         std::future::pending::<()>().await;
     }
 }
 
-fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) -> Report {
+fn build_report(node: NodeId, observed: &Observed, state: &State, climate: Measurements) -> Report {
     let at = Instant::now();
     let declared = || state.services.keys();
-    let readiness = |s| if state.is_shared_folder(s) { Readiness::Ready } else { found.readiness(s, at) };
+    let readiness = |s| if state.is_shared_folder(s) { Readiness::Ready } else { observed.readiness(s, at) };
     let instance = |s| {
-        let without_container = found.folder_instance(state, node, s);
+        let without_container = observed.folder_instance(state, node, s);
         without_container
-            .or_else(|| found.completed_instance(state, node, s, at))
-            .or_else(|| found.instance(s, at))
+            .or_else(|| observed.completed_instance(state, node, s, at))
+            .or_else(|| observed.instance(s, at))
     };
     let images: BTreeMap<ServiceName, Readiness> = declared().map(|s| (s.clone(), readiness(s))).collect();
+
     let radiator = ProblemSubject::Radiator { name: state.name_of(node) };
-    let mut problems = found.problems(&radiator);
+    let mut problems = observed.problems(&radiator);
     let own = |code, text: String| Problem::new(code, text).about(radiator.clone());
     problems.extend(
-        own_volumes::warnings(found, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
+        own_volumes::warnings(observed, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
     );
-    problems.extend(loose_data::problems(found, state, node));
+    problems.extend(loose_data::problems(observed, state, node));
     problems.extend(climate.problems);
 
     let unagreed_images: BTreeMap<ServiceName, String> =
-        declared().filter_map(|s| Some((s.clone(), unagreed_image(found, state, s)?))).collect();
+        declared().filter_map(|s| Some((s.clone(), unagreed_image(observed, state, s)?))).collect();
+
     Report {
         node,
         demand_w: climate.demand_w,
@@ -163,31 +165,31 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
         service_w: climate.machine.service_w,
         memory_free_bytes: climate.machine.memory_free_bytes,
         cores: climate.machine.cores,
-        disk_free_bytes: found.disk().map(|space| space.free),
-        disk_size_bytes: found.disk().map(|space| space.size),
-        engine_away_ms: found.engine_away_ms(at),
-        disk_free_files: found.disk().and_then(|space| space.free_files),
-        reusable_bytes: found.reusable_bytes().clone(),
+        disk_free_bytes: observed.disk().map(|space| space.free),
+        disk_size_bytes: observed.disk().map(|space| space.size),
+        engine_away_ms: observed.engine_away_ms(at),
+        disk_free_files: observed.disk().and_then(|space| space.free_files),
+        reusable_bytes: observed.reusable_bytes().clone(),
         images,
         image_identities: unagreed_images
             .iter()
-            .filter_map(|(s, id)| Some((s.clone(), found.image_identity(id)?.clone())))
+            .filter_map(|(s, id)| Some((s.clone(), observed.image_identity(id)?.clone())))
             .collect(),
         unagreed_images,
         awaited_images: declared()
-            .filter(|s| found.container(s).is_some_and(|seen| seen.awaits_image))
+            .filter(|s| observed.container(s).is_some_and(|seen| seen.awaits_image))
             .cloned()
             .collect(),
-        retried_images: found.retried_images(),
-        image_age_days: image_age::days(found, unix_ms()),
-        host_folders: found.host_folders(),
-        layer_ties: loose_data::ties(found, state, node),
+        retried_images: observed.retried_images(),
+        image_age_days: image_age::days(observed, unix_ms()),
+        host_folders: observed.host_folders(),
+        layer_ties: loose_data::ties(observed, state, node),
         instances: declared().filter_map(|s| Some((s.clone(), instance(s)?))).collect(),
-        replicas: found.replicas().clone(),
-        probes: found.probe_reports(at),
-        missing_guard: found.missing_guard().cloned(),
-        shutdown_ms: found.shutdown_ms(),
-        address_trouble: found.address_error().map(str::to_owned),
+        replicas: observed.replicas().clone(),
+        probes: observed.probe_reports(at),
+        missing_guard: observed.missing_guard().cloned(),
+        shutdown_ms: observed.shutdown_ms(),
+        address_trouble: observed.address_error().map(str::to_owned),
         blocked_ports: BTreeMap::new(),
         tie: None,
         heat: climate.heat,
@@ -196,20 +198,20 @@ fn draw(node: NodeId, found: &Observed, state: &State, climate: Measurements) ->
 }
 
 /// A radiator that will stop, restart or leave gives its round up, so that this is not taken for its loss.
-fn tie_report(found: &Observed, state: &State, gives_up: bool) -> Option<TieReport> {
+fn tie_report(observed: &Observed, state: &State, gives_up: bool) -> Option<TieReport> {
     let round = state.tie_round.as_ref().map(|round| round.number);
-    let has_tie_breaker = found.tie_report().is_some() || round.is_some();
-    if has_tie_breaker && (found.is_ending() || gives_up) {
+    let has_tie_breaker = observed.tie_report().is_some() || round.is_some();
+    if has_tie_breaker && (observed.is_ending() || gives_up) {
         return Some(TieReport { has_spent: round, ..TieReport::default() });
     }
-    found.tie_report().cloned()
+    observed.tie_report().cloned()
 }
 
 /// The id of the image of a service's container, if home.yaml names it by a tag that may mean another one elsewhere.
-fn unagreed_image(found: &Observed, state: &State, service: &ServiceName) -> Option<String> {
+fn unagreed_image(observed: &Observed, state: &State, service: &ServiceName) -> Option<String> {
     let declared = state.declared_service(service)?;
     let name = declared.image.as_deref().filter(|name| declared.build.is_none() && !name.contains('@'))?;
-    let id = &found.container(service).filter(|container| container.current)?.found.image;
+    let id = &observed.container(service).filter(|container| container.current)?.found.image;
     (state.image_version(service, name).is_none() && !id.is_empty()).then(|| id.clone())
 }
 
@@ -217,7 +219,7 @@ async fn deliver(node: &Node, leader: &Leader, report: Report) -> anyhow::Result
     if leader.report(report.clone()).is_ok() {
         return Ok(());
     }
-    call_leader(node, &report, within(slowness::stretched(REPORT_MAX))).await?;
+    call_leader(node, &report, within(slowness::stretched(REPORT_TIMEOUT))).await?;
     Ok(())
 }
 
@@ -236,6 +238,7 @@ mod tests {
             }
             tie_report(&shared.lock(), &State::default(), is_upgrading)
         };
+
         assert_eq!(report(Some(&ready), false, false).as_ref(), Some(&ready));
         for withdrawn in [report(Some(&ready), true, false), report(Some(&ready), false, true)] {
             assert_eq!(withdrawn.map(|it| (it.reaches_place, it.ready_for)), Some((false, None)));

@@ -22,16 +22,16 @@ use thermidor_raft::Node;
 use thermidor_yaml::without_variables;
 use tracing::warn;
 
-/// Cheap to clone.
+/// Seals and opens the home's declaration, and caches what it has opened. Cheap to clone.
 #[derive(Clone)]
 pub struct SealedDeclaration {
     node: Node,
     values: Arc<Mutex<OpenedValues>>,
     /// What a radiator has lent to this witness. No command sees it.
     lent: Arc<Mutex<Arc<SealedValues>>>,
-    /// With the state for which it was made.
+    /// The cached mask, with the state for which it was made.
     mask: Arc<Mutex<(Weak<State>, Arc<ValueMask>)>>,
-    /// The same for [`Self::state_with_settings`].
+    /// The cached result of [`Self::state_with_settings`], with the state for which it was made.
     with_settings: Arc<Mutex<(Weak<State>, Arc<State>)>>,
 }
 
@@ -74,6 +74,7 @@ impl SealedDeclaration {
         if self.is_witness() {
             return Err(not_on_a_witness());
         }
+
         let mut seal = || -> anyhow::Result<_> {
             let key = self.placeholder_key()?;
             let earlier = self.values(state);
@@ -82,28 +83,35 @@ impl SealedDeclaration {
             if let Some(kept) = &mut kept {
                 kept.removed.clone_from(removed);
             }
+
             let mut values = SealedValues::take(spec, &key);
             if let Some(public) = without_variables(text) {
                 values.take_text(text, &public, &key);
             }
             for (name, stored) in held {
                 spec.services.entry(name.clone()).and_modify(|service| {
-                    (service.app, service.build) = (stored.app.clone(), stored.build.clone());
+                    service.app = stored.app.clone();
+                    service.build = stored.build.clone();
                 });
                 values.keep(&earlier, stored);
             }
+
             let ways_back = state.ways_back(spec);
             ways_back.iter().for_each(|former| values.keep(&earlier, former));
             // The stored declaration may be sealed before this one arrives.
-            if let (Some(stored), false) = (state.spec(), ways_back.is_empty()) {
+            if let Some(stored) = state.spec()
+                && !ways_back.is_empty()
+            {
                 values.add(SealedValues::take(&mut stored.clone(), &key));
             }
-            if let (Some(kept), false) = (&mut kept, ways_back.is_empty())
+            if let Some(kept) = &mut kept
+                && !ways_back.is_empty()
                 && let Some(in_force) = self.with_values(state)
                 && let Some(before) = self.kept(state)?
             {
                 kept.add_earlier(before, in_force.text, &in_force.spec);
             }
+
             let mut clear = Vec::new();
             if !values.is_empty() {
                 clear.push((VALUES_SECRET, serde_json::to_vec(&values)?));
@@ -165,15 +173,19 @@ impl SealedDeclaration {
     }
 
     fn values(&self, state: &State) -> Arc<SealedValues> {
-        let mut kept = self.values.lock();
-        let new = state.secrets.get(VALUES_SECRET).filter(|sealed| kept.sealed.as_ref() != Some(*sealed));
-        if let Some(sealed) = new.filter(|_| !self.is_witness()) {
+        let mut cached = self.values.lock();
+        let new = state.secrets.get(VALUES_SECRET).filter(|sealed| cached.sealed.as_ref() != Some(*sealed));
+        if let Some(sealed) = new
+            && !self.is_witness()
+        {
             match self.open(VALUES_SECRET, sealed) {
-                Ok(values) => *kept = OpenedValues { sealed: Some(sealed.clone()), values: Arc::new(values) },
+                Ok(values) => {
+                    *cached = OpenedValues { sealed: Some(sealed.clone()), values: Arc::new(values) }
+                }
                 Err(e) => warn!("can't open the variables of home.yaml: {e:#}"),
             }
         }
-        kept.values.clone()
+        cached.values.clone()
     }
 
     /// Gives a witness the values that a radiator has lent it. They stay in memory.
@@ -189,23 +201,23 @@ impl SealedDeclaration {
     /// The present state, with the URLs and commands of sensors, plugs and filler as they were declared.
     pub fn state_with_settings(&self) -> Arc<State> {
         let state = self.node.state().borrow();
-        let mut kept = self.with_settings.lock();
-        if !kept.0.ptr_eq(&Arc::downgrade(&state)) {
+        let mut cached = self.with_settings.lock();
+        if !cached.0.ptr_eq(&Arc::downgrade(&state)) {
             let mut opened = State::clone(&state);
             if let Some(declared) = &mut opened.declared {
                 self.values(&state).open_settings(&mut declared.spec);
             }
-            *kept = (Arc::downgrade(&state), Arc::new(opened));
+            *cached = (Arc::downgrade(&state), Arc::new(opened));
         }
-        kept.1.clone()
+        cached.1.clone()
     }
 
-    /// A service of this state as it was declared.
+    /// Returns a service of this state with its values as they were declared.
     pub fn service(&self, state: &State, spec: &ServiceSpec) -> Result<ServiceSpec, UnknownPlaceholder> {
         self.values(state).open(spec)
     }
 
-    /// The same for an app, if it is declared and can be opened.
+    /// Returns an app with its values as they were declared, or `None` if it is not declared or can't be opened.
     pub fn app(&self, state: &State, name: &ServiceName) -> Option<AppSpec> {
         let opened = self.service(state, state.declared_service(name)?);
         opened.inspect_err(|e| warn!(service = %name, "{e}")).ok()?.app.map(|app| *app)
@@ -223,6 +235,7 @@ impl SealedDeclaration {
     fn with_values(&self, state: &State) -> Option<Declared> {
         let values = self.values(state);
         let mut declared = state.declared.clone()?;
+
         values.open_text(&mut declared.text);
         values.open_settings(&mut declared.spec);
         for service in declared.spec.services.values_mut() {
@@ -255,11 +268,13 @@ impl SealedDeclaration {
         opened
     }
 
-    /// `None`: an earlier version has applied the declaration. Fails unless this member can open all of it.
+    /// Returns the declaration's source files, or `None` if an earlier version has applied it. Fails unless this member
+    /// can open all of the declaration.
     pub fn sources(&self, state: &State) -> Result<Option<SourceFiles>, CommandError> {
         if self.is_witness() && state.secrets.keys().any(|name| is_declarations_secret(name)) {
             return Err(not_on_a_witness());
         }
+
         let open = || -> anyhow::Result<_> {
             if let Some(sealed) = state.secrets.get(VALUES_SECRET) {
                 self.open::<SealedValues>(VALUES_SECRET, sealed)?;
@@ -272,20 +287,21 @@ impl SealedDeclaration {
         })
     }
 
-    /// The values to take out of what the engine says.
+    /// Returns the mask that hides the declaration's values in the engine's messages.
     pub fn mask(&self) -> Arc<ValueMask> {
         let state = self.node.state().borrow();
-        let mut kept = self.mask.lock();
-        if !kept.0.ptr_eq(&Arc::downgrade(&state)) {
-            *kept = (Arc::downgrade(&state), Arc::new(self.mask_of(&state)));
+        let mut cached = self.mask.lock();
+        if !cached.0.ptr_eq(&Arc::downgrade(&state)) {
+            *cached = (Arc::downgrade(&state), Arc::new(self.mask_of(&state)));
         }
-        kept.1.clone()
+        cached.1.clone()
     }
 
     fn mask_of(&self, state: &State) -> ValueMask {
         let Some((Declared { spec, .. }, sources)) = self.opened(state) else { return ValueMask::default() };
         // What this radiator can't open it has not given to its engine either.
         let variables = sources.ok().flatten().unwrap_or_default().variables;
+
         let of_services = spec.services.values().flat_map(|service| service.environment.values());
         let of_services = of_services.filter_map(|value| match value {
             EnvValue::Secret(name) => Some(name),
@@ -294,6 +310,7 @@ impl SealedDeclaration {
         let of_apps = spec.services.values().flat_map(|service| &service.app).flat_map(|app| app.secrets());
         let secrets =
             of_services.chain(of_apps).filter_map(|name| home_keys::open_named(&self.node, state, name).ok());
+
         ValueMask::of(&spec, &variables, secrets.collect())
     }
 }
@@ -332,6 +349,7 @@ mod tests {
             (app, specs.plans()["notes"].as_ref().unwrap().hash())
         };
         let is_in_clear = || serde_json::to_string(&*home.state()).unwrap().contains("hunter2");
+
         home.apply(declare(&home.state(), declared())).await;
         let before = hashes();
         assert!(is_in_clear() && specs.sealed.sources(&home.state()).unwrap().is_none());
@@ -343,6 +361,7 @@ mod tests {
         let Command::Declare { text, spec, sealed, .. } = &mut again else { unreachable!() };
         *sealed = specs.sealed.seal(&home.state(), text, spec, Some(&sources), &BTreeMap::new()).unwrap();
         home.apply(again).await;
+
         assert!(!is_in_clear());
         assert_eq!(hashes(), before);
         assert_eq!(specs.sealed.opened_state(&home.state()).spec(), Some(&declared()));
@@ -355,10 +374,12 @@ mod tests {
         let home = SmallHome::new().await;
         let sealing = SealedDeclaration::new(home.node.clone());
         let notes = "notes".parse().unwrap();
+
         let mut first = declare(&home.state(), declared());
         let Command::Declare { text, spec, sealed, .. } = &mut first else { unreachable!() };
         *sealed = sealing.seal(&home.state(), text, spec, None, &BTreeMap::new()).unwrap();
         home.apply(first).await;
+
         let mut state = State::clone(&home.state());
         state.services.get_mut::<ServiceName>(&notes).unwrap().epoch = 1;
         let former = state.spec().unwrap().services[&notes].clone();
@@ -381,6 +402,7 @@ mod tests {
         home.apply(declare(&home.state(), declared())).await;
         let wiki: ServiceName = "wiki".parse().unwrap();
         let mut state = State::clone(&home.state());
+
         let going_back = Update {
             number: 1,
             wish: UpdateWish { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },
@@ -393,6 +415,7 @@ mod tests {
             applied: None,
         };
         state.updates.insert(wiki.clone(), going_back);
+
         let mut again = declared();
         SealedDeclaration::new(home.node.clone())
             .seal(&state, &mut String::new(), &mut again, None, &BTreeMap::new())

@@ -19,16 +19,17 @@ use thermidor_services::docker::{Engine, EngineError, LogFilter, LogHistory, Sta
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 
-/// How many lines a reader who follows asks for at first. The engine reads that many at each question.
+/// How many lines a following reader requests at first. The engine reads that many for each request.
 const FOLLOWED_LINES_MAX: usize = 2000;
 
-/// The most text in one radiator's answer; older lines are left out.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// The most text in one radiator's response. Older lines are left out.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// How much longer than its engine a radiator may take to answer.
-const ANSWER_MARGIN: Duration = Duration::from_secs(3);
+const RESPONSE_MARGIN: Duration = Duration::from_secs(3);
 
 const EXPIRY_INTERVAL: Duration = Duration::from_hours(1);
+
 const NS_PER_MS: i64 = 1_000_000;
 
 /// How long after its time a line may become readable.
@@ -54,18 +55,19 @@ pub struct LogShare {
 }
 
 impl ReadLog {
+    #[deprecated = "answer=>handle"]
     pub async fn answer(self, engine: &Engine) -> Result<LogShare, EngineError> {
-        // What is written during the reading is left to the next one. That goes on after the last line of this one, and
-        // would miss what another part has written before that line.
+        // Lines that are written during this read are left to the next read. That one continues after the last line
+        // returned here, and would miss what another part has written before that line.
         let read_at_ns = now_ns();
         let until_ns = self.filter.until_ns.map_or(read_at_ns, |wanted| wanted.min(read_at_ns));
         let filter = LogFilter { until_ns: Some(until_ns), ..self.filter.clone() };
-        let mut history = engine.log_history(&self.service, &filter, self.engine_time()).await?;
+        let mut history = engine.log_history(&self.service, &filter, self.engine_timeout()).await?;
 
         let mut bytes = 0;
         let too_old = history.lines.iter().rposition(|line| {
             bytes += line.text.len();
-            bytes > ANSWER_BYTES_MAX
+            bytes > RESPONSE_BYTES_MAX
         });
         if let Some(last) = too_old {
             history.lines.drain(..=last);
@@ -75,7 +77,7 @@ impl ReadLog {
     }
 
     /// A small machine needs a while for a whole night's lines.
-    fn engine_time(&self) -> Duration {
+    fn engine_timeout(&self) -> Duration {
         let seconds = if self.filter.tail > FOLLOWED_LINES_MAX { 20 } else { 5 };
         slowness::stretched(Duration::from_secs(seconds))
     }
@@ -102,18 +104,18 @@ pub enum LogGap {
     Cut(String),
 }
 
-async fn ask(node: &Node, member: NodeId, request: ReadLog) -> Result<LogShare, LogGap> {
+async fn request_share(node: &Node, member: NodeId, request: ReadLog) -> Result<LogShare, LogGap> {
     let state = node.state().borrow();
     let radiator = state.name_of(member);
-    call(node, member, &request, request.engine_time() + slowness::stretched(ANSWER_MARGIN)).await.map_err(
-        |why| match why {
+    call(node, member, &request, request.engine_timeout() + slowness::stretched(RESPONSE_MARGIN))
+        .await
+        .map_err(|why| match why {
             MemberError::Call(CallError::Unreachable(_)) if state.is_powered_off(member) => {
                 LogGap::PoweredOff(radiator)
             }
             MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_)) => LogGap::Silent(radiator),
             why => LogGap::Failed { radiator, why },
-        },
-    )
+        })
 }
 
 fn not_running(service: &ServiceName) -> CommandError {
@@ -128,7 +130,7 @@ fn not_running(service: &ServiceName) -> CommandError {
 pub async fn of_active(node: &Node, service: ServiceName) -> Result<Vec<StampedLine>, CommandError> {
     let active = node.state().borrow().active_radiator(&service).ok_or_else(|| not_running(&service))?;
     let filter = LogFilter { part: None, tail: FOLLOWED_LINES_MAX, after_ns: None, until_ns: None };
-    let share = ask(node, active, ReadLog { service, filter }).await;
+    let share = request_share(node, active, ReadLog { service, filter }).await;
     let history = share.map_err(|gap| CommandError::new(gap.to_string()))?.history;
     match history.engine_error {
         Some(failure) => Err(CommandError { hint: failure.kind.hint(), ..CommandError::new(failure.text) }),
@@ -138,6 +140,7 @@ pub async fn of_active(node: &Node, service: ServiceName) -> Result<Vec<StampedL
 
 /// Lines in the order of their times, and what is missing among them.
 #[derive(Debug, Default)]
+#[deprecated = "LogPiece=>LogChunk"]
 pub struct LogPiece {
     pub lines: Vec<StampedLine>,
     pub gaps: Vec<LogGap>,
@@ -152,7 +155,7 @@ pub struct LogReader {
     read_until_ns: BTreeMap<NodeId, i64>,
     /// The epoch and the active at the last reading.
     placement: Option<(u64, Option<NodeId>)>,
-    /// The radiators whose last question has failed.
+    /// The radiators whose last request has failed.
     failed: BTreeSet<NodeId>,
     since_ns: Option<i64>,
     until_ns: Option<i64>,
@@ -168,6 +171,7 @@ impl LogReader {
     ) -> Result<(Self, LogPiece), CommandError> {
         let state = node.state().borrow();
         ensure_declared(&state, &service, part.as_ref())?;
+
         let in_ns = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX).saturating_mul(NS_PER_MS);
         let mut reader = Self {
             node: node.clone(),
@@ -181,23 +185,26 @@ impl LogReader {
         };
 
         let radiators = Vec::from_iter(state.radiators().map(|(id, _)| *id));
-        let piece = reader.read(&radiators, Some(tail)).await;
-        if reader.failed.len() == radiators.len() && piece.lines.is_empty() {
-            let gaps = Vec::from_iter(piece.gaps.iter().map(LogGap::to_string)).join("; ");
+        let chunk = reader.read(&radiators, Some(tail)).await;
+        if reader.failed.len() == radiators.len() && chunk.lines.is_empty() {
+            let gaps = Vec::from_iter(chunk.gaps.iter().map(LogGap::to_string)).join("; ");
             return Err(CommandError::new(format!("can't read the log of {}: {gaps}", reader.service))
                 .with_hint("`thermidor status` shows what is wrong with the radiators"));
         }
-        let has_no_log = piece.lines.is_empty() && piece.gaps.is_empty() && tail > 0 && since_ms.is_none();
+
+        let has_no_log = chunk.lines.is_empty() && chunk.gaps.is_empty() && tail > 0 && since_ms.is_none();
         if has_no_log && state.active_radiator(&reader.service).is_none() {
             return Err(not_running(&reader.service));
         }
-        Ok((reader, piece))
+        Ok((reader, chunk))
     }
 
-    /// Only the active writes. But after a move the radiator before it has the service's last words, so all are asked once.
+    /// Returns the lines since the last read. Only the active radiator writes, but after a move the previous one has
+    /// the service's last lines, so all radiators are queried once.
     pub async fn next(&mut self) -> LogPiece {
         let state = self.node.state().borrow();
         let present = placement(&state, &self.service);
+
         let radiators = if std::mem::replace(&mut self.placement, present) == present {
             Vec::from_iter(state.active_radiator(&self.service))
         } else {
@@ -213,58 +220,63 @@ impl LogReader {
             service: self.service.clone(),
             filter: LogFilter { part: self.part.clone(), tail, after_ns, until_ns: self.until_ns },
         };
-        match ask(&self.node, member, request(tail.unwrap_or(FOLLOWED_LINES_MAX))).await {
+
+        match request_share(&self.node, member, request(tail.unwrap_or(FOLLOWED_LINES_MAX))).await {
             Ok(share) if tail.is_none() && share.history.has_reached_tail => {
-                ask(&self.node, member, request(usize::MAX)).await
+                request_share(&self.node, member, request(usize::MAX)).await
             }
             share => share,
         }
     }
 
     async fn read(&mut self, radiators: &[NodeId], tail: Option<usize>) -> LogPiece {
-        let asked_at_ns = now_ns();
-        let answers = join_all(radiators.iter().map(|member| self.share_of(*member, tail))).await;
+        let requested_at_ns = now_ns();
+        let responses = join_all(radiators.iter().map(|member| self.share_of(*member, tail))).await;
 
-        let mut piece = LogPiece::default();
-        for (&member, answer) in radiators.iter().zip(answers) {
-            match answer {
-                Ok(LogShare { history, read_at_ns }) => {
-                    let until_ns = self.read_until_ns.entry(member).or_insert(read_at_ns);
-                    *until_ns = history.lines.last().map_or(*until_ns, |line| line.at_ns);
-                    // The engine filters by whole seconds, and would send the end of a burst again and again.
-                    if history.engine_error.is_none() {
-                        *until_ns = (*until_ns).max(read_at_ns - STAMP_LAG_NS);
-                    }
-                    piece.lines.extend(history.lines);
-
-                    let radiator = self.node.state().borrow().name_of(member);
-                    if history.is_cut {
-                        piece.gaps.push(LogGap::Cut(radiator.clone()));
-                    }
-                    match history.engine_error {
-                        Some(why) if self.failed.insert(member) => {
-                            piece.gaps.push(LogGap::Engine { radiator, why })
-                        }
-                        Some(_) => {}
-                        None => drop(self.failed.remove(&member)),
-                    }
-                }
+        let mut chunk = LogPiece::default();
+        for (&member, response) in radiators.iter().zip(responses) {
+            match response {
+                Ok(share) => self.add_share(member, share, &mut chunk),
                 Err(gap) => {
                     // If it comes back, its old lines must not appear after newer ones.
-                    self.read_until_ns.entry(member).or_insert(asked_at_ns);
+                    self.read_until_ns.entry(member).or_insert(requested_at_ns);
                     if self.failed.insert(member) {
-                        piece.gaps.push(gap);
+                        chunk.gaps.push(gap);
                     }
                 }
             }
         }
 
-        piece.lines.sort_by_key(|line| line.at_ns);
-        piece.lines.drain(..piece.lines.len().saturating_sub(tail.unwrap_or(usize::MAX)));
-        piece
+        chunk.lines.sort_by_key(|line| line.at_ns);
+        chunk.lines.drain(..chunk.lines.len().saturating_sub(tail.unwrap_or(usize::MAX)));
+        chunk
     }
 
-    /// The lines as they are printed.
+    /// Adds a radiator's lines and gaps to `chunk`, and records how far its log has been read.
+    fn add_share(&mut self, member: NodeId, share: LogShare, chunk: &mut LogPiece) {
+        let LogShare { history, read_at_ns } = share;
+        let until_ns = self.read_until_ns.entry(member).or_insert(read_at_ns);
+        if let Some(last) = history.lines.last() {
+            *until_ns = last.at_ns;
+        }
+        // The engine filters by whole seconds, and would send the end of a burst again and again.
+        if history.engine_error.is_none() {
+            *until_ns = (*until_ns).max(read_at_ns - STAMP_LAG_NS);
+        }
+        chunk.lines.extend(history.lines);
+
+        let radiator = self.node.state().borrow().name_of(member);
+        if history.is_cut {
+            chunk.gaps.push(LogGap::Cut(radiator.clone()));
+        }
+        match history.engine_error {
+            Some(why) if self.failed.insert(member) => chunk.gaps.push(LogGap::Engine { radiator, why }),
+            Some(_) => {}
+            None => drop(self.failed.remove(&member)),
+        }
+    }
+
+    /// Formats the lines for printing.
     pub fn printed(&self, lines: Vec<StampedLine>, timestamps: bool) -> impl Iterator<Item = String> + use<> {
         let state = self.node.state().borrow();
         let parts = state.declared_app(&self.service).into_iter().flat_map(|app| app.parts.keys());
@@ -296,6 +308,7 @@ fn ensure_declared(state: &State, name: &ServiceName, part: Option<&PartName>) -
     if !state.services.contains_key(name) {
         return Err(state.unknown_service(name).into());
     }
+
     let Some(part) = part else { return Ok(()) };
     let Some(app) = state.declared_app(name) else {
         return Err(CommandError::advised(
@@ -304,6 +317,7 @@ fn ensure_declared(state: &State, name: &ServiceName, part: Option<&PartName>) -
             format!("run `thermidor logs {name}`"),
         ));
     };
+
     if !app.parts.contains_key(part) {
         let parts = Vec::from_iter(app.parts.keys().cloned()).join(", ");
         return Err(CommandError::new(format!("{name} has no part `{part}`: its parts are {parts}")));

@@ -12,22 +12,22 @@ use tracing::debug;
 
 /// After an event the engine is asked at once and again after this time, because it may send the event before it shows
 /// the change.
-const ECHO: Duration = Duration::from_millis(200);
+const RELIST_DELAY: Duration = Duration::from_millis(200);
 
 /// How a listing has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ListingEnd {
-    /// With the containers, or with an error that took no time.
+    /// The engine has returned the containers, or an error that took no time.
     Answered,
     TimedOut,
 }
 
-/// One listing at a time, for all who asked before it began. So an older one never replaces a newer one either.
+/// Runs one listing at a time, which serves all requests from before it began. So an older list never replaces a newer.
 #[derive(Debug, Default)]
 pub struct SharedListing {
     /// How many requests were made.
-    asked: AtomicU64,
-    /// How many of them are served; locked during a listing.
+    requested: AtomicU64,
+    /// How many requests have been served. The lock is held during a listing.
     served: Mutex<u64>,
 }
 
@@ -35,15 +35,16 @@ impl SharedListing {
     /// Returns after a listing that began after this call, or after one that ran out of time meanwhile: nobody waits
     /// twice for an engine that hangs.
     pub async fn request(&self, list: impl Future<Output = ListingEnd>) {
-        let number = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
+        let number = self.requested.fetch_add(1, Ordering::SeqCst) + 1;
         let mut served = self.served.lock().await;
         if *served >= number {
             return;
         }
-        let asked_before = self.asked.load(Ordering::SeqCst);
+
+        let requested_before = self.requested.load(Ordering::SeqCst);
         *served = match list.await {
-            ListingEnd::Answered => asked_before,
-            ListingEnd::TimedOut => self.asked.load(Ordering::SeqCst),
+            ListingEnd::Answered => requested_before,
+            ListingEnd::TimedOut => self.requested.load(Ordering::SeqCst),
         };
     }
 }
@@ -54,14 +55,17 @@ pub async fn list_after_events<F: Future<Output = ()>>(
     events: impl Stream<Item = Result<ContainerEvent, EngineError>>,
     list: impl Fn() -> F,
 ) -> String {
-    let heard = Notify::new();
+    let event_received = Notify::new();
     tokio::select! {
-        why = listen(events, &heard) => why,
-        never = list_when_heard(&heard, list) => match never {},
+        reason = listen(events, &event_received) => reason,
+        never = list_on_event(&event_received, list) => match never {},
     }
 }
 
-async fn listen(events: impl Stream<Item = Result<ContainerEvent, EngineError>>, heard: &Notify) -> String {
+async fn listen(
+    events: impl Stream<Item = Result<ContainerEvent, EngineError>>,
+    event_received: &Notify,
+) -> String {
     let mut events = pin!(events);
     loop {
         match events.next().await {
@@ -69,16 +73,16 @@ async fn listen(events: impl Stream<Item = Result<ContainerEvent, EngineError>>,
             Some(Err(e)) => return e.to_string(),
             None => return "the engine closed it".into(),
         }
-        heard.notify_one();
+        event_received.notify_one();
     }
 }
 
-async fn list_when_heard<F: Future<Output = ()>>(heard: &Notify, list: impl Fn() -> F) -> Infallible {
-    let mut echoes = false;
+async fn list_on_event<F: Future<Output = ()>>(event_received: &Notify, list: impl Fn() -> F) -> Infallible {
+    let mut must_relist = false;
     loop {
-        echoes = tokio::select! {
-            () = heard.notified() => true,
-            () = tokio::time::sleep(ECHO), if echoes => false,
+        must_relist = tokio::select! {
+            () = event_received.notified() => true,
+            () = tokio::time::sleep(RELIST_DELAY), if must_relist => false,
         };
         list().await;
     }
@@ -137,12 +141,14 @@ mod tests {
             }
             std::future::ready(())
         };
+
         let quiet = async {
             second.notified().await;
-            tokio::time::sleep(2 * ECHO).await;
+            tokio::time::sleep(2 * RELIST_DELAY).await;
         };
+
         tokio::select! {
-            why = list_after_events(events, list) => panic!("{why}"),
+            reason = list_after_events(events, list) => panic!("{reason}"),
             () = quiet => {}
         }
         // The first event may wake the listing by itself.

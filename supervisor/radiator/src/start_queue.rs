@@ -7,15 +7,15 @@ use thermidor_host::slowness;
 use thermidor_model::reconcile::Step;
 use thermidor_model::{ServiceName, State};
 
-/// So many starts begin without waiting for each other.
-const AT_ONCE: usize = 4;
+/// How many starts begin without waiting for each other.
+const CONCURRENT_STARTS: usize = 4;
 
 /// Starts may be slow because they fill a volume or hang, so a fifth begins when the latest has taken this long. A sixth
 /// waits twice as long, and so on, which keeps them from piling up if it is the engine that is slow.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SLOW_START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// After this time a start waits for something other than the engine, and no longer counts.
-const COUNTS_FOR: Duration = Duration::from_secs(60);
+const COUNTED_AGE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct StartQueue {
@@ -35,8 +35,9 @@ impl StartQueue {
         has_step_in_progress: impl Fn(&ServiceName) -> bool,
         now: Instant,
     ) {
-        self.counted.retain(|_, began| now - *began < slowness::stretched(COUNTS_FOR));
-        self.failed.retain(|_, at| now - *at < slowness::stretched(COUNTS_FOR));
+        self.counted.retain(|_, began| now - *began < slowness::stretched(COUNTED_AGE_MAX));
+        self.failed.retain(|_, at| now - *at < slowness::stretched(COUNTED_AGE_MAX));
+
         let starts = steps.iter().filter(|(_, step)| matches!(step, Step::Start { .. }));
         let mut due: Vec<ServiceName> =
             starts.map(|(service, _)| service).filter(|it| !has_step_in_progress(it)).cloned().collect();
@@ -44,6 +45,7 @@ impl StartQueue {
             let spec = state.declared_service(service);
             (self.failed.get(service).copied(), spec.is_none_or(|spec| spec.volumes.is_empty()))
         });
+
         for service in due {
             if self.has_room(now) || state.mail_settings(&service).is_some() {
                 self.counted.insert(service, now);
@@ -54,23 +56,25 @@ impl StartQueue {
     }
 
     fn has_room(&self, now: Instant) -> bool {
-        let Some(further) = self.counted.len().checked_sub(AT_ONCE) else { return true };
-        let patience = slowness::stretched(PATIENCE) * (further as u32 + 1);
-        self.counted.values().all(|began| now - *began >= patience)
+        let Some(further) = self.counted.len().checked_sub(CONCURRENT_STARTS) else { return true };
+        let timeout = slowness::stretched(SLOW_START_TIMEOUT) * (further as u32 + 1);
+        self.counted.values().all(|began| now - *began >= timeout)
     }
 
-    /// Notes the end of a service's start.
+    /// Records the end of a service's start.
+    #[deprecated = "note_end=>record_end"]
     pub fn note_end(&mut self, service: &ServiceName, has_succeeded: bool, now: Instant) {
         let began = self.counted.remove(service);
         if !has_succeeded {
             self.failed.insert(service.clone(), now);
             return;
         }
+
         self.failed.remove(service);
-        let patience = slowness::stretched(PATIENCE);
-        if let Some(began) = began.filter(|began| now - *began < patience) {
+        let timeout = slowness::stretched(SLOW_START_TIMEOUT);
+        if let Some(began) = began.filter(|began| now - *began < timeout) {
             // The engine is quick, so the starts that this one has overtaken wait for something else.
-            self.counted.retain(|_, other| *other + patience > began);
+            self.counted.retain(|_, other| *other + timeout > began);
         }
     }
 

@@ -19,7 +19,7 @@ const SINGLE_EVENTS_MAX: u32 = 10;
 const SUMMARY_INTERVAL: Duration = Duration::from_hours(1);
 const RETRY_DELAY: Duration = Duration::from_secs(20);
 
-/// The crashes of a container, until a whole interval has none to sum up.
+/// The recent crashes of a container. A series ends when a whole interval has no crash to sum up.
 #[derive(Debug)]
 struct Series {
     single_events: u32,
@@ -39,7 +39,7 @@ struct CrashLedger(BTreeMap<CrashSeries, Series>);
 
 impl CrashLedger {
     /// Returns whether the crash gets an event of its own.
-    fn note(&mut self, key: CrashSeries, exit_code: i64, now: Instant, now_ms: UnixMs) -> bool {
+    fn record(&mut self, key: CrashSeries, exit_code: i64, now: Instant, now_ms: UnixMs) -> bool {
         let first = Series { single_events: 0, summary_at: now + SUMMARY_INTERVAL, unrecorded: None };
         let series = self.0.entry(key).or_insert(first);
         if series.single_events < SINGLE_EVENTS_MAX {
@@ -73,7 +73,7 @@ impl CrashLedger {
     }
 }
 
-/// Tries again while the home has no majority, for as long as one series lasts.
+/// Records an event. Retries while the home has no majority, for at most one summary interval.
 async fn record(node: Node, mut event: RadiatorEvent) {
     let began = Instant::now();
     let began_ms = unix_ms();
@@ -89,7 +89,7 @@ async fn record(node: Node, mut event: RadiatorEvent) {
 pub struct CrashRecorder {
     containers: Containers,
     crashes: mpsc::Receiver<Crash>,
-    /// The crash that the next round is about. Without one, that round records the summaries.
+    /// The crash that the next round records. If it is `None`, that round records the summaries.
     received: Option<Crash>,
     ledger: CrashLedger,
 }
@@ -108,7 +108,7 @@ impl CrashRecorder {
         }
 
         let series = CrashSeries { service, part, is_out_of_memory };
-        if self.ledger.note(series.clone(), exit_code, Instant::now(), unix_ms()) {
+        if self.ledger.record(series.clone(), exit_code, Instant::now(), unix_ms()) {
             let radiator = self.radiator_name();
             self.spawn_recording(RadiatorEvent::Crashed { series, radiator, exit_code, noticed_ms: None });
         }
@@ -184,10 +184,11 @@ mod tests {
         for minute in 0..12 * 60 {
             let now = began + Duration::from_mins(minute);
             counts.extend(ledger.take_summaries(now).iter().map(|(_, summary)| summary.count));
-            if minute < 150 && ledger.note(key(false), 3, now, 7) {
+            if minute < 150 && ledger.record(key(false), 3, now, 7) {
                 counts.push(1);
             }
         }
+
         assert_eq!(counts, [vec![1; 10], vec![50, 60, 30]].concat());
         assert_eq!(ledger.next_summary_at(), None, "the next crash is recorded at once");
     }
@@ -196,10 +197,10 @@ mod tests {
     fn lack_of_memory_gets_its_event_also_among_other_crashes() {
         let mut ledger = CrashLedger::default();
         let now = Instant::now();
-        let mut has_event = |code| ledger.note(key(false), code, now, 7);
+        let mut has_event = |code| ledger.record(key(false), code, now, 7);
         assert!((0..SINGLE_EVENTS_MAX).all(|_| has_event(1)));
         assert_eq!([139, 3].map(has_event), [false, false]);
-        assert!(ledger.note(key(true), 137, now, 7));
+        assert!(ledger.record(key(true), 137, now, 7));
 
         let summary = CrashSummary { count: 2, exit_codes: [3, 139].into(), last_ms: 7 };
         assert_eq!(ledger.take_summaries(now + SUMMARY_INTERVAL), [(key(false), summary)]);

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use thermidor_api::digest::Digest;
 
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// ntfy turns a message of more than 4,096 bytes into an attachment.
 const NTFY_MAX_BYTES: usize = 4000;
@@ -19,24 +19,24 @@ const NTFY_MAX_BYTES: usize = 4000;
 pub struct Endpoint {
     url: Url,
     token: Option<String>,
-    /// For a URL from the web page: the only addresses that may be called.
-    checked: Option<Vec<SocketAddr>>,
+    /// The only addresses that may be called, if the URL was entered on the web page.
+    allowed_addresses: Option<Vec<SocketAddr>>,
 }
 
 impl Endpoint {
     pub fn new(url: &str, token: Option<String>) -> anyhow::Result<Self> {
         let url = Url::parse(url.trim()).ok().filter(|url| ["http", "https"].contains(&url.scheme()));
-        Ok(Self { url: url.context("its URL is no http or https address")?, token, checked: None })
+        Ok(Self { url: url.context("its URL is no http or https address")?, token, allowed_addresses: None })
     }
 
-    /// Its name is looked up once, so it can't lead elsewhere between the check and the call.
+    /// Checks a URL from the web page. Its host is resolved only once, so it can't change between check and call.
     pub async fn from_page(url: &str) -> anyhow::Result<Self> {
         let mut endpoint = Self::new(url, None)?;
-        endpoint.checked = Some(typed_url::addresses(&endpoint.url).await?);
+        endpoint.allowed_addresses = Some(typed_url::addresses(&endpoint.url).await?);
         Ok(endpoint)
     }
 
-    /// A priority or a link in the declared URL wins, because ntfy reads the first of each.
+    /// Sends a digest to ntfy. A priority or a link in the declared URL wins, because ntfy reads the first of each.
     pub async fn ntfy(&self, home: &str, digest: &Digest, link: Option<String>) -> anyhow::Result<()> {
         let mut url = self.url.clone();
         let title =
@@ -45,12 +45,13 @@ impl Endpoint {
         url.query_pairs_mut()
             .extend_pairs([("title", title), ("priority", priority)])
             .extend_pairs(link.map(|it| ("click", it)));
+
         let text = digest.body.trim_end();
         let text = &text[..text.floor_char_boundary(NTFY_MAX_BYTES)];
         self.send(self.client(Policy::none())?.post(url).body(text.to_owned())).await
     }
 
-    /// `text` is the key that the webhooks of Slack, Mattermost and Matrix's bridges read.
+    /// Posts a digest as JSON. `text` is the key that the webhooks of Slack, Mattermost and Matrix's bridges read.
     pub async fn webhook(&self, home: &str, digest: &Digest) -> anyhow::Result<()> {
         let body = json!({
             "version": 1, "home": home, "id": digest.up_to, "title": digest.subject, "text": digest.body.trim_end(),
@@ -64,22 +65,27 @@ impl Endpoint {
 
     /// For a URL from the web page, the error is a [`TopicFailure`].
     async fn send(&self, request: RequestBuilder) -> anyhow::Result<()> {
-        let request = self.token.iter().fold(request, |request, token| request.bearer_auth(token.trim()));
+        let request = match &self.token {
+            Some(token) => request.bearer_auth(token.trim()),
+            None => request,
+        };
         let host = self.url.host_str().unwrap_or_default();
+
         let (failure, detail) = match request.send().await {
-            Ok(answer) if answer.status().is_success() => return Ok(()),
-            Ok(answer) => (
-                TopicFailure::of_status(answer.status()),
-                anyhow::anyhow!("{host} answers {}", answer.status()),
+            Ok(response) if response.status().is_success() => return Ok(()),
+            Ok(response) => (
+                TopicFailure::of_status(response.status()),
+                anyhow::anyhow!("{host} answers {}", response.status()),
             ),
-            Err(why) => {
+            Err(error) => {
                 // The outer errors only name the layers of the library.
-                let failure = TopicFailure::of_error(&why);
-                let why = anyhow::Error::new(why.without_url());
-                (failure, anyhow::anyhow!("can't reach {host}: {}", why.root_cause()))
+                let failure = TopicFailure::of_error(&error);
+                let error = anyhow::Error::new(error.without_url());
+                (failure, anyhow::anyhow!("can't reach {host}: {}", error.root_cause()))
             }
         };
-        if self.checked.is_none() {
+
+        if self.allowed_addresses.is_none() {
             return Err(detail);
         }
 
@@ -89,8 +95,8 @@ impl Endpoint {
 
     /// A POST that is redirected would arrive as a GET, without its message.
     fn client(&self, redirects: Policy) -> anyhow::Result<Client> {
-        let builder = Client::builder().http1_only().timeout(ANSWER_MAX);
-        let builder = match &self.checked {
+        let builder = Client::builder().http1_only().timeout(REQUEST_TIMEOUT);
+        let builder = match &self.allowed_addresses {
             // A proxy would look the name up again.
             Some(addresses) => builder
                 .no_proxy()
@@ -108,14 +114,15 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// What a server hears that answers with this status.
-    async fn heard(
+    /// Runs `send` against a server that responds with `status`. Returns the request and the result of `send`.
+    async fn capture_request(
         status: &str,
         send: impl AsyncFnOnce(Endpoint) -> anyhow::Result<()>,
     ) -> (String, anyhow::Result<()>) {
         let _installed_before = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/sesame", listener.local_addr().unwrap());
+
         let serve = async {
             let mut stream = listener.accept().await.unwrap().0;
             let mut request = Vec::new();
@@ -127,15 +134,16 @@ mod tests {
             while !is_whole(&String::from_utf8_lossy(&request)) {
                 assert!(stream.read_buf(&mut request).await.unwrap() > 0);
             }
-            let answer = format!("HTTP/1.1 {status}\r\nlocation: /elsewhere\r\ncontent-length: 0\r\n\r\n");
-            stream.write_all(answer.as_bytes()).await.unwrap();
+            let response = format!("HTTP/1.1 {status}\r\nlocation: /elsewhere\r\ncontent-length: 0\r\n\r\n");
+            stream.write_all(response.as_bytes()).await.unwrap();
             String::from_utf8(request).unwrap()
         };
+
         tokio::join!(serve, send(Endpoint::new(&url, Some("tk_1\n".into())).unwrap()))
     }
 
     async fn failure_from_page(mut endpoint: Endpoint) -> anyhow::Result<()> {
-        endpoint.checked = Some(vec![([127, 0, 0, 1], 0).into()]);
+        endpoint.allowed_addresses = Some(vec![([127, 0, 0, 1], 0).into()]);
         endpoint.heartbeat().await
     }
 
@@ -148,7 +156,7 @@ mod tests {
             ("404 Not Found", TopicFailure::NoTopic),
             ("500 Internal Server Error", TopicFailure::ServerError),
         ] {
-            assert_eq!(kind(heard(status, failure_from_page).await.1), failure);
+            assert_eq!(kind(capture_request(status, failure_from_page).await.1), failure);
         }
 
         // This server has no HTTPS, and then it is gone.
@@ -166,19 +174,21 @@ mod tests {
     #[tokio::test]
     async fn each_channel_gets_the_text_as_it_is_and_a_refusal_is_an_error_without_the_url() {
         let digest = Digest::unrecorded("maison", None, "salon: \"colder\" than 7 °C", 5);
-        let (request, sent) = heard("200 OK", async |to| to.ntfy("maison", &digest, None).await).await;
+        let (request, sent) =
+            capture_request("200 OK", async |to| to.ntfy("maison", &digest, None).await).await;
         assert!(sent.is_ok() && request.starts_with("POST /sesame?title=maison&priority=3 "), "{request}");
         assert!(
             request.contains("authorization: Bearer tk_1\r\n") && request.ends_with("\"colder\" than 7 °C")
         );
 
-        let (request, _) = heard("204 No Content", async |to| to.webhook("maison", &digest).await).await;
+        let (request, _) =
+            capture_request("204 No Content", async |to| to.webhook("maison", &digest).await).await;
         let body: serde_json::Value =
             serde_json::from_str(request.split_once("\r\n\r\n").unwrap().1).unwrap();
         assert_eq!(body["text"], "salon: \"colder\" than 7 °C");
 
         for status in ["403 Forbidden", "301 Moved Permanently"] {
-            let (_, sent) = heard(status, async |to| to.webhook("maison", &digest).await).await;
+            let (_, sent) = capture_request(status, async |to| to.webhook("maison", &digest).await).await;
             assert_eq!(format!("{:#}", sent.unwrap_err()), format!("127.0.0.1 answers {status}"));
         }
         let closed = Endpoint::new("http://127.0.0.1:1/sesame", None).unwrap().heartbeat().await.unwrap_err();

@@ -13,13 +13,13 @@ use thermidor_model::{Problem, ProblemCode, ProblemSubject};
 use thermidor_raft::Node;
 use thermidor_worker::Worker;
 
-const EVERY: Duration = Duration::from_secs(10);
-/// A machine counts as on for so long after its last attempt to connect.
-const ON_FOR: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a machine counts as switched on after its last attempt to connect.
+const ONLINE_WINDOW: Duration = Duration::from_secs(600);
 
-const RECIPE: &str = "\"A machine returns after a rescue\" in the manual";
+const MANUAL_SECTION: &str = "\"A machine returns after a rescue\" in the manual";
 
-fn returned(ip: IpAddr) -> Problem {
+fn returned_machine_problem(ip: IpAddr) -> Problem {
     let text = format!(
         "the home was rescued or recovered without the machine at {ip}, which is on again. Its copies are kept"
     );
@@ -30,16 +30,17 @@ fn returned(ip: IpAddr) -> Problem {
         .advise(". ", hint)
 }
 
-/// One problem for all the images that a machine has kept.
-fn kept_images(radiator: String, folders: &[PathBuf]) -> Option<Problem> {
-    let those = match folders.len() {
+/// Returns one problem for all the images that a machine has kept, or `None` if there are none.
+fn kept_images_problem(radiator: String, folders: &[PathBuf]) -> Option<Problem> {
+    let folder_phrase = match folders.len() {
         0 => return None,
         1 => "that folder",
         _ => "those folders",
     };
+
     let folders = Vec::from_iter(folders.iter().map(|folder| folder.display().to_string()));
     let text = format!("{} may have data that the home lacks", listed(&folders));
-    let hint = format!("bring it back as {RECIPE} shows, then delete {those}");
+    let hint = format!("bring it back as {MANUAL_SECTION} shows, then delete {folder_phrase}");
     Some(
         Problem::new(ProblemCode::FilesKept, text)
             .about(ProblemSubject::Radiator { name: radiator })
@@ -68,22 +69,23 @@ impl Worker for ReturnedMachineMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(EVERY)
+        Some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
         let paths = self.paths.clone();
-        let on = self.node.outdated_callers(ON_FOR);
+        let returned_ips = self.node.outdated_callers(ONLINE_WINDOW);
         let radiator = state.name_of(self.node.id());
+
         let folders = blocking(move || former_images::with_own_writes(&paths, &state)).await;
         let folders = folders.unwrap_or_else(|e| {
             tracing::warn!("can't list the images from before this machine joined again: {e}");
             Vec::new()
         });
 
-        let mut problems = Vec::from_iter(kept_images(radiator, &folders));
-        problems.extend(on.iter().copied().map(returned));
+        let mut problems = Vec::from_iter(kept_images_problem(radiator, &folders));
+        problems.extend(returned_ips.iter().copied().map(returned_machine_problem));
         self.shared.lock().set_problems(ProblemCode::MachineReturned, problems);
         Ok(())
     }
@@ -95,8 +97,9 @@ mod tests {
 
     #[test]
     fn all_images_of_one_machine_are_one_problem() {
-        assert!(kept_images("cave".into(), &[]).is_none());
-        let problem = kept_images("cave".into(), &["former.1/mail".into(), "former.1/wiki".into()]).unwrap();
+        assert!(kept_images_problem("cave".into(), &[]).is_none());
+        let problem =
+            kept_images_problem("cave".into(), &["former.1/mail".into(), "former.1/wiki".into()]).unwrap();
         assert_eq!(problem.id().to_string(), "files-kept/radiator/cave");
         assert_eq!(problem.text, "former.1/mail and former.1/wiki may have data that the home lacks");
     }

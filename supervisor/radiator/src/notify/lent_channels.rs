@@ -14,7 +14,7 @@ use thermidor_raft::StateWatch;
 use thermidor_worker::{Stopped, Worker};
 use tracing::debug;
 
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize)]
@@ -25,7 +25,8 @@ impl MemberCall for LendChannels {
     type Answer = SealedValues;
 }
 
-/// As the state has them. A heartbeat is not among them, because a witness that is alone sends none.
+/// Returns the URLs of the channels as the state stores them. The heartbeat is left out, because a witness that is
+/// alone sends none.
 fn stored_urls(state: &State) -> Vec<&str> {
     let notify = state.spec().and_then(|spec| spec.notify.as_ref());
     let channels = notify.into_iter().flat_map(|notify| notify.ntfy.iter().chain(&notify.webhook));
@@ -36,10 +37,11 @@ fn stored_urls(state: &State) -> Vec<&str> {
     urls.collect()
 }
 
-fn has_all(values: &SealedValues, state: &State) -> bool {
+fn has_all_urls(values: &SealedValues, state: &State) -> bool {
     stored_urls(state).into_iter().all(|url| values.open_value(url).is_ok())
 }
 
+#[deprecated = "answer=>handle"]
 pub fn answer(declaration: &SealedDeclaration) -> SealedValues {
     let state = declaration.node().state().borrow();
     declaration.channel_values(&state).only(&stored_urls(&state))
@@ -73,13 +75,13 @@ impl Worker for ChannelBorrower {
     async fn work(&mut self) -> anyhow::Result<()> {
         let node = self.declaration.node();
         for (radiator, _) in self.state.members.iter().filter(|(_, member)| member.role == Role::Radiator) {
-            match call(node, *radiator, &LendChannels, slowness::stretched(ANSWER_MAX)).await {
-                Ok(lent) if has_all(&lent, &self.state) => {
+            match call(node, *radiator, &LendChannels, slowness::stretched(REQUEST_TIMEOUT)).await {
+                Ok(lent) if has_all_urls(&lent, &self.state) => {
                     self.declaration.hold(lent);
                     break;
                 }
                 Ok(_) => debug!(radiator, "a radiator has other channels than this witness knows of"),
-                Err(why) => debug!(radiator, "can't ask for the channels: {why}"),
+                Err(error) => debug!(radiator, "can't ask for the channels: {error}"),
             }
         }
 
@@ -88,7 +90,8 @@ impl Worker for ChannelBorrower {
     }
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
-        let lacks_channels = |state: &Arc<State>| !has_all(&self.declaration.channel_values(state), state);
+        let lacks_channels =
+            |state: &Arc<State>| !has_all_urls(&self.declaration.channel_values(state), state);
         self.state = self.states.wait_for(lacks_channels).await?;
         Ok(())
     }

@@ -12,8 +12,8 @@ use thermidor_api::digest::Digest;
 use thermidor_model::NodeId;
 use thermidor_model::spec::{NotifySpec, SmtpSpec};
 
-/// Time limit of one delivery; lettre's own covers only the connection.
-const SEND_MAX: Duration = Duration::from_secs(60);
+/// The timeout of one delivery. The timeout of lettre covers only the connection.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Builds the mail. Its Message-ID names the last event and the leader, so that mail programs show a mail sent twice as
 /// one.
@@ -24,8 +24,10 @@ pub fn message(
     home: &str,
     node: NodeId,
 ) -> anyhow::Result<Message> {
-    let mailbox =
-        |text: &str| text.parse::<Mailbox>().map_err(|why| anyhow!("invalid mail address `{text}`: {why}"));
+    let mailbox = |text: &str| {
+        text.parse::<Mailbox>().map_err(|error| anyhow!("invalid mail address `{text}`: {error}"))
+    };
+
     // Providers accept mail only from the address that has logged in.
     let user = smtp.user.clone().filter(|user| user.contains('@'));
     let from = spec.from.clone().or(user).unwrap_or_else(|| match smtp.host.parse::<std::net::IpAddr>() {
@@ -33,39 +35,40 @@ pub fn message(
         Ok(_) => format!("thermidor@{home}.home.arpa"),
         Err(_) => format!("thermidor@{}", smtp.host),
     });
+    let subject = match &digest.headline.title {
+        Some(title) => format!("[{home}] {title}"),
+        None => digest.subject.clone(),
+    };
+
     let mut builder = Message::builder()
         .from(mailbox(&from)?)
-        .subject(
-            digest
-                .headline
-                .title
-                .as_ref()
-                .map_or_else(|| digest.subject.clone(), |it| format!("[{home}] {it}")),
-        )
+        .subject(subject)
         .message_id(Some(format!("<{}.{node}.{home}@thermidor>", digest.up_to)));
     for to in &spec.to {
         builder = builder.to(mailbox(to)?);
     }
-    builder.header(ContentType::TEXT_PLAIN).body(digest.body.clone()).map_err(|why| anyhow!("{why}"))
+    builder.header(ContentType::TEXT_PLAIN).body(digest.body.clone()).map_err(|error| anyhow!("{error}"))
 }
 
 /// Sends a message to the SMTP server.
 pub async fn send(smtp: &SmtpSpec, password: Option<String>, message: Message) -> anyhow::Result<()> {
     let SmtpSpec { host, port, .. } = smtp;
     let tls = if smtp.tls {
-        let parameters = TlsParameters::new(host.clone()).map_err(|why| anyhow!("{why}"))?;
+        let parameters = TlsParameters::new(host.clone()).map_err(|error| anyhow!("{error}"))?;
         if *port == 465 { Tls::Wrapper(parameters) } else { Tls::Required(parameters) }
     } else {
         Tls::None
     };
+
     let mut transport = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host).port(*port).tls(tls);
     if let (Some(user), Some(password)) = (&smtp.user, password) {
         transport = transport.credentials(Credentials::new(user.clone(), password));
     }
-    match tokio::time::timeout(SEND_MAX, transport.build().send(message)).await {
+
+    match tokio::time::timeout(SEND_TIMEOUT, transport.build().send(message)).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(why)) => bail!("{host}:{port}: {why}"),
-        Err(_) => bail!("{host}:{port} did not accept the mail within {} s", SEND_MAX.as_secs()),
+        Ok(Err(error)) => bail!("{host}:{port}: {error}"),
+        Err(_) => bail!("{host}:{port} did not accept the mail within {} s", SEND_TIMEOUT.as_secs()),
     }
 }
 
@@ -108,11 +111,11 @@ mod tests {
             let (stream, _) = listener.accept().await.unwrap();
             let (read, mut write) = stream.into_split();
             let mut lines = BufReader::new(read).lines();
-            let mut heard = Vec::new();
+            let mut received = Vec::new();
             let mut in_data = false;
             write.write_all(b"220 outside\r\n").await.unwrap();
             while let Ok(Some(line)) = lines.next_line().await {
-                let answer: &[u8] = match (&line[..], in_data) {
+                let response: &[u8] = match (&line[..], in_data) {
                     (".", true) => {
                         in_data = false;
                         b"250 ok\r\n"
@@ -125,11 +128,12 @@ mod tests {
                     ("QUIT", _) => b"221 bye\r\n",
                     _ => b"250 ok\r\n",
                 };
-                heard.push(line);
-                write.write_all(answer).await.unwrap();
+                received.push(line);
+                write.write_all(response).await.unwrap();
             }
-            heard.join("\n")
+            received.join("\n")
         });
+
         let digest = Digest {
             up_to: 7,
             subject: "[maison] gone".into(),
@@ -138,11 +142,13 @@ mod tests {
         };
         let mail = message(&spec(), &server_at(port), &digest, "maison", 1).unwrap();
         send(&server_at(port), None, mail.clone()).await.unwrap();
-        let heard = server.await.unwrap();
-        assert!(heard.contains("Message-ID: <7.1.maison@thermidor>"), "{heard}");
-        assert!(heard.contains("MAIL FROM:<thermidor@maison.home.arpa>"), "{heard}");
-        assert!(heard.contains("mail failed over"), "{heard}");
-        assert!(heard.contains("Content-Type: text/plain; charset=utf-8"), "{heard}");
+
+        let received = server.await.unwrap();
+        assert!(received.contains("Message-ID: <7.1.maison@thermidor>"), "{received}");
+        assert!(received.contains("MAIL FROM:<thermidor@maison.home.arpa>"), "{received}");
+        assert!(received.contains("mail failed over"), "{received}");
+        assert!(received.contains("Content-Type: text/plain; charset=utf-8"), "{received}");
+
         let refused = send(&server_at(1), None, mail).await.unwrap_err().to_string();
         assert!(refused.contains("127.0.0.1:1"), "{refused}");
     }

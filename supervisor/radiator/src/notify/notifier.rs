@@ -1,4 +1,4 @@
-//! Sends notifications: the home's events, by one member, and what a radiator has to say without a majority.
+//! Sends notifications. One member sends the home's events, and a radiator without a majority sends its own messages.
 
 use crate::home_keys::open_named;
 use crate::leader::Leader;
@@ -27,18 +27,18 @@ use tracing::{info, warn};
 /// How often the outbox is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// First and longest pause after a failed delivery.
+/// The first and the longest delay after a failed delivery.
 pub const BACKOFF: Backoff = Backoff::from_secs(10, 600);
 
-/// Most messages that wait for one channel after another one has taken them.
-const OWED_MAX: usize = 20;
+/// How many messages may wait for one channel after another channel has accepted them.
+const PENDING_MAX: usize = 20;
 
 /// What a channel has failed to send.
 struct Backlog {
-    /// Oldest first. The home counts them as sent, so they are lost if this daemon ends.
-    owed: Vec<Digest>,
-    why: String,
-    pause: Duration,
+    /// The unsent messages, oldest first. The home counts them as sent, so they are lost if this daemon ends.
+    pending: Vec<Digest>,
+    error: String,
+    delay: Duration,
     retry_at: Instant,
 }
 
@@ -46,63 +46,69 @@ struct Backlog {
 struct Backlogs(BTreeMap<Channel, Backlog>);
 
 impl Backlogs {
-    fn note_failure(&mut self, channel: Channel, why: &anyhow::Error) {
-        warn!("can't send a notification by {channel}, trying again later: {why:#}");
+    fn record_failure(&mut self, channel: Channel, error: &anyhow::Error) {
+        warn!("can't send a notification by {channel}, trying again later: {error:#}");
         let first = || Backlog {
-            owed: Vec::new(),
-            why: String::new(),
-            pause: Duration::ZERO,
+            pending: Vec::new(),
+            error: String::new(),
+            delay: Duration::ZERO,
             retry_at: Instant::now(),
         };
+
         let backlog = self.0.entry(channel).or_insert_with(first);
-        backlog.pause = BACKOFF.after(backlog.pause);
-        (backlog.why, backlog.retry_at) = (format!("{why:#}"), within(backlog.pause));
+        backlog.delay = BACKOFF.after(backlog.delay);
+        backlog.error = format!("{error:#}");
+        backlog.retry_at = within(backlog.delay);
     }
 
     async fn retry(&mut self, sealed: &SealedDeclaration, state: &State) {
         let declared = channels(state);
         self.0.retain(|channel, _| declared.contains(channel));
+
         for channel in declared {
             let is_due = |backlog: &&mut Backlog| backlog.retry_at <= Instant::now();
             let Some(backlog) = self.0.get_mut(&channel).filter(is_due) else { continue };
-            let Some(oldest) = backlog.owed.first() else { continue };
+            let Some(oldest) = backlog.pending.first() else { continue };
             match send(sealed, state, channel, oldest).await {
-                Ok(()) if backlog.owed.len() == 1 => drop(self.0.remove(&channel)),
-                Ok(()) => drop(backlog.owed.remove(0)),
-                Err(why) => self.note_failure(channel, &why),
+                Ok(()) if backlog.pending.len() == 1 => drop(self.0.remove(&channel)),
+                Ok(()) => drop(backlog.pending.remove(0)),
+                Err(error) => self.record_failure(channel, &error),
             }
         }
     }
 
-    /// Returns whether any channel has taken it. The others get it later.
+    /// Sends a digest, and returns whether a channel has accepted it or none is declared. The others get it later.
     async fn deliver(&mut self, sealed: &SealedDeclaration, state: &State, digest: &Digest) -> bool {
         let declared = channels(state);
         let is_free = |channel: &&Channel| {
-            self.0.get(*channel).is_none_or(|it| it.owed.is_empty() && it.retry_at <= Instant::now())
+            self.0.get(*channel).is_none_or(|it| it.pending.is_empty() && it.retry_at <= Instant::now())
         };
-        let tried = declared
+        let attempts = declared
             .iter()
             .filter(is_free)
             .map(|channel| async { (*channel, send(sealed, state, *channel, digest).await) });
-        let mut has_arrived = Vec::new();
-        for (channel, sent) in join_all(tried.collect::<Vec<_>>()).await {
+
+        let mut succeeded = Vec::new();
+        for (channel, sent) in join_all(attempts.collect::<Vec<_>>()).await {
             match sent {
-                Ok(()) => has_arrived.push(channel),
-                Err(why) => self.note_failure(channel, &why),
+                Ok(()) => succeeded.push(channel),
+                Err(error) => self.record_failure(channel, &error),
             }
         }
-        if !has_arrived.is_empty() {
-            self.0.retain(|channel, _| !has_arrived.contains(channel));
+
+        if !succeeded.is_empty() {
+            self.0.retain(|channel, _| !succeeded.contains(channel));
             for backlog in self.0.values_mut() {
-                backlog.owed.push(digest.clone());
-                backlog.owed.drain(..backlog.owed.len().saturating_sub(OWED_MAX));
+                backlog.pending.push(digest.clone());
+                backlog.pending.drain(..backlog.pending.len().saturating_sub(PENDING_MAX));
             }
         }
-        declared.is_empty() || !has_arrived.is_empty()
+
+        declared.is_empty() || !succeeded.is_empty()
     }
 
-    fn troubles(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|(channel, backlog)| format!("notifications by {channel} fail: {}", backlog.why))
+    fn problems(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(channel, backlog)| format!("notifications by {channel} fail: {}", backlog.error))
     }
 }
 
@@ -111,7 +117,7 @@ pub struct Notifier {
     sealed: SealedDeclaration,
     leader: Leader,
     shared: SharedObserved,
-    /// What this member saw when it last spoke for the home.
+    /// The problems that this member saw when it last spoke for the home.
     problems: watch::Receiver<Vec<Problem>>,
     backlogs: Backlogs,
     /// The declaration's revision and the page's secret for ntfy in the last round.
@@ -174,11 +180,11 @@ impl Worker for Notifier {
             }
             record_delivery(&node, &self.delivered).await;
         } else {
-            // Another member has sent it, or will.
-            self.backlogs.0.retain(|_, backlog| !backlog.owed.is_empty());
+            // Another member has sent the outbox, or will.
+            self.backlogs.0.retain(|_, backlog| !backlog.pending.is_empty());
         }
 
-        self.shared.lock().set_troubles(ProblemCode::NotifyFails, self.backlogs.troubles());
+        self.shared.lock().set_troubles(ProblemCode::NotifyFails, self.backlogs.problems());
         Ok(())
     }
 }
@@ -220,18 +226,21 @@ pub async fn notify_directly(
     let digest = Digest::unrecorded(&home_name(state), code, text, unix_ms());
     let results =
         join_all(channels(state).into_iter().map(|channel| send(sealed, state, channel, &digest))).await;
+
     let count = results.len();
     let mut failures: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     if failures.len() == count
-        && let Some(why) = failures.pop()
+        && let Some(error) = failures.pop()
     {
-        return Err(why);
+        return Err(error);
     }
-    failures.iter().for_each(|why| warn!("a notification has not arrived everywhere: {why:#}"));
+
+    failures.iter().for_each(|error| warn!("a notification has not arrived everywhere: {error:#}"));
     Ok(())
 }
 
-/// Does nothing without `notify.heartbeat`.
+/// Sends the heartbeat. Does nothing without `notify.heartbeat`.
+#[deprecated = "beat=>send_heartbeat"]
 pub async fn beat(sealed: &SealedDeclaration, state: &State) -> anyhow::Result<()> {
     match declared(state).and_then(|spec| spec.heartbeat.as_ref()) {
         Some(url) => endpoint(sealed, state, url).await?.heartbeat().await,
@@ -239,20 +248,21 @@ pub async fn beat(sealed: &SealedDeclaration, state: &State) -> anyhow::Result<(
     }
 }
 
-/// `thermidor notify test`
+/// Sends a test message through every channel, for `thermidor notify test`.
 pub async fn test(sealed: &SealedDeclaration, state: &State) -> Result<Vec<ChannelTest>, CommandError> {
     let Some(spec) = declared(state) else {
         return Err(CommandError::new("home.yaml has no `notify:`").with_hint("add it with `thermidor edit`"));
     };
+
     let digest = &test_message(sealed.node(), state);
     let all = channels(state).into_iter().chain(spec.heartbeat.as_ref().map(|_| Channel::Heartbeat));
-    let tried = all.map(|channel| async move {
+    let attempts = all.map(|channel| async move {
         ChannelTest {
             channel,
-            error: send(sealed, state, channel, digest).await.err().map(|why| format!("{why:#}")),
+            error: send(sealed, state, channel, digest).await.err().map(|error| format!("{error:#}")),
         }
     });
-    Ok(join_all(tried).await)
+    Ok(join_all(attempts).await)
 }
 
 /// Returns the URL with its token, once its server has accepted a test message.
@@ -265,11 +275,13 @@ pub async fn try_ntfy(
     let refused = super::topic_failure::refusal;
     let url = typed_url::of_topic(url, token).map_err(refused)?;
     let endpoint = Endpoint::from_page(url.as_str()).await.map_err(refused)?;
+
     let host = typed_url::host(&url);
     // The plan can't warn of this, because the address becomes a secret.
     if state.spec().is_some_and(|home| home.is_own_host(state, host)) {
         return Err(refused(anyhow!("{host} is the home itself, so it can't report that the home is down")));
     }
+
     endpoint.ntfy(&home_name(state), &test_message(node, state), None).await.map_err(refused)?;
     Ok(url.into())
 }
@@ -284,7 +296,7 @@ fn declared(state: &State) -> Option<&NotifySpec> {
     state.spec()?.notify.as_ref()
 }
 
-/// Those that carry messages.
+/// Returns the declared channels that carry messages, which leaves out the heartbeat.
 fn channels(state: &State) -> Vec<Channel> {
     let of = |spec: &NotifySpec| {
         [
@@ -317,6 +329,7 @@ async fn endpoint(
             .map_err(|_| anyhow!("its URL is sealed, and this member can't open it"))?,
         EnvValue::Secret(name) => open_named(node, state, name)?,
     };
+
     if declared.is_from_page() {
         return Endpoint::from_page(&url).await;
     }
@@ -332,6 +345,7 @@ async fn send(
     let node = sealed.node();
     let spec = declared(state).ok_or_else(|| anyhow!("home.yaml has no `notify:`"))?;
     let home = home_name(state);
+
     match (channel, spec) {
         (Channel::Mail, NotifySpec { smtp: Some(smtp), .. }) => {
             let password = smtp.password.as_ref().map(|name| open_named(node, state, name)).transpose()?;
@@ -348,6 +362,7 @@ async fn send(
         (Channel::Heartbeat, _) => return beat(sealed, state).await,
         _ => bail!("`notify:` has no {channel}"),
     }
+
     info!("sent a notification by {channel}: {}", digest.subject);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Makes an event of a service that has lost its network. It is running again too soon to be a problem.
+//! Records an event when a service has lost its network. The service runs again too soon for that to become a problem.
 
 use crate::command_support::record_event;
 use crate::observed::SharedObserved;

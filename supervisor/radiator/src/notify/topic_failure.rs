@@ -1,5 +1,5 @@
-//! Why an address that was typed on the web page has not taken a message. Whoever has typed it learns the kind of
-//! failure, and nothing that the server has said.
+//! Why an address that was typed on the web page has not accepted a message. The user learns the kind of failure, but
+//! nothing of the server's response.
 
 use reqwest::StatusCode;
 use std::error::Error;
@@ -27,10 +27,10 @@ pub enum TopicFailure {
     NoTopic,
 }
 
-/// What the form for ntfy answers.
-pub fn refusal(why: anyhow::Error) -> CommandError {
-    let error = CommandError::new(format!("{why:#}; nothing was changed"));
-    match why.downcast_ref::<TopicFailure>() {
+/// Returns the error that the form for ntfy shows.
+pub fn refusal(cause: anyhow::Error) -> CommandError {
+    let error = CommandError::new(format!("{cause:#}; nothing was changed"));
+    match cause.downcast_ref::<TopicFailure>() {
         Some(denied @ TopicFailure::Denied) => in_field("token", error.with_hint(denied.hint())),
         Some(failure) => error.with_hint(failure.hint()),
         None => error,
@@ -52,6 +52,7 @@ impl TopicFailure {
         use io::ErrorKind::{AddrNotAvailable, ConnectionRefused, HostUnreachable, NetworkUnreachable};
         let causes = std::iter::successors(error.source(), |&cause| cause.source());
         let mut kinds = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()).map(io::Error::kind);
+
         if error.is_timeout() {
             Self::Timeout
         } else if kinds.any(|kind| {

@@ -28,12 +28,13 @@ pub struct AppRuns {
     decisions: BTreeMap<ServiceName, AppDecision>,
     /// The engine or the daemon was away since the runs were last compared with the containers.
     pub(super) has_gap: bool,
+    /// Whether the stream of the engine's events is open.
     follows_events: bool,
-    /// One stream of its events has been open since then, so the engine has not restarted.
+    /// Whether one stream of events has stayed open since the last comparison, so the engine has not restarted.
     is_same_engine: bool,
     file: Option<PathBuf>,
-    /// What the file has.
-    kept: RunsByApp,
+    /// The runs as they were last saved to the file.
+    saved: RunsByApp,
 }
 
 /// The clock of the runs, which goes on when the daemon restarts.
@@ -42,7 +43,7 @@ pub fn uptime_ms() -> u64 {
 }
 
 impl AppRuns {
-    /// What the previous daemon has left.
+    /// Loads the runs that the previous daemon has left.
     pub fn load(run_dir: &Path) -> Self {
         let file = run_dir.join(FILE);
         let read = || -> anyhow::Result<RunsByApp> {
@@ -55,7 +56,8 @@ impl AppRuns {
             warn!("can't read {}, so the jobs of apps run again: {e:#}", file.display());
             RunsByApp::new()
         });
-        Self { kept: runs.clone(), runs, has_gap: true, file: Some(file), ..Self::default() }
+
+        Self { saved: runs.clone(), runs, has_gap: true, file: Some(file), ..Self::default() }
     }
 
     pub fn run(&self, app: &ServiceName) -> Option<&AppRun> {
@@ -67,23 +69,27 @@ impl AppRuns {
     }
 
     /// Changes an app's run, if it has one. The decision follows with [`Observed::follow_apps`].
+    #[deprecated = "note=>update"]
     pub fn note(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
         if let Some(run) = self.runs.get_mut(app) {
             change(run);
-            self.keep();
+            self.save();
         }
     }
 
+    #[deprecated = "note_gap=>record_gap"]
     pub(super) fn note_gap(&mut self) {
         self.has_gap = true;
     }
 
-    /// The engine has taken so long for the list that is about to be stored.
+    /// Records how long the engine took for the list that is about to be stored.
+    #[deprecated = "note_list_time=>record_list_time"]
     pub fn note_list_time(&mut self, took: Duration) {
         self.has_gap |= took >= RESTART_MIN;
     }
 
-    /// The stream of the engine's events was opened after a list, or has ended.
+    /// Records that the stream of the engine's events was opened after a list, or has ended.
+    #[deprecated = "note_event_stream=>record_event_stream"]
     pub fn note_event_stream(&mut self, is_open: bool) {
         self.follows_events = is_open;
         self.is_same_engine &= is_open;
@@ -100,13 +106,17 @@ impl AppRuns {
                 || seen.values().any(|part| part.exit_code.is_some_and(|code| code != 0)))
     }
 
-    fn keep(&mut self) {
-        let Some(file) = self.file.as_ref().filter(|_| self.runs != self.kept) else { return };
+    fn save(&mut self) {
+        let Some(file) = &self.file else { return };
+        if self.runs == self.saved {
+            return;
+        }
+
         let write = || -> anyhow::Result<()> { Ok(write_volatile(file, &serde_json::to_vec(&self.runs)?)?) };
         if let Err(e) = write() {
             warn!("can't write {}, so a new daemon may run the jobs of apps again: {e:#}", file.display());
         }
-        self.kept.clone_from(&self.runs);
+        self.saved.clone_from(&self.runs);
     }
 
     pub(super) fn due(&self) -> BTreeMap<ServiceName, PartsDue> {
@@ -128,24 +138,28 @@ impl AppRuns {
         self.decisions.iter().map(due).collect()
     }
 
-    /// How long it is until the first pause of a part ends, ms.
+    /// Returns the time until the first backoff of a part ends.
+    #[deprecated = "next_pause_ms=>next_retry_ms"]
     pub(super) fn next_pause_ms(&self) -> Option<u64> {
         let next_ms = self.decisions.values().filter_map(|decided| decided.next_ms).min()?;
         Some(next_ms.saturating_sub(uptime_ms()))
     }
 
-    /// An app's instance for the report, on its active. `trouble` is that of its last step.
-    pub(super) fn instance(&self, found: &ContainerStatus, trouble: Option<&String>) -> Option<Instance> {
+    /// Returns an app's instance for the report of its active radiator. `error` is the error of its last step.
+    pub(super) fn instance(&self, found: &ContainerStatus, error: Option<&String>) -> Option<Instance> {
         let run = self.runs.get(&found.service)?;
         let decided = self.decisions.get(&found.service)?;
+
         let is_stopped =
             decided.has_ended() && decided.parts.values().any(|it| it.state == PartState::Stopped);
         let is_up = (run.has_started() || is_stopped) && !run.is_stopping();
-        let step_error = trouble.filter(|_| !is_up);
+        let step_error = if is_up { None } else { error };
+
+        let healthy = decided.healthy();
         Some(Instance {
             epoch: if found.running { found.epoch } else { run.epoch() },
             running: found.running,
-            healthy: decided.healthy().filter(|_| !run.is_stopping()),
+            healthy: if run.is_stopping() { None } else { healthy },
             ended_count: decided.crashes,
             ended_by_itself: is_up && decided.has_ended(),
             serving: Default::default(),
@@ -166,7 +180,7 @@ pub(super) fn seen_part(found: &ContainerStatus) -> SeenPart {
     }
 }
 
-/// An app's parts as its run takes them.
+/// Converts the status of an app's parts into the form that its run takes.
 pub fn seen_parts(app: Option<&ContainerStatus>) -> BTreeMap<PartName, SeenPart> {
     app.into_iter().flat_map(|app| &app.parts).map(|(name, found)| (name.clone(), seen_part(found))).collect()
 }
@@ -177,6 +191,7 @@ impl Observed {
     }
 
     /// Records something in an app's run, if it has one. The decision follows with [`Self::follow_apps`].
+    #[deprecated = "note_in_app_run=>update_app_run"]
     pub fn note_in_app_run(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
         self.apps.note(app, change);
     }
@@ -185,7 +200,8 @@ impl Observed {
     pub fn follow_apps(&mut self, state: &State, node: NodeId, now_ms: u64) -> bool {
         // A daemon that has just started may not know its home yet.
         let Some(spec) = state.spec() else { return false };
-        let engine_answers = self.engine_trouble.is_none();
+        let engine_answers = self.engine_error.is_none();
+
         let mut runs = RunsByApp::new();
         let mut decisions = BTreeMap::new();
         for (name, service) in state.services.iter().filter(|(_, service)| service.active == Some(node)) {
@@ -194,13 +210,17 @@ impl Observed {
             if engine_answers {
                 let container = self.containers.get(name);
                 let seen = seen_parts(container.map(|container| &container.found));
+
                 // Other containers and other files need their jobs again, also those that have failed.
                 let begins_again = !container.is_some_and(|container| container.found.running)
                     && (run.as_ref().is_some_and(AppRun::is_stopping)
                         || !container.is_some_and(|container| container.current)
                         || state.blocked_by_restore(name).or(state.blocked_by_update(name)).is_some());
-                let mut next =
-                    run.filter(|_| !begins_again).unwrap_or_else(|| AppRun::begin(service.epoch, &seen));
+                let mut next = match run {
+                    Some(run) if !begins_again => run,
+                    _ => AppRun::begin(service.epoch, &seen),
+                };
+
                 let is_after_gap = self.apps.may_be_interrupted(&spec.services[name], &seen);
                 let may_be_the_engine = is_after_gap && !seen.values().any(|part| part.running);
                 for part in next.observe(app, &seen, is_after_gap, now_ms) {
@@ -208,6 +228,7 @@ impl Observed {
                         self.crashes.note_end(name, Some(part), service.epoch, ended, may_be_the_engine);
                     }
                 }
+
                 self.services
                     .of(name)
                     .parts_to_replace
@@ -216,6 +237,7 @@ impl Observed {
                     .for_each(|part| next.note_replacement(part));
                 run = Some(next);
             }
+
             let Some(mut run) = run else { continue };
             run.keep_stopped(state.stopped_parts(name));
             let mut decided = decide_parts(app, &run, now_ms);
@@ -223,24 +245,33 @@ impl Observed {
             decisions.insert(name.clone(), decided);
             runs.insert(name.clone(), run);
         }
-        let mut is_news = false;
-        for (name, decided) in &decisions {
+
+        let has_changed = self.log_part_changes(&runs, &decisions);
+        self.apps.runs = runs;
+        self.apps.decisions = decisions;
+        if engine_answers {
+            self.apps.has_gap = false;
+            self.apps.is_same_engine = self.apps.follows_events;
+        }
+        self.apps.save();
+        has_changed
+    }
+
+    /// Logs the parts of started apps whose state differs from the last decision. Returns whether any part's does.
+    fn log_part_changes(&self, runs: &RunsByApp, decisions: &BTreeMap<ServiceName, AppDecision>) -> bool {
+        let mut has_changed = false;
+        for (name, decided) in decisions {
             let before = self.apps.decisions.get(name);
             for (part, report) in &decided.parts {
                 if before.and_then(|before| before.parts.get(part)) != Some(report) {
-                    is_news = true;
+                    has_changed = true;
                     if runs[name].has_started() && !runs[name].is_stopping() {
                         info!(service = %name, "{part} {report}");
                     }
                 }
             }
         }
-        (self.apps.runs, self.apps.decisions) = (runs, decisions);
-        if engine_answers {
-            (self.apps.has_gap, self.apps.is_same_engine) = (false, self.apps.follows_events);
-        }
-        self.apps.keep();
-        is_news
+        has_changed
     }
 
     /// Where the ingress reaches a part of an app that runs here; IPv4 first.
@@ -270,15 +301,16 @@ mod tests {
     }
 
     /// Lists the app with a job that has completed, unless nothing has started yet.
-    fn list(found: &mut Observed, started_at: Option<&str>, web_runs: bool) -> Option<PartsDue> {
+    fn list(observed: &mut Observed, started_at: Option<&str>, web_runs: bool) -> Option<PartsDue> {
         let container = |running| seen(running, started_at).into_values().next().unwrap();
         let part = |running| ContainerStatus { exit_code: Some(0), ..container(running).found };
         let mut whole = container(web_runs);
-        (whole.found.service, whole.found.epoch) = (mail(), 1);
+        whole.found.service = mail();
+        whole.found.epoch = 1;
         whole.found.parts = [("job".to_owned(), part(false)), ("web".to_owned(), part(web_runs))].into();
-        found.update_containers([(mail(), whole)].into(), Instant::now());
-        found.follow_apps(&home(), 1, 0);
-        found.actual(BTreeMap::new(), Instant::now()).apps.get(&mail()).copied()
+        observed.update_containers([(mail(), whole)].into(), Instant::now());
+        observed.follow_apps(&home(), 1, 0);
+        observed.actual(BTreeMap::new(), Instant::now()).apps.get(&mail()).copied()
     }
 
     #[test]
@@ -288,6 +320,7 @@ mod tests {
         let mut first = daemon();
         assert_eq!(list(&mut first, None, false), Some(PartsDue::Start));
         assert_eq!(list(&mut first, Some("08:00"), true), Some(PartsDue::Nothing));
+
         let mut second = daemon();
         assert_eq!(list(&mut second, Some("08:00"), true), Some(PartsDue::Nothing));
         let instance = second.instance(&mail(), Instant::now()).unwrap();
@@ -304,48 +337,49 @@ mod tests {
     #[test]
     fn a_server_starts_again_after_a_restart_of_the_engine_that_only_delays_a_list() {
         for (took, expected) in [(Duration::ZERO, PartsDue::Nothing), (RESTART_MIN, PartsDue::Start)] {
-            let mut found = Observed::default();
-            list(&mut found, None, false);
-            assert_eq!(list(&mut found, Some("08:00"), true), Some(PartsDue::Nothing));
-            found.apps.note_list_time(took);
-            assert_eq!(list(&mut found, Some("08:00"), false), Some(expected));
+            let mut observed = Observed::default();
+            list(&mut observed, None, false);
+            assert_eq!(list(&mut observed, Some("08:00"), true), Some(PartsDue::Nothing));
+            observed.apps.note_list_time(took);
+            assert_eq!(list(&mut observed, Some("08:00"), false), Some(expected));
         }
     }
 
     #[test]
     fn a_slow_list_repeats_no_job_unless_the_event_stream_broke() {
         for (stays_open, expected) in [(true, PartsDue::Nothing), (false, PartsDue::Start)] {
-            let mut found = Observed::default();
-            found.apps.note_event_stream(true);
-            list(&mut found, None, false);
-            list(&mut found, Some("08:00"), true);
-            found.note_engine_failure("Docker did not answer".into(), Instant::now(), |_| false);
-            found.apps.note_event_stream(stays_open);
-            found.apps.note_event_stream(true);
-            found.follow_apps(&home(), 1, 0);
-            found.apps.note_list_time(RESTART_MIN);
-            assert_eq!(list(&mut found, Some("08:00"), false), Some(expected));
+            let mut observed = Observed::default();
+            observed.apps.note_event_stream(true);
+            list(&mut observed, None, false);
+            list(&mut observed, Some("08:00"), true);
+            observed.note_engine_failure("Docker did not answer".into(), Instant::now(), |_| false);
+            observed.apps.note_event_stream(stays_open);
+            observed.apps.note_event_stream(true);
+            observed.follow_apps(&home(), 1, 0);
+            observed.apps.note_list_time(RESTART_MIN);
+            assert_eq!(list(&mut observed, Some("08:00"), false), Some(expected));
         }
     }
 
     #[test]
     fn a_part_that_fails_is_a_crash_unless_the_home_was_stopping_it() {
-        type Ask = fn(&mut AppRun);
-        let asks: [(Ask, bool); 3] =
+        type Change = fn(&mut AppRun);
+        let changes: [(Change, bool); 3] =
             [(|_| {}, true), (AppRun::note_stop, false), (|run| run.note_part_stop("web"), false)];
-        for (ask, is_crash) in asks {
-            let mut found = Observed::default();
-            let mut crashes = found.crashes.listen();
-            list(&mut found, None, false);
-            list(&mut found, Some("08:00"), true);
-            found.apps.note(&mail(), ask);
-            let web = found.containers.get_mut(&mail()).unwrap().found.parts.get_mut("web").unwrap();
-            (web.running, web.exit_code) = (false, Some(3));
-            found.follow_apps(&home(), 1, 0);
-            found.follow_apps(&home(), 1, 0);
+        for (change, is_crash) in changes {
+            let mut observed = Observed::default();
+            let mut crashes = observed.crashes.listen();
+            list(&mut observed, None, false);
+            list(&mut observed, Some("08:00"), true);
+            observed.apps.note(&mail(), change);
+            let web = observed.containers.get_mut(&mail()).unwrap().found.parts.get_mut("web").unwrap();
+            web.running = false;
+            web.exit_code = Some(3);
+            observed.follow_apps(&home(), 1, 0);
+            observed.follow_apps(&home(), 1, 0);
 
-            let told = crashes.try_recv().ok().map(|crash| (crash.part.unwrap(), crash.exit_code));
-            assert_eq!(told, is_crash.then(|| ("web".to_owned(), 3)));
+            let reported = crashes.try_recv().ok().map(|crash| (crash.part.unwrap(), crash.exit_code));
+            assert_eq!(reported, is_crash.then(|| ("web".to_owned(), 3)));
             assert!(crashes.is_empty());
         }
     }
@@ -366,8 +400,8 @@ mod tests {
     #[test]
     fn a_radiator_without_an_active_app_writes_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let mut found = Observed { apps: AppRuns::load(dir.path()), ..Observed::default() };
-        assert!(!found.follow_apps(&serving_home(3, 1), 1, 0) && !found.follow_apps(&home(), 2, 0));
+        let mut observed = Observed { apps: AppRuns::load(dir.path()), ..Observed::default() };
+        assert!(!observed.follow_apps(&serving_home(3, 1), 1, 0) && !observed.follow_apps(&home(), 2, 0));
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

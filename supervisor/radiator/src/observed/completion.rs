@@ -10,7 +10,7 @@ impl Observed {
     /// Whether a service has run as declared, and has exited with code 0 by itself, on volumes that are still attached.
     pub fn has_completed(&self, state: &State, service: &ServiceName, epoch: u64) -> bool {
         let Some(seen) = self.containers.get(service) else { return false };
-        let is_as_declared = self.engine_trouble.is_none() && seen.current && !seen.awaits_image;
+        let is_as_declared = self.engine_error.is_none() && seen.current && !seen.awaits_image;
         let has_succeeded = self.services.of(service).ended_by_itself && seen.found.exit_code == Some(0);
         let is_attached = state
             .volumes_of(service)
@@ -62,20 +62,20 @@ mod tests {
 
     /// A radiator on which the job has not run.
     fn prepared(state: &State) -> Observed {
-        let mut found = Observed::default();
-        found.devices.insert(box_volume(), Device::Attached(state.volumes[&box_volume()].epoch));
-        found.update_containers(listed(created()), Instant::now());
-        found
+        let mut observed = Observed::default();
+        observed.devices.insert(box_volume(), Device::Attached(state.volumes[&box_volume()].epoch));
+        observed.update_containers(listed(created()), Instant::now());
+        observed
     }
 
-    fn end(found: &mut Observed, code: i64) {
+    fn end(observed: &mut Observed, code: i64) {
         let ended = ContainerStatus {
             epoch: 1,
             exit_code: Some(code),
             started_at: Some("08:00".into()),
             ..created()
         };
-        found.update_containers(listed(ended), Instant::now());
+        observed.update_containers(listed(ended), Instant::now());
     }
 
     #[test]
@@ -85,16 +85,22 @@ mod tests {
         let cases: [Case; 5] = [
             ("a success", 0, |_| {}, true),
             ("a failure", 3, |_| {}, false),
-            ("its data is restored", 0, |found| found.services.edit(&mail()).forget_end(), false),
-            ("it is outdated", 0, |found| found.containers.get_mut(&mail()).unwrap().current = false, false),
-            ("its volume is lost", 0, |found| found.devices.clear(), false),
+            ("its data is restored", 0, |observed| observed.services.edit(&mail()).forget_end(), false),
+            (
+                "it is outdated",
+                0,
+                |observed| observed.containers.get_mut(&mail()).unwrap().current = false,
+                false,
+            ),
+            ("its volume is lost", 0, |observed| observed.devices.clear(), false),
         ];
+
         for (what, code, change, has_completed) in cases {
-            let mut found = prepared(&state);
-            end(&mut found, code);
-            change(&mut found);
-            assert_eq!(found.has_completed(&state, &mail(), 1), has_completed, "{what}");
-            assert!(!found.has_completed(&state, &mail(), 2), "{what}");
+            let mut observed = prepared(&state);
+            end(&mut observed, code);
+            change(&mut observed);
+            assert_eq!(observed.has_completed(&state, &mail(), 1), has_completed, "{what}");
+            assert!(!observed.has_completed(&state, &mail(), 2), "{what}");
         }
     }
 
@@ -105,6 +111,7 @@ mod tests {
         let mut before = prepared(&state);
         let after = prepared(&state);
         end(&mut before, 0);
+
         assert_eq!(after.completed_instance(&state, 1, &mail(), now), None);
         complete(&mut state);
         assert_eq!(after.completed_instance(&state, 1, &mail(), now), before.instance(&mail(), now));

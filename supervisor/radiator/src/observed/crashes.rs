@@ -5,11 +5,12 @@ use thermidor_model::app_start::SeenPart;
 use thermidor_model::spec::PartName;
 use tokio::sync::mpsc;
 
-/// Far more than end between two lists.
-const WAITING_MAX: usize = 1024;
+/// The capacity of the queue of crashes. Far fewer containers end between two lists.
+const QUEUE_CAPACITY: usize = 1024;
 
-/// What an engine that restarts leaves: the codes of SIGINT, SIGQUIT, SIGKILL and SIGTERM, and its own for an unknown end.
-const CODES_OF_ENGINE: [i64; 5] = [130, 131, 137, 143, 255];
+/// The exit codes that a restart of the engine causes: those of SIGINT, SIGQUIT, SIGKILL and SIGTERM, and the engine's
+/// code for an unknown end.
+const ENGINE_RESTART_EXIT_CODES: [i64; 5] = [130, 131, 137, 143, 255];
 
 /// A container has ended with an error, although the home was not stopping it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,14 +26,16 @@ pub struct Crash {
 pub struct CrashFeed(Option<mpsc::Sender<Crash>>);
 
 impl CrashFeed {
-    /// The crashes from now on. There is one listener.
+    /// Returns a receiver of the crashes from now on. There is only one listener.
     pub fn listen(&mut self) -> mpsc::Receiver<Crash> {
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         self.0 = Some(sender);
         receiver
     }
 
-    /// Takes a container that has ended unasked. `is_after_gap`: the engine was away, and may have ended it.
+    /// Passes on the unrequested end of a container if it is a crash. `is_after_gap` means that the engine was away,
+    /// and may have ended the container.
+    #[deprecated = "note_end=>record_end"]
     pub(super) fn note_end(
         &self,
         service: &ServiceName,
@@ -44,6 +47,7 @@ impl CrashFeed {
         let Some(exit_code) = ended.exit_code.filter(|code| is_crash(*code, ended.oom, is_after_gap)) else {
             return;
         };
+
         let crash = Crash { service: service.clone(), part, epoch, exit_code, is_out_of_memory: ended.oom };
         if let Some(Err(e)) = self.0.as_ref().map(|listener| listener.try_send(crash)) {
             tracing::warn!(%service, "its crash with exit code {exit_code} is no event: {e}");
@@ -52,7 +56,7 @@ impl CrashFeed {
 }
 
 fn is_crash(exit_code: i64, is_out_of_memory: bool, is_after_gap: bool) -> bool {
-    let may_be_the_engine = is_after_gap && CODES_OF_ENGINE.contains(&exit_code);
+    let may_be_the_engine = is_after_gap && ENGINE_RESTART_EXIT_CODES.contains(&exit_code);
     exit_code != 0 && (is_out_of_memory || !may_be_the_engine)
 }
 
@@ -80,17 +84,17 @@ mod tests {
 
     #[test]
     fn an_end_is_passed_on_once_unless_the_home_was_stopping_the_service() {
-        let mut found = Observed::default();
-        let mut crashes = found.crashes.listen();
+        let mut observed = Observed::default();
+        let mut crashes = observed.crashes.listen();
         for running in [true, false, false] {
-            found.update_containers(seen(running, Some("08:00")), Instant::now());
+            observed.update_containers(seen(running, Some("08:00")), Instant::now());
         }
         let crash = Crash { service: service(), part: None, epoch: 4, exit_code: 3, is_out_of_memory: false };
         assert_eq!(crashes.try_recv(), Ok(crash));
 
-        found.update_containers(seen(true, Some("09:00")), Instant::now());
-        found.services.edit(&service()).is_stopping = true;
-        found.update_containers(seen(false, Some("09:00")), Instant::now());
+        observed.update_containers(seen(true, Some("09:00")), Instant::now());
+        observed.services.edit(&service()).is_stopping = true;
+        observed.update_containers(seen(false, Some("09:00")), Instant::now());
         assert!(crashes.is_empty());
     }
 }

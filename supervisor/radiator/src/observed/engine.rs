@@ -1,4 +1,4 @@
-//! What the container engine has said of its containers and images, and whether it answers.
+//! What the container engine has reported about its containers and images, and whether it answers.
 
 use super::{Observed, ObservedContainer};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +22,12 @@ pub struct ListingFindings {
 impl Observed {
     /// Whether the engine has failed to answer since its last list.
     pub fn is_engine_down(&self) -> bool {
-        self.engine_trouble.is_some()
+        self.engine_error.is_some()
     }
 
     /// Why the engine does not answer, or `None` if it does.
     pub fn engine_error(&self) -> Option<&str> {
-        self.engine_trouble.as_deref()
+        self.engine_error.as_deref()
     }
 
     /// Whether work that is not urgent should leave the engine alone, because services are starting or it is down.
@@ -48,17 +48,17 @@ impl Observed {
         self.containers.get(service)
     }
 
-    /// Takes these containers in place of a list, which the engine does not give.
+    /// Stores these containers in place of a list, for when the engine gives none.
     pub fn assume_containers(&mut self, containers: BTreeMap<ServiceName, ObservedContainer>) {
         self.containers = containers;
     }
 
-    /// Stores a list that was requested at `asked`, and what follows from it. Returns whether anything is new.
+    /// Stores a list that was requested at `requested_at`, and what follows from it. Returns whether anything is new.
     pub fn record_listing(
         &mut self,
         seen: BTreeMap<ServiceName, ObservedContainer>,
         findings: ListingFindings,
-        asked: Instant,
+        requested_at: Instant,
     ) -> bool {
         for (service, record) in self.services.iter_mut() {
             record.has_stand_in = findings.stand_ins.contains(service);
@@ -67,13 +67,14 @@ impl Observed {
         self.services.replace(|it| &mut it.matched_revision, findings.matched_revisions);
         let has_other_parts = self.services.replace(|it| &mut it.parts_to_replace, findings.parts_to_replace);
 
-        let is_news = has_other_parts || !are_alike(&self.containers, &seen) || self.is_engine_down();
-        self.apps.note_list_time(asked.elapsed());
+        let has_changed = has_other_parts || !are_alike(&self.containers, &seen) || self.is_engine_down();
+        self.apps.note_list_time(requested_at.elapsed());
         self.update_containers(seen, Instant::now());
-        is_news
+        has_changed
     }
 
     /// Records that the stream of the engine's events was opened after a list, or has ended.
+    #[deprecated = "note_event_stream=>record_event_stream"]
     pub fn note_event_stream(&mut self, is_open: bool) {
         self.apps.note_event_stream(is_open);
     }

@@ -1,4 +1,4 @@
-//! What the guard has said, and whether it answers.
+//! What the guard has reported, and whether it answers.
 
 use super::{Observed, SharedObserved};
 use std::collections::BTreeMap;
@@ -14,21 +14,23 @@ impl Observed {
 
     /// Why the guard can't add or remove the floating address.
     pub fn address_error(&self) -> Option<&str> {
-        self.address_trouble.as_deref()
+        self.address_error.as_deref()
     }
 
-    /// The guard does not answer. Returns whether that is new.
-    pub fn note_missing_guard(&mut self, why: String) -> bool {
-        self.guard_trouble = Some(why);
-        let news = self.missing_guard.is_none();
-        if news {
+    /// Records that the guard does not answer. Returns whether that is new.
+    #[deprecated = "note_missing_guard=>record_missing_guard"]
+    pub fn note_missing_guard(&mut self, error: String) -> bool {
+        self.guard_problem = Some(error);
+        let is_new = self.missing_guard.is_none();
+        if is_new {
             self.missing_guard = Some(MissingGuard::default());
         }
-        news
+        is_new
     }
 
     /// Nothing of a service runs here any more, and the guard is not there to give its lease back. Returns whether that
     /// is new.
+    #[deprecated = "note_end_unguarded=>record_unguarded_end"]
     pub fn note_end_unguarded(&mut self, service: &ServiceName, epoch: u64) -> bool {
         let Some(missing) = &mut self.missing_guard else { return false };
         missing.ended.insert(service.clone(), epoch) != Some(epoch)
@@ -44,9 +46,9 @@ impl SharedObserved {
 
         let mut observed = self.lock();
         let has_fenced_changed = observed.services.replace(|it| &mut it.fenced, fenced);
-        observed.guard_trouble =
+        observed.guard_problem =
             status.troubles.iter().find(|it| status.address_trouble.as_ref() != Some(it)).cloned();
-        observed.address_trouble = status.address_trouble;
+        observed.address_error = status.address_trouble;
         let is_back = observed.missing_guard.take().is_some();
         drop(observed);
 

@@ -8,14 +8,25 @@ use thermidor_model::ServiceName;
 use thermidor_model::telemetry::ENGINE_AWAY_MAX_MS;
 use thermidor_services::docker;
 
-/// How long after the daemon's start the engine may still be starting itself, ms.
-const ENGINE_START_MAX_MS: u64 = 60_000;
+/// How long after the daemon's start the engine may still be starting itself.
+const ENGINE_START_TIMEOUT_MS: u64 = 60_000;
 
 impl Observed {
     /// Stores what the engine lists, and notes which containers have ended without being stopped.
     pub fn update_containers(&mut self, mut seen: BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
         self.excuse_paused(&mut seen, now);
+        self.record_container_ends(&seen, now);
+        self.update_run_records(&seen, now);
 
+        self.containers = seen;
+        self.engine_error = None;
+        self.engine_away_since = None;
+        self.has_engine_answered = true;
+        self.is_engine_starting = false;
+    }
+
+    /// Records a crash for each container that has ended since the last list without being stopped.
+    fn record_container_ends(&mut self, seen: &BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
         // The ends of parts are counted in their app's run.
         for (service, before) in self.containers.iter().filter(|(_, before)| before.found.parts.is_empty()) {
             let record = self.services.edit(service);
@@ -23,12 +34,13 @@ impl Observed {
             if after.is_none_or(|a| a.running || a.epoch != before.found.epoch) {
                 record.ended_by_itself = false;
             }
+
             if has_ended(&before.found, after) && !record.is_stopping {
                 // An engine that was away may have ended it, in stopping or in starting.
                 if after.is_some() && self.engine_away_since.is_none() {
                     record.ended_by_itself = true;
                 }
-                let detail = after.map_or("its container was removed".into(), last_words);
+                let detail = after.map_or("its container was removed".into(), describe_exit);
                 let epoch = after.map_or(before.found.epoch, |a| a.epoch);
                 record.note_crash(epoch, detail, now);
                 if let Some(after) = after {
@@ -37,58 +49,64 @@ impl Observed {
                 }
             }
         }
+    }
+
+    /// Clears what only held for a run that is over, and records when each container has changed.
+    fn update_run_records(&mut self, seen: &BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
         for (service, record) in self.services.iter_mut() {
             let both = self.containers.get(service).zip(seen.get(service));
             let runs_on = both.is_some_and(|(before, after)| {
                 after.found.running && before.found.epoch == after.found.epoch
             });
             if !runs_on {
-                (record.needs_restart, record.silence) = (false, None);
+                record.needs_restart = false;
+                record.silence = None;
             }
+
             let run = |it: &ObservedContainer| (it.found.running, it.found.started_at.clone());
             if both.is_none_or(|(before, after)| run(before) != run(after)) {
                 record.changed_at = None;
             }
             record.start.note_list();
         }
+
         for service in seen.keys() {
             self.services.edit(service).changed_at.get_or_insert(now);
         }
-        self.containers = seen;
-        self.engine_trouble = None;
-        self.engine_away_since = None;
-        self.has_engine_answered = true;
-        self.is_engine_starting = false;
     }
 
-    /// The engine does not answer. `lives` returns whether a container's first process still runs. Returns whether
-    /// anything is new.
+    /// Records that the engine does not answer. `is_alive` returns whether a container's first process still runs.
+    /// Returns whether anything has changed.
+    #[deprecated = "note_engine_failure=>record_engine_failure"]
     pub fn note_engine_failure(
         &mut self,
-        why: String,
+        error: String,
         now: Instant,
-        lives: impl Fn(&docker::ContainerStatus) -> bool,
+        is_alive: impl Fn(&docker::ContainerStatus) -> bool,
     ) -> bool {
         self.engine_away_since.get_or_insert(now);
-        self.is_engine_starting = !self.has_engine_answered && self.engine_away_ms(now) < ENGINE_START_MAX_MS;
+        self.is_engine_starting =
+            !self.has_engine_answered && self.engine_away_ms(now) < ENGINE_START_TIMEOUT_MS;
         self.apps.note_gap();
+
         if self.engine_away_ms(now) >= ENGINE_AWAY_MAX_MS {
             // A start that the engine has not begun by now is no reason to wait for it.
             for (name, record) in self.services.iter_mut() {
                 if record.start.may_run_unlisted()
-                    && self.containers.get(name).is_some_and(|c| !lives(&c.found))
+                    && self.containers.get(name).is_some_and(|c| !is_alive(&c.found))
                 {
                     record.start.stop_waiting();
                 }
             }
         }
-        let mut news = self.engine_trouble.replace(why).is_none();
+
+        let mut has_changed = self.engine_error.replace(error).is_none();
         for container in self.containers.values_mut().filter(|c| c.found.running) {
-            container.found.running = lives(&container.found);
-            news |= !container.found.running;
-            container.found.parts.values_mut().for_each(|part| part.running = part.running && lives(part));
+            container.found.running = is_alive(&container.found);
+            has_changed |= !container.found.running;
+            container.found.parts.values_mut().for_each(|part| part.running = part.running && is_alive(part));
         }
-        news
+        has_changed
     }
 
     /// Stores the engine's answer to a start. Returns false if only a list can tell what has happened: the container has
@@ -96,6 +114,7 @@ impl Observed {
     ///
     /// A list of all containers takes until every other start has ended too, because the engine describes no container
     /// while it starts it.
+    #[deprecated = "note_running=>record_running"]
     pub fn note_running(&mut self, started: &docker::ContainerStatus, now: Instant) -> bool {
         let service = &started.service;
         let Some(known) = self.containers.get_mut(service) else { return false };
@@ -103,38 +122,41 @@ impl Observed {
         if !started.running || has_ended_since || known.found.id != started.id {
             return false;
         }
+
         known.found = started.clone();
         let record = self.services.edit(service);
-        (record.ended_by_itself, record.seen_started) = (false, Some(now));
+        record.ended_by_itself = false;
+        record.seen_started = Some(now);
         record.start.stop_waiting();
         true
     }
 
-    /// Corrects a list that was `asked` for before some containers were seen to have started.
+    /// Corrects a list that was requested before some containers were seen to have started.
     pub fn keep_later_starts(
         &mut self,
         listed: &mut BTreeMap<ServiceName, ObservedContainer>,
-        asked: Instant,
+        requested_at: Instant,
     ) {
         for (service, record) in self.services.iter_mut() {
             let Some(known) = self.containers.get(service) else {
                 record.seen_started = None;
                 continue;
             };
-            if record.seen_started.is_some_and(|at| at >= asked) {
+            if record.seen_started.is_some_and(|at| at >= requested_at) {
                 listed.insert(service.clone(), known.clone());
             }
         }
     }
 
-    /// A container was ended without the engine, which may not report that for long.
+    /// Records that a container was ended without the engine, which may not report that for a long time.
     pub fn set_ended(&mut self, service: &ServiceName) {
         if let Some(container) = self.containers.get_mut(service) {
             container.found.running = false;
         }
     }
 
-    /// The container's control group is empty. A move does not wait until the engine has cleaned up and says so too.
+    /// Records that the container's control group is empty, so that a move need not wait for the engine to clean up.
+    #[deprecated = "note_early_end=>record_early_end"]
     pub fn note_early_end(&mut self, service: &ServiceName) {
         self.set_ended(service);
         if let Some(known) = self.containers.get(service) {
@@ -142,7 +164,7 @@ impl Observed {
         }
     }
 
-    /// Corrects a list in which such containers are still running.
+    /// Corrects a list that still shows containers as running although their control group was seen to be empty.
     pub fn keep_early_ends(&mut self, listed: &mut BTreeMap<ServiceName, ObservedContainer>) {
         for (service, record) in self.services.iter_mut() {
             let Some(started_at) = &record.early_end else { continue };
@@ -166,7 +188,7 @@ fn has_ended(before: &docker::ContainerStatus, after: Option<&docker::ContainerS
     }
 }
 
-fn last_words(found: &docker::ContainerStatus) -> String {
+fn describe_exit(found: &docker::ContainerStatus) -> String {
     match (found.oom, found.exit_code) {
         (true, _) => "ran out of memory: raise mem_limit".into(),
         (_, Some(code)) => format!("ended with code {code}"),

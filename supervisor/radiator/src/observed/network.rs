@@ -13,7 +13,7 @@ impl Observed {
 
     /// Stores the warning that the ingress is missing or silent.
     pub fn record_ingress_problem(&mut self, problem: Option<String>) {
-        self.ingress_trouble = problem;
+        self.ingress_problem = problem;
     }
 }
 
@@ -21,14 +21,14 @@ impl SharedObserved {
     /// Stores the firewall's problems. A change of the missing rules is reported at once.
     pub fn record_firewall_status(&self, problems: Vec<String>, missing: Option<MissingRules>) {
         let mut observed = self.lock();
-        observed.network_troubles = problems;
+        observed.network_problems = problems;
         if observed.missing_rules != missing {
             observed.missing_rules = missing;
             self.request_report();
         }
     }
 
-    /// Has the ingress drain this floating address, or none.
+    /// Sets the floating address that the ingress is to drain, or clears it.
     pub fn announce_leaving_address(&self, leaving: Option<LeavingAddress>) {
         self.leaving_address.send_if_modified(|known| std::mem::replace(known, leaving) != leaving);
     }

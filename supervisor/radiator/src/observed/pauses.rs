@@ -9,16 +9,16 @@ use thermidor_services::docker::ContainerStatus;
 
 /// For so long after a pause, the engine may still call a container unhealthy for the checks that it has missed. A check
 /// that can fail the usual three times within the longest pause has run again by then.
-const HEALTH_DOUBT: Duration = Duration::from_secs(4 * 60);
+const HEALTH_GRACE_PERIOD: Duration = Duration::from_secs(4 * 60);
 
 impl ServiceRecord {
-    /// For how long its lease has been paused in all, since this daemon first saw it.
+    /// Returns how long the service's lease has been paused in total, since this daemon first saw it.
     pub fn paused_time(&self, now_ns: u64) -> Duration {
         let present = self.paused_lease.map_or(0, |lease| now_ns.saturating_sub(lease.until_ns));
         self.past_pauses + Duration::from_nanos(present)
     }
 
-    fn note_resumption(&mut self, pause: Duration, now: Instant) {
+    fn record_resumption(&mut self, pause: Duration, now: Instant) {
         self.resumed_at = Some(now);
         self.changed_at = self.changed_at.map(|at| now.min(at + pause));
         if let Some(health) = &mut self.probe {
@@ -27,12 +27,14 @@ impl ServiceRecord {
     }
 
     fn doubts_engine_health(&self, now: Instant) -> bool {
-        self.paused_lease.is_some() || self.resumed_at.is_some_and(|at| now.duration_since(at) < HEALTH_DOUBT)
+        self.paused_lease.is_some()
+            || self.resumed_at.is_some_and(|at| now.duration_since(at) < HEALTH_GRACE_PERIOD)
     }
 }
 
 impl Observed {
-    /// Takes the lease page's entries. Returns the services whose pause has ended with a renewal, and how long it was.
+    /// Records the lease page's entries. Returns the services whose pause has ended with a renewal, with its length.
+    #[deprecated = "note_leases=>record_leases"]
     pub fn note_leases(
         &mut self,
         page: &BTreeMap<String, PageLease>,
@@ -53,7 +55,7 @@ impl Observed {
             record.paused_lease = None;
             record.past_pauses += pause;
             if is_renewed {
-                record.note_resumption(pause, now);
+                record.record_resumption(pause, now);
                 resumed.insert(service.clone(), pause);
             }
         }
@@ -112,45 +114,48 @@ mod tests {
     #[test]
     fn a_pause_is_reported_once_and_only_if_the_same_epoch_goes_on() {
         for (after, is_resumed) in [(page(4, 51), true), (page(5, 51), false), (BTreeMap::new(), false)] {
-            let mut found = Observed::default();
+            let mut observed = Observed::default();
             let now = Instant::now();
             assert!(
-                found.note_leases(&page(4, 10), 9 * SECOND_NS, now).is_empty() && !found.has_paused_lease()
+                observed.note_leases(&page(4, 10), 9 * SECOND_NS, now).is_empty()
+                    && !observed.has_paused_lease()
             );
-            assert!(found.note_leases(&page(4, 10), 11 * SECOND_NS, now).is_empty());
-            assert_eq!(found.actual(BTreeMap::new(), now).paused, [(service(), 4)].into());
-            assert!(found.services.of(&service()).is_paused());
-            assert_eq!(found.services.of(&service()).paused_time(30 * SECOND_NS), Duration::from_secs(20));
+            assert!(observed.note_leases(&page(4, 10), 11 * SECOND_NS, now).is_empty());
+            assert_eq!(observed.actual(BTreeMap::new(), now).paused, [(service(), 4)].into());
+            assert!(observed.services.of(&service()).is_paused());
+            assert_eq!(observed.services.of(&service()).paused_time(30 * SECOND_NS), Duration::from_secs(20));
 
-            let resumed = found.note_leases(&after, 50 * SECOND_NS, now);
+            let resumed = observed.note_leases(&after, 50 * SECOND_NS, now);
             assert_eq!(resumed.get(&service()).copied(), is_resumed.then_some(Duration::from_secs(40)));
-            assert!(found.note_leases(&after, 50 * SECOND_NS, now).is_empty() && !found.has_paused_lease());
-            assert_eq!(found.services.of(&service()).paused_time(90 * SECOND_NS), Duration::from_secs(40));
+            assert!(
+                observed.note_leases(&after, 50 * SECOND_NS, now).is_empty() && !observed.has_paused_lease()
+            );
+            assert_eq!(observed.services.of(&service()).paused_time(90 * SECOND_NS), Duration::from_secs(40));
         }
     }
 
     #[test]
     fn health_checks_that_fail_because_of_a_pause_do_not_count() {
-        let mut found = Observed::default();
+        let mut observed = Observed::default();
         let began = Instant::now();
-        let list = |found: &mut Observed, healthy, at| {
+        let list = |observed: &mut Observed, healthy, at| {
             let mut listed = seen(true, Some("08:00"));
             let app = &mut listed.get_mut(&service()).unwrap().found;
             app.healthy = Some(healthy);
             app.parts = [("web".to_owned(), app.clone())].into();
-            found.update_containers(listed, at);
-            let app = &found.containers[&service()].found;
+            observed.update_containers(listed, at);
+            let app = &observed.containers[&service()].found;
             [app.healthy, app.parts["web"].healthy]
         };
-        list(&mut found, true, began);
+        list(&mut observed, true, began);
 
-        found.note_leases(&page(4, 10), 11 * SECOND_NS, began);
-        assert_eq!(list(&mut found, false, began), [Some(true); 2]);
+        observed.note_leases(&page(4, 10), 11 * SECOND_NS, began);
+        assert_eq!(list(&mut observed, false, began), [Some(true); 2]);
 
         let resumed = began + Duration::from_secs(180);
-        found.note_leases(&page(4, 191), 190 * SECOND_NS, resumed);
-        assert_eq!(list(&mut found, false, resumed), [Some(true); 2]);
-        assert_eq!(found.instance(&service(), resumed).unwrap().serving.unchanged_ms, 0);
-        assert_eq!(list(&mut found, false, resumed + HEALTH_DOUBT), [Some(false); 2]);
+        observed.note_leases(&page(4, 191), 190 * SECOND_NS, resumed);
+        assert_eq!(list(&mut observed, false, resumed), [Some(true); 2]);
+        assert_eq!(observed.instance(&service(), resumed).unwrap().serving.unchanged_ms, 0);
+        assert_eq!(list(&mut observed, false, resumed + HEALTH_GRACE_PERIOD), [Some(false); 2]);
     }
 }

@@ -13,6 +13,7 @@ type HostFolders = BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>;
 
 impl Observed {
     /// Stores whether a service could start here. Returns whether that is new.
+    #[deprecated = "note_readiness=>update_readiness"]
     pub fn note_readiness(&mut self, service: &ServiceName, readiness: &Readiness) -> bool {
         let previous = self.services.edit(service).readiness.replace(readiness.clone());
         previous.as_ref() != Some(readiness)

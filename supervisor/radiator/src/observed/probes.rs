@@ -71,7 +71,7 @@ impl SharedObserved {
         }
     }
 
-    /// Replaces the services that don't answer, and the ports that are closed. A change of the former is reported at once.
+    /// Replaces the services that don't answer, and the closed ports. A change of those services is reported at once.
     pub(crate) fn record_port_findings(
         &self,
         silences: BTreeMap<ServiceName, NoAnswer>,

@@ -17,6 +17,7 @@ use tokio::sync::Mutex;
 pub(super) const RESTART_BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
 
 /// How long a container must run before its earlier crashes are forgotten.
+#[deprecated = "STEADY=>STEADY_RUN_TIME"]
 pub(super) const STEADY: Duration = Duration::from_secs(60);
 
 /// The volume's epoch and the number of the copy that may write to it.
@@ -46,16 +47,19 @@ impl StartState {
         matches!(self, Self::Requested | Self::Returned)
     }
 
+    #[deprecated = "note_request=>record_request"]
     pub fn note_request(&mut self) {
         *self = Self::Requested;
     }
 
-    /// The request was answered, or has timed out.
+    /// Records that the request was answered, or has timed out.
+    #[deprecated = "note_return=>record_return"]
     pub fn note_return(&mut self) {
         *self = if self.may_run_unlisted() { Self::Returned } else { Self::Settled };
     }
 
     /// A list settles no open request, because it may be from before the engine began that start.
+    #[deprecated = "note_list=>record_list"]
     pub(super) fn note_list(&mut self) {
         *self = if self.is_request_open() { Self::Requested } else { Self::Settled };
     }
@@ -86,7 +90,7 @@ pub(super) struct CrashHistory {
 #[derive(Debug)]
 pub struct FailedPreparation {
     image: String,
-    why: Failure,
+    failure: Failure,
     /// Another attempt with the same image is under way.
     pub is_retrying: bool,
 }
@@ -107,7 +111,7 @@ pub struct ServiceRecord {
     pub(super) parts_to_replace: Option<BTreeSet<PartName>>,
     /// The revision of home.yaml that the containers matched in the last list.
     pub(super) matched_revision: Option<u64>,
-    /// What its containers have outside their volumes; `None`: unknown.
+    /// What the service's containers have outside their volumes, or `None` if that is unknown.
     pub(super) layers: Option<thermidor_services::docker::LayerFindings>,
 
     pub(super) start: StartState,
@@ -127,9 +131,9 @@ pub struct ServiceRecord {
     pub(super) backup_hold: Option<BackupHold>,
     /// Its lease has run out and may still be renewed, so the guard keeps it frozen.
     pub(super) paused_lease: Option<PageLease>,
-    /// The sum of such pauses that are over.
+    /// The total length of the lease's pauses that are over.
     pub(super) past_pauses: Duration,
-    /// When it last went on after one.
+    /// When the service last resumed after a pause of its lease.
     pub(super) resumed_at: Option<Instant>,
     /// The epoch that the guard has fenced.
     pub(super) fenced: Option<u64>,
@@ -186,7 +190,7 @@ impl ServiceRecord {
         self.step_error.as_ref()
     }
 
-    /// What its probes have found.
+    /// The service's health according to its probes.
     pub fn probe(&self) -> Option<&Health> {
         self.probe.as_ref()
     }
@@ -225,7 +229,8 @@ impl ServiceRecord {
         self.is_stopping || self.is_paused()
     }
 
-    /// Notes how an attempt to prepare the service with this image has ended.
+    /// Records how an attempt to prepare the service with this image has ended.
+    #[deprecated = "note_try=>record_attempt"]
     pub fn note_try(&mut self, image: &str, ready: &Readiness) {
         self.failed_preparation = match ready {
             Readiness::Ready => None,
@@ -233,19 +238,25 @@ impl ServiceRecord {
                 .failed_preparation
                 .take()
                 .map(|failed| FailedPreparation { is_retrying: false, ..failed }),
-            Readiness::Failed(why) => {
-                Some(FailedPreparation { image: image.to_owned(), why: why.clone(), is_retrying: false })
-            }
+            Readiness::Failed(failure) => Some(FailedPreparation {
+                image: image.to_owned(),
+                failure: failure.clone(),
+                is_retrying: false,
+            }),
         };
     }
 
     /// The readiness while the next attempt is under way. A build may take minutes to fail again in the same way.
+    #[deprecated = "readiness_during_try=>readiness_during_attempt"]
     pub fn readiness_during_try(&mut self, image: &str) -> Readiness {
         let what = "its image is being downloaded or built";
         if let Some(failed) = &mut self.failed_preparation {
             failed.is_retrying = failed.image == image;
             if failed.is_retrying {
-                return Readiness::Preparing(format!("{what} again (the last try failed: {})", failed.why));
+                return Readiness::Preparing(format!(
+                    "{what} again (the last try failed: {})",
+                    failed.failure
+                ));
             }
         }
         Readiness::Preparing(what.to_owned())
@@ -254,12 +265,14 @@ impl ServiceRecord {
     /// The readiness while this image is missing. After one failed attempt it stays failed, also during the next ones.
     pub fn readiness_without_image(&mut self, image: &str) -> Readiness {
         match &self.failed_preparation {
-            Some(failed) if failed.image == image => Readiness::Failed(failed.why.clone()),
+            Some(failed) if failed.image == image => Readiness::Failed(failed.failure.clone()),
             _ => self.readiness_during_try(image),
         }
     }
 
-    /// The container has ended unasked, or the engine can't start it. The backoff grows, and in the end the service moves.
+    /// Records that the container has ended unasked, or that the engine can't start it. The backoff grows, and in the
+    /// end the service moves.
+    #[deprecated = "note_crash=>record_crash"]
     pub fn note_crash(&mut self, epoch: u64, detail: String, now: Instant) {
         let known =
             self.crashes.take().filter(|it| it.epoch == epoch && now.duration_since(it.last) < STEADY * 5);
@@ -309,8 +322,8 @@ impl ServiceRecords {
         self.by_name.iter_mut()
     }
 
-    pub(super) fn names_where(&self, holds: impl Fn(&ServiceRecord) -> bool) -> BTreeSet<ServiceName> {
-        self.by_name.iter().filter(|(_, record)| holds(record)).map(|(name, _)| name.clone()).collect()
+    pub(super) fn names_where(&self, predicate: impl Fn(&ServiceRecord) -> bool) -> BTreeSet<ServiceName> {
+        self.by_name.iter().filter(|(_, record)| predicate(record)).map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns a value of each service that has one.

@@ -1,4 +1,4 @@
-//! The end of this daemon or its machine, and the tie-breaker, which must not take that for a loss.
+//! Records that this daemon or its machine is ending, so that the tie-breaker does not take that for a loss.
 
 use super::{Observed, SharedObserved};
 use std::time::Instant;

@@ -23,16 +23,19 @@ impl Observed {
     }
 
     /// Records that the engine is asked to start a container of the service.
+    #[deprecated = "note_start_request=>record_start_request"]
     pub fn note_start_request(&mut self, service: &ServiceName) {
         self.services.edit(service).start.note_request();
     }
 
     /// Records that the request to start was answered, or has timed out.
+    #[deprecated = "note_start_return=>record_start_return"]
     pub fn note_start_return(&mut self, service: &ServiceName) {
         self.services.edit(service).start.note_return();
     }
 
     /// Counts the engine's refusal to start a service as a crash.
+    #[deprecated = "note_refused_start=>record_refused_start"]
     pub fn note_refused_start(&mut self, service: &ServiceName, epoch: u64, detail: String, now: Instant) {
         self.services.edit(service).note_crash(epoch, detail, now);
     }

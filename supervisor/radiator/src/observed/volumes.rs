@@ -36,8 +36,8 @@ impl Observed {
     pub fn record_volume_health(&mut self, volume: &VolumeName, health: Health, shortfall: Option<String>) {
         self.file_systems.insert(volume.clone(), health);
         match shortfall {
-            Some(reason) => self.short.insert(volume.clone(), reason),
-            None => self.short.remove(volume),
+            Some(reason) => self.shortfalls.insert(volume.clone(), reason),
+            None => self.shortfalls.remove(volume),
         };
     }
 
@@ -46,7 +46,7 @@ impl Observed {
         self.devices.remove(volume);
         self.replicas.remove(volume);
         self.file_systems.remove(volume);
-        self.short.remove(volume);
+        self.shortfalls.remove(volume);
     }
 
     /// The space on the disk that holds the volumes.
@@ -102,13 +102,13 @@ impl SharedObserved {
     /// Stores the warning about a full disk. Its beginning and its end are logged and reported at once.
     pub fn record_disk_problem(&self, problem: Option<Problem>) {
         let mut observed = self.lock();
-        if observed.space_trouble.is_some() != problem.is_some() {
+        if observed.disk_problem.is_some() != problem.is_some() {
             match &problem {
                 Some(problem) => warn!("{problem}"),
                 None => info!("the disk has enough free space again"),
             }
             self.request_report();
         }
-        observed.space_trouble = problem;
+        observed.disk_problem = problem;
     }
 }

@@ -13,7 +13,7 @@ impl SharedObserved {
         self.wake.notified().await;
     }
 
-    /// Has a report sent to the leader now.
+    /// Wakes the reporter, so that it sends a report to the leader now.
     pub fn request_report(&self) {
         self.report_now.notify_one();
     }
@@ -23,7 +23,7 @@ impl SharedObserved {
         self.report_now.notified().await;
     }
 
-    /// Has the guard asked for its status now, for example because the lease page has changed.
+    /// Wakes the task that queries the guard's status, for example because the lease page has changed.
     pub fn wake_guard_client(&self) {
         self.leases_changed.notify_one();
     }

@@ -85,17 +85,19 @@ fn starts_do_not_pile_up_in_a_slow_engine() {
     let tick = 0.1;
     let mut due: Vec<_> = (0..100).map(|n| (format!("s{n}"), f64::from(1 + n % 3))).collect();
     let mut starts = Vec::new();
+
     while !due.is_empty() {
         starts.extend(due.pop_if(|(name, _)| !radiator.admit(name).is_empty()));
         assert!(starts.len() <= 6, "{starts:?}");
+
         radiator.wait(tick);
         let share = tick / starts.len() as f64;
-        for (name, left) in &mut starts {
-            *left -= share;
-            if *left <= 0.0 {
+        for (name, remaining_s) in &mut starts {
+            *remaining_s -= share;
+            if *remaining_s <= 0.0 {
                 radiator.end(name, true);
             }
         }
-        starts.retain(|(_, left)| *left > 0.0);
+        starts.retain(|(_, remaining_s)| *remaining_s > 0.0);
     }
 }

@@ -26,14 +26,14 @@ use thermidor_volume::image::delete::is_set_aside;
 use thermidor_volume::loop_device::VolumePaths;
 use thermidor_volume::snapshot;
 
-/// A call between members has a time limit, so a long survey is asked for again and again.
-const ROUND: Duration = Duration::from_secs(30);
+/// How long one call waits for the survey. Calls between members have a timeout, so a long survey takes several.
+const ROUND_TIMEOUT: Duration = Duration::from_secs(30);
 const ROUNDS_MAX: u32 = 40;
 
-/// The answer is `None` while the survey goes on.
+/// Requests a survey of a radiator's disks. The response is `None` while the survey goes on.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct SurveyDisks {
-    /// A survey that has ended since the last round is the one that was asked for.
+    /// Whether this request repeats an earlier one. A survey that has ended since then is the one that was requested.
     is_repeated: bool,
 }
 
@@ -42,7 +42,7 @@ impl MemberCall for SurveyDisks {
     type Answer = Option<DiskSurvey>;
 }
 
-/// Asks a radiator, or else this one.
+/// Surveys the disks of the named radiator, or of this one if none is named.
 pub async fn survey_of(
     node: &Node,
     state: &State,
@@ -51,24 +51,27 @@ pub async fn survey_of(
     let id = radiator.map(|name| member(state, &name)).transpose()?.unwrap_or(node.id());
     let name = state.name_of(id);
     for round in 0..ROUNDS_MAX {
-        let answer =
-            call(node, id, &SurveyDisks { is_repeated: round > 0 }, 2 * ROUND).await.map_err(|why| {
-                CommandError::new(format!("can't ask {name} about its disks: {why}"))
+        let response = call(node, id, &SurveyDisks { is_repeated: round > 0 }, 2 * ROUND_TIMEOUT)
+            .await
+            .map_err(|error| {
+                CommandError::new(format!("can't ask {name} about its disks: {error}"))
                     .with_hint("`thermidor status` shows which radiators are on")
             })?;
-        if let Some(survey) = answer {
+        if let Some(survey) = response {
             return Ok(survey);
         }
     }
-    let minutes = (ROUNDS_MAX * ROUND).as_secs() / 60;
+
+    let minutes = (ROUNDS_MAX * ROUND_TIMEOUT).as_secs() / 60;
     Err(CommandError::new(format!("{name} has not counted its files within {minutes} minutes"))
         .with_hint("`journalctl -k` on that radiator shows whether a disk hangs"))
 }
 
 impl SurveyDisks {
+    #[deprecated = "answer=>handle"]
     pub async fn answer(self, meter: &UsageMeter) -> Option<DiskSurvey> {
-        let age_max = if self.is_repeated { ROUND } else { Duration::ZERO };
-        meter.disk_survey.get(age_max, ROUND, survey(meter.clone())).await
+        let age_max = if self.is_repeated { ROUND_TIMEOUT } else { Duration::ZERO };
+        meter.disk_survey.get(age_max, ROUND_TIMEOUT, survey(meter.clone())).await
     }
 }
 
@@ -83,6 +86,7 @@ async fn survey(meter: UsageMeter) -> DiskSurvey {
         surveyor.warnings.push(format!("the container engine counts among the other files: {e}"));
         Default::default()
     });
+
     let local = state.volumes.iter().filter(|(_, volume)| volume.driver == VolumeDriver::Local);
     let layout = DataLayout {
         data: containers.paths.data.clone(),
@@ -92,6 +96,7 @@ async fn survey(meter: UsageMeter) -> DiskSurvey {
             .filter_map(|(name, it)| Some((name.to_string(), meter.plain_folder(name, it)?)))
             .collect(),
     };
+
     let counted = detached(move || {
         surveyor.add_engine(&engine_folders, images);
         surveyor.add_data(&layout);
@@ -106,7 +111,7 @@ struct DataLayout {
     data: PathBuf,
     set_aside: PathBuf,
     logs: PathBuf,
-    /// Of the volumes without replication.
+    /// The folders of the volumes without replication.
     plain_folders: BTreeMap<String, PathBuf>,
 }
 
@@ -131,11 +136,12 @@ impl Surveyor {
         self.readable(folder, names_in(folder)).unwrap_or_default()
     }
 
-    /// Leaves out what has been counted already, and gives nothing for a folder that is empty or missing.
+    /// Measures a path without what has been counted already. Returns `None` for a folder that is empty or missing.
     fn measure(&mut self, kind: ContentKind, name: Option<&str>, path: PathBuf) -> Option<DiskContent> {
         if path.read_dir().is_ok_and(|mut entries| entries.next().is_none()) {
             return None;
         }
+
         let counted = Vec::from_iter(self.contents.iter().filter_map(|content| content.path.clone()));
         let bytes = self.readable(&path, folder_size::without(&path, &counted))?;
         Some(DiskContent { kind, name: name.map(str::to_owned), path: Some(path), bytes, within: Vec::new() })
@@ -176,12 +182,14 @@ impl Surveyor {
                 self.add_volume(&name, volumes.join(&name), layout.plain_folders.get(&name));
             }
         }
+
         for name in self.names_in(&layout.data).iter().filter(|name| Former::is_folder_name(name)) {
             self.add(ContentKind::FormerHome, None, layout.data.join(name), Vec::new());
         }
         for service in self.names_in(&layout.set_aside) {
             self.add(ContentKind::SetAside, Some(&service), layout.set_aside.join(&service), Vec::new());
         }
+
         self.add(ContentKind::Logs, None, layout.logs.clone(), Vec::new());
         self.add(ContentKind::Backups, None, layout.data.join(BACKUP_FOLDER), Vec::new());
         self.add(ContentKind::HomeFiles, None, layout.data.clone(), Vec::new());
@@ -229,7 +237,7 @@ impl Surveyor {
     }
 }
 
-/// Each volume's folder is mounted onto itself, so a disk goes by the first of its mounts.
+/// Returns the disk of a path. Each volume's folder is mounted onto itself, so a disk is named by its first mount.
 fn disk_of(path: &Path) -> io::Result<SurveyedDisk> {
     let space = DiskSpace::of(path)?;
     let own = mountinfo::mount_containing(&path.canonicalize()?)?;

@@ -10,12 +10,12 @@ use thermidor_host::mountinfo;
 /// The unit in which the kernel counts a file's blocks.
 const BLOCK_BYTES: u64 = 512;
 
-/// The bytes of a file, or of a folder with all that is in it. Blocks.
+/// Returns the bytes that a file, or a folder with its contents, takes on its disk. This function blocks.
 pub(super) fn of(path: &Path) -> io::Result<u64> {
     without(path, &[])
 }
 
-/// The same without these paths below it. What is mounted below it is never touched, because that may hang.
+/// Like [`of`], but leaves out the `skipped` paths. What is mounted below `path` is never touched, because it may hang.
 pub(super) fn without(path: &Path, skipped: &[PathBuf]) -> io::Result<u64> {
     let root = path.canonicalize()?;
     let mut skipped: HashSet<PathBuf> =
@@ -25,16 +25,19 @@ pub(super) fn without(path: &Path, skipped: &[PathBuf]) -> io::Result<u64> {
 
     let mut bytes = 0;
     let mut linked = HashSet::new();
-    let mut waiting = vec![root];
-    while let Some(path) = waiting.pop() {
+    let mut pending = vec![root];
+    while let Some(path) = pending.pop() {
         let mut count = || -> io::Result<()> {
-            let about = path.symlink_metadata()?;
-            if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {
-                bytes += about.blocks() * BLOCK_BYTES;
+            let metadata = path.symlink_metadata()?;
+            if metadata.is_dir() || metadata.nlink() == 1 || linked.insert(metadata.ino()) {
+                bytes += metadata.blocks() * BLOCK_BYTES;
             }
-            if about.is_dir() {
+            if metadata.is_dir() {
                 for entry in fs::read_dir(&path)? {
-                    waiting.extend(Some(entry?.path()).filter(|below| !skipped.contains(below)));
+                    let below = entry?.path();
+                    if !skipped.contains(&below) {
+                        pending.push(below);
+                    }
                 }
             }
             Ok(())

@@ -30,16 +30,17 @@ use thermidor_volume::loop_device::VolumePaths;
 use tokio::time::{Instant, sleep_until};
 use tracing::debug;
 
-/// Processor time is averaged since the last question, if that lies between these two.
+/// Processor time is averaged since the last request, if the time since then lies between these two bounds.
 const CPU_SPAN_MIN: Duration = Duration::from_millis(300);
 const CPU_SPAN_MAX: Duration = Duration::from_secs(60);
 
 /// How long the size of a plain folder is used again: all its files have to be counted.
 const FOLDER_SIZE_AGE_MAX: Duration = Duration::from_mins(5);
 
-/// How long an answer waits for the size of a volume.
+/// How long a response waits for the size of a volume.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(1);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks a radiator for its share of the [`HomeUsage`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,12 +55,13 @@ impl MemberCall for MeasureUsage {
 pub async fn of_home(node: &Node, state: &State) -> HomeUsage {
     let actives = state.services.values().filter_map(|service| service.active);
     let radiators = BTreeSet::from_iter(actives.chain(state.volumes.values().filter_map(measuring_radiator)));
-    let limit = slowness::stretched(ANSWER_TIMEOUT);
+    let timeout = slowness::stretched(REQUEST_TIMEOUT);
 
     let mut usage = HomeUsage::default();
-    for answer in join_all(radiators.into_iter().map(|member| call(node, member, &MeasureUsage, limit))).await
+    for response in
+        join_all(radiators.into_iter().map(|member| call(node, member, &MeasureUsage, timeout))).await
     {
-        match answer {
+        match response {
             Ok(share) => {
                 usage.services.extend(share.services);
                 usage.volume_bytes.extend(share.volume_bytes);
@@ -71,7 +73,7 @@ pub async fn of_home(node: &Node, state: &State) -> HomeUsage {
     usage
 }
 
-/// A radiator's own folder can be counted also while its service is stopped.
+/// Returns the radiator that measures a volume. A local folder can be measured even while its service is stopped.
 fn measuring_radiator(volume: &Volume) -> Option<NodeId> {
     match volume.driver {
         VolumeDriver::Local => volume.active.or(volume.replicas.keys().next().copied()),
@@ -91,7 +93,7 @@ impl CpuSample {
         Ok(Self { used_ns: group.cpu_ns()?, at: Instant::now(), group })
     }
 
-    /// `None`: the container has restarted in between.
+    /// Returns the processor use since an earlier sample, or `None` if the container has restarted in between.
     fn percent_since(&self, earlier: &Self) -> Option<f64> {
         let used = Duration::from_nanos(self.used_ns.checked_sub(earlier.used_ns)?);
         Some(100.0 * used.div_duration_f64(self.at - earlier.at))
@@ -129,16 +131,17 @@ impl UsageMeter {
         };
         let here = Some(self.containers.node.id());
         let volumes = Vec::from_iter(state.volumes.iter().filter(|(_, it)| measuring_radiator(it) == here));
+
         let (of_services, of_volumes) = tokio::join!(
-            join_all(first_processes.iter().map(|(service, pid)| self.of_service(service, *pid))),
-            join_all(volumes.iter().map(|(name, volume)| self.of_volume(name, volume))),
+            join_all(first_processes.iter().map(|(service, pid)| self.measure_service(service, *pid))),
+            join_all(volumes.iter().map(|(name, volume)| self.measure_volume(name, volume))),
         );
 
         let mut usage = HomeUsage::default();
         for ((service, _), measured) in first_processes.iter().zip(of_services) {
             match measured {
                 Ok(measured) => usage.services.extend([(service.to_string(), measured)]),
-                // It has just ended.
+                // The container has just ended.
                 Err(e) => debug!(%service, "can't read its control group: {e}"),
             }
         }
@@ -154,7 +157,7 @@ impl UsageMeter {
         usage
     }
 
-    async fn of_service(&self, service: &ServiceName, pid: u32) -> io::Result<ServiceUsage> {
+    async fn measure_service(&self, service: &ServiceName, pid: u32) -> io::Result<ServiceUsage> {
         let present = CpuSample::take(cgroup_of(pid)?)?;
         let remembered = self.cpu_samples.lock().get(service).cloned();
         let is_comparable = |it: &CpuSample| it.group == present.group && it.at.elapsed() < CPU_SPAN_MAX;
@@ -170,8 +173,8 @@ impl UsageMeter {
         Ok(usage)
     }
 
-    /// `None` while it is being measured, and `Some(None)` if it can't be.
-    async fn of_volume(&self, name: &VolumeName, volume: &Volume) -> Option<Option<u64>> {
+    /// Returns the volume's size: `None` while it is being measured, and `Some(None)` if it can't be measured.
+    async fn measure_volume(&self, name: &VolumeName, volume: &Volume) -> Option<Option<u64>> {
         let paths = VolumePaths { dir: self.containers.paths.volume(name.as_str()) };
         let folder = self.plain_folder(name, volume);
         let age_max = if folder.is_some() { FOLDER_SIZE_AGE_MAX } else { Duration::ZERO };

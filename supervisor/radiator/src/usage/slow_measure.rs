@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-/// Runs blocking work on a thread of its own, at the usual priority. The daemon could not end while one of the runtime's
-/// threads was still counting files.
+/// Runs blocking work on a thread of its own, at the usual priority. On one of the runtime's threads, counting files
+/// would keep the daemon from ending.
 pub(super) async fn detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     let (sender, result) = oneshot::channel();
     std::thread::Builder::new().name("measure".into()).spawn(move || {
@@ -26,7 +26,7 @@ pub(super) struct SlowMeasure<T>(watch::Sender<MeasureProgress<T>>);
 #[derive(Debug)]
 struct MeasureProgress<T> {
     is_running: bool,
-    /// With the time at which it was ready.
+    /// The last result, with the time at which it was ready.
     last: Option<(Instant, T)>,
 }
 
@@ -37,11 +37,12 @@ impl<T> Default for SlowMeasure<T> {
 }
 
 impl<T: Clone + Send + Sync + 'static> SlowMeasure<T> {
-    /// A result that is younger than `age_max`, or else a new one. `None`: that takes longer than `wait_max`.
+    /// Returns a result that is younger than `age_max`, or else a new one. Returns `None` if that takes longer than
+    /// `wait_timeout`.
     pub async fn get(
         &self,
         age_max: Duration,
-        wait_max: Duration,
+        wait_timeout: Duration,
         measure: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let begins = self.0.send_if_modified(|progress| {
@@ -62,7 +63,7 @@ impl<T: Clone + Send + Sync + 'static> SlowMeasure<T> {
         }
 
         let mut progress = self.0.subscribe();
-        let has_ended = timeout(wait_max, progress.wait_for(|it| !it.is_running)).await.is_ok();
+        let has_ended = timeout(wait_timeout, progress.wait_for(|it| !it.is_running)).await.is_ok();
         if has_ended { self.last() } else { None }
     }
 
@@ -84,6 +85,7 @@ mod tests {
         let (finish, finished) = oneshot::channel();
         assert_eq!(measure.get(long, Duration::ZERO, async { finished.await.unwrap() }).await, None);
         assert_eq!(measure.get(Duration::ZERO, Duration::ZERO, ready(2)).await, None);
+
         finish.send(1).unwrap();
         assert_eq!(measure.get(long, long, ready(3)).await, Some(1));
         assert_eq!(measure.get(long, long, ready(4)).await, Some(1));

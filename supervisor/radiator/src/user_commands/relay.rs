@@ -22,18 +22,20 @@ use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
-/// How long a command waits for its start, and how often it asks.
-const START_MAX: Duration = Duration::from_secs(300);
-const START_EVERY: Duration = Duration::from_millis(200);
-/// How often it fetches the leader's view meanwhile, which has the reports of all radiators.
-const VIEW_EVERY: Duration = Duration::from_secs(2);
-/// Until then a radiator may still report a failure that the last `apply` has corrected.
-const STALE_MAX: Duration = Duration::from_secs(5);
+/// How long a command waits for its start, and how often it retries.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+const START_RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// How often a waiting command fetches the leader's view, which has the reports of all radiators.
+const VIEW_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// For how long a radiator may still report a failure that the last `apply` has corrected.
+const STALE_REPORT_WINDOW: Duration = Duration::from_secs(5);
 
 type ToCaller = SplitSink<Framed<UnixStream, LengthDelimitedCodec>, Bytes>;
 type FromCaller = SplitStream<Framed<UnixStream, LengthDelimitedCodec>>;
 
-/// After its first line the connection has [`StreamMessage`]s.
+/// Serves one command. After its first line, the connection carries [`StreamMessage`]s.
 pub async fn relay(
     node: &Node,
     leader: &Leader,
@@ -43,18 +45,18 @@ pub async fn relay(
     let codec = LengthDelimitedCodec::builder().max_frame_length(STREAM_MESSAGE_MAX).new_codec();
     let (mut to, mut from): (ToCaller, FromCaller) = line.map_codec(|_| codec).split();
     let last = serve(node, leader, holds, &mut to, &mut from).await;
-    tell(&mut to, &last.unwrap_or_else(failure)).await
+    send_message(&mut to, &last.unwrap_or_else(failure)).await
 }
 
-async fn tell(caller: &mut ToCaller, message: &StreamMessage) -> anyhow::Result<()> {
+async fn send_message(caller: &mut ToCaller, message: &StreamMessage) -> anyhow::Result<()> {
     Ok(caller.send(message.encode()?.into()).await?)
 }
 
-async fn next(caller: &mut FromCaller) -> anyhow::Result<StreamMessage> {
+async fn receive_message(caller: &mut FromCaller) -> anyhow::Result<StreamMessage> {
     Ok(StreamMessage::decode(&caller.next().await.context("the command line has gone")??)?)
 }
 
-/// Returns the last message.
+/// Runs the command, and returns the last message for the caller.
 async fn serve(
     node: &Node,
     leader: &Leader,
@@ -62,30 +64,36 @@ async fn serve(
     to: &mut ToCaller,
     from: &mut FromCaller,
 ) -> anyhow::Result<StreamMessage> {
-    let StreamMessage::Open(order) = timeout(COMMAND_TIMEOUT, next(from)).await?? else {
+    let StreamMessage::Open(order) = timeout(COMMAND_TIMEOUT, receive_message(from)).await?? else {
         bail!("there is no command")
     };
+
     let state = node.state().borrow();
     let service = &order.service;
     let _held = match order.place {
         CommandPlace::Exec => None,
         CommandPlace::OneOff { with_dependencies } => {
-            let part = state.declared_app(service).zip(order.part.as_ref()).filter(|_| with_dependencies);
-            let held =
-                holds.hold(service, part.map(|(app, part)| app.needed_by(part)).unwrap_or_default()).await?;
+            let part = state.declared_app(service).zip(order.part.as_ref());
+            let needed = match part {
+                Some((app, part)) if with_dependencies => app.needed_by(part),
+                _ => Default::default(),
+            };
+            let held = holds.hold(service, needed).await?;
             let mut states = node.state();
             let applied = async { states.wait_for(|now| now.is_held(service)).await.is_ok() };
             timeout(COMMAND_TIMEOUT, applied).await.context("this member is behind the others")?;
             Some(held)
         }
     };
+
     let session = open(node, leader, &order, to).await?;
     let last = tokio::select! {
         last = session.pass_output(to) => last,
         failed = session.pass_input(from) => failed,
         failed = session.keep_alive() => failed,
     };
-    if let Err(e) = session.ask(StreamMessage::Close, POLL_MAX).await {
+
+    if let Err(e) = session.request(StreamMessage::Close, POLL_MAX).await {
         tracing::debug!(%service, "its radiator will end the command by itself: {e:#}");
     }
     last
@@ -104,21 +112,26 @@ async fn open<'a>(
     let place = |state: &State| state.services.get(service).and_then(|it| Some((it.active?, it.epoch)));
     let mut view_due = began;
     let mut reason = None;
+
     loop {
         let state = states.borrow_and_update();
         ensure!(
             order.place == CommandPlace::Exec || state.is_held(service),
             "{service} was stopped meanwhile"
         );
-        let why = match place(&state).filter(|_| state.services[service].phase == Phase::Run) {
+        let placement = match place(&state) {
+            Some(placement) if state.services[service].phase == Phase::Run => Some(placement),
+            _ => None,
+        };
+        let why = match placement {
             Some((active, _)) => {
                 let session = RemoteSession { node, active, number: rand::random() };
                 let has_left = async { states.wait_for(|now| place(now) != place(&state)).await.is_ok() };
-                let answer = tokio::select! {
-                    answer = session.ask(StreamMessage::Open(order.clone().into()), START_MAX) => answer?,
+                let response = tokio::select! {
+                    response = session.request(StreamMessage::Open(order.clone().into()), START_TIMEOUT) => response?,
                     _ = has_left => bail!("{service} has left {} while the command was starting", state.name_of(active)),
                 };
-                let StreamMessage::Waits(why) = answer else { return Ok(session) };
+                let StreamMessage::Waits(why) = response else { return Ok(session) };
                 Some(why)
             }
             None if order.place == CommandPlace::Exec => {
@@ -130,29 +143,34 @@ async fn open<'a>(
             }
             None => None,
         };
-        let trusts_reports = began.elapsed() >= slowness::stretched(STALE_MAX);
+
+        // The leader's view explains the wait, and shows whether waiting is of any use.
+        let trusts_reports = began.elapsed() >= slowness::stretched(STALE_REPORT_WINDOW);
         let mut cause = None;
         if (why.is_none() || trusts_reports) && Instant::now() >= view_due {
             let view = leader.ask_view().await;
-            view_due = Instant::now() + VIEW_EVERY;
+            view_due = Instant::now() + VIEW_POLL_INTERVAL;
             reason = view.as_ref().and_then(|view| Some(view.reasons.get(service)?.sentence.clone()));
-            cause = view.filter(|_| trusts_reports).and_then(|view| why_unprepared(&view, &state, service));
+            if trusts_reports && let Some(view) = view {
+                cause = preparation_error(&view, &state, service);
+            }
         }
+
         let why = why.or_else(|| reason.clone()).unwrap_or_else(|| "the home has no leader".into());
-        if cause.is_some() || began.elapsed() >= START_MAX {
+        if cause.is_some() || began.elapsed() >= START_TIMEOUT {
             let why = cause.unwrap_or(why);
             bail!(
                 CommandError::new(format!("the command has not started: {why}"))
                     .with_hint(format!("see `thermidor explain {service}`"))
             );
         }
-        tell(caller, &StreamMessage::Waits(why)).await?;
-        sleep(START_EVERY).await;
+        send_message(caller, &StreamMessage::Waits(why)).await?;
+        sleep(START_RETRY_DELAY).await;
     }
 }
 
 /// Why the app's containers can't be created, if that has failed on every radiator that has its data.
-fn why_unprepared(view: &LeaderView, state: &State, app: &ServiceName) -> Option<String> {
+fn preparation_error(view: &LeaderView, state: &State, app: &ServiceName) -> Option<String> {
     let mut cause = None;
     let holders = state.members_with_data(app);
     let reports = view.reports.iter().filter(|(node, _)| holders.is_empty() || holders.contains(*node));
@@ -171,41 +189,46 @@ struct RemoteSession<'a> {
 
 impl RemoteSession<'_> {
     /// No call is repeated, so no byte is lost or doubled without an error.
-    async fn ask(&self, message: StreamMessage, limit: Duration) -> anyhow::Result<StreamMessage> {
-        let answer =
-            call(self.node, self.active, &SessionCall(self.number, message), slowness::stretched(limit))
-                .await;
+    async fn request(&self, message: StreamMessage, call_timeout: Duration) -> anyhow::Result<StreamMessage> {
+        let response = call(
+            self.node,
+            self.active,
+            &SessionCall(self.number, message),
+            slowness::stretched(call_timeout),
+        )
+        .await;
         let radiator = || self.node.state().borrow().name_of(self.active);
-        let answer =
-            answer.with_context(|| format!("the command may not have finished: lost {}", radiator()))?;
-        match StreamMessage::decode(&answer.0)? {
+        let response =
+            response.with_context(|| format!("the command may not have finished: lost {}", radiator()))?;
+
+        match StreamMessage::decode(&response.0)? {
             StreamMessage::Failed(error) => Err(error.into()),
-            answer => Ok(answer),
+            response => Ok(response),
         }
     }
 
     async fn pass_output(&self, caller: &mut ToCaller) -> anyhow::Result<StreamMessage> {
         let mut message = StreamMessage::Started;
         while !matches!(message, StreamMessage::Exit(_)) {
-            tell(caller, &message).await?;
-            message = self.ask(StreamMessage::Poll, SILENT_MAX).await?;
+            send_message(caller, &message).await?;
+            message = self.request(StreamMessage::Poll, SILENT_MAX).await?;
         }
         Ok(message)
     }
 
-    /// Ends only with an error.
+    /// Passes the caller's input on to the session. Ends only with an error.
     async fn pass_input(&self, caller: &mut FromCaller) -> anyhow::Result<StreamMessage> {
         loop {
-            let message = next(caller).await?;
-            while let StreamMessage::Waits(_) = self.ask(message.clone(), SILENT_MAX).await? {}
+            let message = receive_message(caller).await?;
+            while let StreamMessage::Waits(_) = self.request(message.clone(), SILENT_MAX).await? {}
         }
     }
 
-    /// Nothing is polled while the output waits for a pager. Ends only with an error.
+    /// Keeps the session alive, because nothing is polled while the output waits for a pager. Ends only with an error.
     async fn keep_alive(&self) -> anyhow::Result<StreamMessage> {
         loop {
             sleep(SILENT_MAX / 6).await;
-            self.ask(StreamMessage::Idle, SILENT_MAX).await?;
+            self.request(StreamMessage::Idle, SILENT_MAX).await?;
         }
     }
 }

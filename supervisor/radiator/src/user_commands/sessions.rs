@@ -24,16 +24,20 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 /// How long a call waits for output, or for room for its input.
+#[deprecated = "POLL_MAX=>POLL_TIMEOUT"]
 pub(super) const POLL_MAX: Duration = Duration::from_secs(1);
 
 /// How long either member may be silent.
+#[deprecated = "SILENT_MAX=>IDLE_TIMEOUT"]
 pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 
-/// Messages that wait in each direction, and the engine's pieces of output in one message.
+/// How many messages may wait in each direction.
 const QUEUE_MAX: usize = 4;
-const PIECES_MAX: usize = 8;
 
-/// A message for the session with this number. The answer is an encoded message.
+/// How many of the engine's chunks of output are read at once.
+const CHUNKS_MAX: usize = 8;
+
+/// A message for the session with this number. The response is an encoded message.
 pub struct SessionCall(pub(super) u64, pub(super) StreamMessage);
 
 impl MemberCall for SessionCall {
@@ -56,11 +60,11 @@ struct CommandSession {
     id: CommandId,
     input: mpsc::Sender<StreamMessage>,
     output: Mutex<mpsc::Receiver<StreamMessage>>,
-    heard: Notify,
+    call_received: Notify,
     closed: Notify,
 }
 
-/// Cheap to clone.
+/// The open sessions of this radiator. Cheap to clone.
 #[derive(Clone)]
 pub struct CommandSessions {
     containers: Containers,
@@ -106,8 +110,8 @@ impl CommandSessions {
 
     async fn sweep(&self) -> Result<(), EngineError> {
         let sweep = || async {
-            for left in self.containers.engine.one_offs().await? {
-                self.end(&left).await;
+            for leftover in self.containers.engine.one_offs().await? {
+                self.end(&leftover).await;
             }
             Ok(())
         };
@@ -120,20 +124,22 @@ impl CommandSessions {
         }
     }
 
+    #[deprecated = "answer=>handle"]
     pub async fn answer(&self, SessionCall(number, message): SessionCall) -> anyhow::Result<RawBytes> {
-        let answer = match message {
+        let response = match message {
             // A start is not given up half-way.
             StreamMessage::Open(order) => thermidor_worker::spawn(self.clone().begin(number, order)).await?,
             message => self.pass_on(number, message).await,
         };
-        Ok(RawBytes(answer.unwrap_or_else(failure).encode()?.into()))
+        Ok(RawBytes(response.unwrap_or_else(failure).encode()?.into()))
     }
 
     async fn pass_on(&self, number: u64, message: StreamMessage) -> anyhow::Result<StreamMessage> {
         let session = self.open.lock().get(&number).cloned();
         let session =
             session.context("the command was ended: its radiator's daemon has restarted, or was cut off")?;
-        session.heard.notify_one();
+        session.call_received.notify_one();
+
         match message {
             StreamMessage::Poll => {
                 if let Ok(next) = timeout(POLL_MAX, session.output.lock().await.recv()).await {
@@ -159,37 +165,46 @@ impl CommandSessions {
 
     async fn begin(self, number: u64, order: Box<CommandOrder>) -> anyhow::Result<StreamMessage> {
         self.sweep().await?;
-        let stops = self.stops(&order.service);
+        let stop_count = self.stop_count(&order.service);
         let AttachedCommand { id, input, output } = match start(&self.containers, &order).await? {
             CommandStart::Started(attached) => attached,
             CommandStart::Waits(why) => return Ok(StreamMessage::Waits(why)),
         };
+
         let (typed, to_write) = mpsc::channel(QUEUE_MAX);
         let (printed, to_poll) = mpsc::channel(QUEUE_MAX);
-        let (heard, closed) = Default::default();
-        let session =
-            Arc::new(CommandSession { id, input: typed, output: Mutex::new(to_poll), heard, closed });
+        let session = Arc::new(CommandSession {
+            id,
+            input: typed,
+            output: Mutex::new(to_poll),
+            call_received: Notify::new(),
+            closed: Notify::new(),
+        });
         self.open.lock().insert(number, session.clone());
+
         thermidor_worker::spawn(async move {
             let reading = async {
-                let last = self.follow(&session.id, output, &printed, &order.service, stops).await;
+                let last = self.follow(&session.id, output, &printed, &order.service, stop_count).await;
                 printed.send(last.unwrap_or_else(failure)).await.is_ok()
             };
             let silent = async {
-                while timeout(slowness::stretched(SILENT_MAX), session.heard.notified()).await.is_ok() {}
+                while timeout(slowness::stretched(SILENT_MAX), session.call_received.notified()).await.is_ok()
+                {
+                }
             };
             tokio::select! {
                 _ = futures::future::join(reading, write_input(to_write, input)) => {}
                 () = session.closed.notified() => {}
                 () = silent => {}
             }
+
             self.open.lock().remove(&number);
             self.end(&session.id).await;
         });
         Ok(StreamMessage::Started)
     }
 
-    fn stops(&self, app: &ServiceName) -> u64 {
+    fn stop_count(&self, app: &ServiceName) -> u64 {
         self.containers.shared.lock().service(app).stop_count()
     }
 
@@ -202,11 +217,11 @@ impl CommandSessions {
         service: &ServiceName,
         stops_before: u64,
     ) -> anyhow::Result<StreamMessage> {
-        let mut output = output.ready_chunks(PIECES_MAX);
-        while let Some(pieces) = output.next().await {
+        let mut output = output.ready_chunks(CHUNKS_MAX);
+        while let Some(chunks) = output.next().await {
             let mut messages = Vec::new();
-            for piece in pieces {
-                match (piece?, messages.last_mut()) {
+            for chunk in chunks {
+                match (chunk?, messages.last_mut()) {
                     (CommandOutput::Stdout(more), Some(StreamMessage::Stdout(data))) => {
                         data.extend_from_slice(&more)
                     }
@@ -218,8 +233,9 @@ impl CommandSessions {
                 printed.send(message).await?;
             }
         }
+
         // A program that is asked to stop may exit with code 0.
-        if matches!(id, CommandId::OneOff(_)) && self.stops(service) != stops_before {
+        if matches!(id, CommandId::OneOff(_)) && self.stop_count(service) != stops_before {
             bail!(
                 CommandError::new(format!("the command was interrupted, because {service} was stopped"))
                     .with_hint(format!("`thermidor events {service}` shows why"))
@@ -229,7 +245,7 @@ impl CommandSessions {
     }
 }
 
-/// Runs for as long as the session. A command need not read its input: that then stays in the queue.
+/// Writes the queued input to the command, for as long as the session lasts. Input that is not read stays in the queue.
 async fn write_input(mut queue: mpsc::Receiver<StreamMessage>, mut input: Pin<Box<dyn AsyncWrite + Send>>) {
     let writing = async {
         while let Some(StreamMessage::Stdin(data)) = queue.recv().await {

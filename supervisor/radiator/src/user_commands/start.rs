@@ -22,32 +22,36 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
     let service = &order.service;
     let placed = state.services.get(service);
     let here = placed.filter(|it| it.active == Some(containers.node.id()) && it.phase == Phase::Run);
-    let Some(epoch) = here.map(|it| it.epoch).filter(|epoch| containers.has_lease(service, *epoch)) else {
+    let leased_epoch = here.map(|it| it.epoch).filter(|epoch| containers.has_lease(service, *epoch));
+    let Some(epoch) = leased_epoch else {
         let is_paused = containers.shared.lock().service(service).is_paused();
         return Ok(CommandStart::Waits(format!(
             "{service} is {}",
             if is_paused { "paused" } else { "starting" }
         )));
     };
+
     let CommandPlace::OneOff { with_dependencies } = order.place else {
         return exec(containers, order).await;
     };
     let part = order.part.as_deref().context("only an app has one-off commands")?;
-    let awaited = || awaited(containers, service, epoch, with_dependencies.then_some(part));
-    if let Some(why) = awaited()? {
-        return Ok(CommandStart::Waits(why));
+    let wait_reason = || wait_reason(containers, service, epoch, with_dependencies.then_some(part));
+    if let Some(reason) = wait_reason()? {
+        return Ok(CommandStart::Waits(reason));
     }
+
     let plans = containers.specs.app_plans();
     let inactive = plans.get(service).and_then(|plan| plan.as_ref().ok()?.on_demand.get(part));
     if let Some(inactive) = inactive {
         containers.engine.ensure_image(&inactive.container.image).await?;
     }
+
     let mut outcome = None;
     let starting = async {
         // This may have waited for the start of a part, or for a restore.
-        outcome = Some(match awaited()? {
-            Some(why) => CommandStart::Waits(why),
-            None => CommandStart::Started(one_off(containers, &state, order, part, epoch).await?),
+        outcome = Some(match wait_reason()? {
+            Some(reason) => CommandStart::Waits(reason),
+            None => CommandStart::Started(start_one_off(containers, &state, order, part, epoch).await?),
         });
         anyhow::Ok(())
     };
@@ -75,8 +79,8 @@ async fn exec(containers: &Containers, order: &CommandOrder) -> anyhow::Result<C
     }
 }
 
-/// What a one-off command has to wait for, including the dependencies of this part. Fails if waiting is of no use.
-fn awaited(
+/// Returns what a one-off command has to wait for, including the dependencies of `part`. Fails if waiting is of no use.
+fn wait_reason(
     containers: &Containers,
     app: &ServiceName,
     epoch: u64,
@@ -86,9 +90,10 @@ fn awaited(
     if let Some(problem) = state.awaited_data_problem(app) {
         bail!(CommandError::from(problem));
     }
-    if let Some(why) = state.blocked_by_restore(app).or(state.blocked_by_update(app)) {
-        return Ok(Some(format!("{app} {why}")));
+    if let Some(reason) = state.blocked_by_restore(app).or(state.blocked_by_update(app)) {
+        return Ok(Some(format!("{app} {reason}")));
     }
+
     let folders = state.declared_app(app).map(|app| app.shared_folders()).unwrap_or_default();
     if let Some(folder) = folders.into_iter().find(|folder| state.overrides.stopped.contains(*folder)) {
         bail!(
@@ -96,28 +101,30 @@ fn awaited(
                 .with_hint(format!("run `thermidor service start {folder}`"))
         );
     }
-    if let Some(words) = state.awaited_folder_text(app) {
-        return Ok(Some(format!("{app} {words}")));
+    if let Some(text) = state.awaited_folder_text(app) {
+        return Ok(Some(format!("{app} {text}")));
     }
+
     let volume = state.volumes.get(app.as_str()).context("it has no volume")?;
     containers.follow_apps();
     let may_run = may_run(containers, app, epoch) && state.is_held(app);
-    let found = containers.shared.lock();
-    let is_ready = found.is_attached(app.as_str(), volume.epoch)
-        && found.container(app).is_some_and(|seen| seen.current)
-        && !found.service(app).is_paused()
+    let observed = containers.shared.lock();
+    let is_ready = observed.is_attached(app.as_str(), volume.epoch)
+        && observed.container(app).is_some_and(|seen| seen.current)
+        && !observed.service(app).is_paused()
         && !volume.stops_its_service()
         && !state.awaits_snapshot(app);
     if !may_run || !is_ready {
         return Ok(Some(format!("the volume or the containers of {app} are not ready")));
     }
+
     if let Some((part, declared)) = part.zip(state.declared_app(app)) {
-        let reports = found.apps().decisions().get(app).map(|it| it.parts.clone()).unwrap_or_default();
+        let reports = observed.apps().decisions().get(app).map(|it| it.parts.clone()).unwrap_or_default();
         if let Some(other) = declared.unmet_dependency(part, &reports) {
             return Ok(Some(format!("{part} waits for {other}; `--no-deps` runs the command anyway")));
         }
     }
-    match part.and_then(|part| found.apps().decisions().get(app)?.parts.get_key_value(part)) {
+    match part.and_then(|part| observed.apps().decisions().get(app)?.parts.get_key_value(part)) {
         Some((part, report)) if report.state == PartState::Waits => Ok(Some(format!("{part} {report}"))),
         Some((part, report)) if report.state == PartState::Blocked => {
             bail!(
@@ -136,8 +143,8 @@ fn may_run(containers: &Containers, app: &ServiceName, epoch: u64) -> bool {
         && containers.shared.lock().apps().run(app).is_some_and(|run| !run.is_stopping())
 }
 
-/// The same steps as for a part.
-async fn one_off(
+/// Starts a one-off container, with the same steps as for a part.
+async fn start_one_off(
     containers: &Containers,
     state: &State,
     order: &CommandOrder,
@@ -150,7 +157,8 @@ async fn one_off(
         .get(app)
         .context("it is not declared in home.yaml")?
         .as_ref()
-        .map_err(|why| anyhow!("{why}"))?;
+        .map_err(|reason| anyhow!("{reason}"))?;
+
     image_versions::ensure_not_outdated(containers, state, app).await?;
     if app_steps::running_parts(containers, app).is_empty() {
         app_files::deliver(containers, app).await?;
@@ -158,15 +166,18 @@ async fn one_off(
     app_steps::prepare_shared_folders(containers, app).await?;
     networks::before_start(containers, app).await?;
     containers.register_container(app, epoch).await.context("registering the app with the guard")?;
+
     containers.shared.lock().note_start_request(app);
     let may_run = || may_run(containers, app, epoch);
     let started = containers.engine.start_one_off(plan, part, &order.command, epoch, may_run).await;
     containers.refresh().await;
     containers.shared.lock().note_start_return(app);
+
     let registered = app_steps::register_group(containers, app, epoch).await;
     let attached = started?;
     if registered.is_err() {
         containers.engine.end_command(&attached.id).await?;
     }
-    registered.map(|()| attached)
+    registered?;
+    Ok(attached)
 }

@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
 /// How soon a failed deletion is tried again.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Deletes this radiator's images of removed volumes.
 pub struct ImageDeleter {
@@ -65,7 +65,7 @@ impl Worker for ImageDeleter {
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         if self.has_failed {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         } else {
             self.states.changed().await?;
         }
@@ -78,7 +78,10 @@ fn removed_folder(node: &Node, paths: &Paths, removed: &RemovedImage) -> Option<
     let state = node.state();
     let state = state.borrow();
     let used = state.volumes.get(&removed.volume).is_some_and(|v| v.driver.is_folder() && v.epoch > 0);
-    let home = state.home.clone().filter(|_| removed.driver.is_folder() && !used)?;
+    let home = state.home.clone()?;
+    if !removed.driver.is_folder() || used {
+        return None;
+    }
     Some(Folder::new(paths.volume(removed.volume.as_str()), home, removed.volume.clone(), &removed.driver))
 }
 
@@ -97,6 +100,7 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     let wanted_again =
         state.volumes.get(&removed.volume).is_some_and(|v| v.replicas.contains_key(&removed.node));
     let is_deleted = !state.volumes.contains_key(&removed.volume);
+
     if !wanted_again {
         // If this daemon was down when the volume was removed, its process is still running.
         match VolumeControl::new(&paths.run, removed.volume.clone()).quit().await {
@@ -104,6 +108,7 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
             Err(e) => return Err(e).context("its volume process did not stop"),
         }
     }
+
     let dir = paths.volume(removed.volume.as_str());
     let id = removed.id;
     if let Some(folder) = removed_folder(node, paths, removed) {
@@ -117,8 +122,10 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
         delete::remove(&dir, id, !wanted_again)
     })
     .await??;
-    let of_it = |other: &&RemovedImage| other.node == removed.node && other.volume == removed.volume;
-    if is_deleted && state.removed_images.iter().filter(of_it).all(|other| other.id == id) {
+
+    let is_of_same_volume =
+        |other: &&RemovedImage| other.node == removed.node && other.volume == removed.volume;
+    if is_deleted && state.removed_images.iter().filter(is_of_same_volume).all(|other| other.id == id) {
         let paths = paths.clone();
         let volume = removed.volume.clone();
         let kept = spawn_blocking(move || kept_images(&paths, &volume)).await??;
@@ -129,9 +136,10 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
             record(node, Command::Record { fact: Box::new(event.into()) }).await?;
         }
     }
+
     let RemovedImage { volume, node: holder, id, .. } = removed.clone();
-    let told = Command::ImageRemoved { volume, node: holder, id };
-    match node.propose(told, within(COMMAND_TIMEOUT)).await? {
+    let command = Command::ImageRemoved { volume, node: holder, id };
+    match node.propose(command, within(COMMAND_TIMEOUT)).await? {
         Outcome::Refused(why) if why.is_stale() => Ok(()),
         Outcome::Refused(refusal) => anyhow::bail!("{refusal}"),
         _ => {

@@ -19,9 +19,9 @@ use thermidor_volume::control::VolumeControl;
 use thermidor_volume::image_check::{CheckOptions, ImageCheck};
 
 /// How long a radiator may take to answer; the check itself goes on.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a radiator is asked about its replica. `None`: only the progress.
+/// A request to check a radiator's replica. Without options, only the progress is requested.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReplicaQuery(VolumeName, Option<CheckOptions>);
 
@@ -30,7 +30,8 @@ impl MemberCall for ReplicaQuery {
     type Answer = ImageCheck;
 }
 
-/// Answers a request of another member.
+/// Handles the request of another member.
+#[deprecated = "answer=>handle"]
 pub async fn answer(
     paths: &Paths,
     ReplicaQuery(volume, begin): ReplicaQuery,
@@ -39,6 +40,7 @@ pub async fn answer(
 }
 
 /// Begins to check a replica, or asks for the progress.
+#[deprecated = "ask_holder=>query_holder"]
 pub async fn ask_holder(
     node: &Node,
     state: &State,
@@ -46,11 +48,11 @@ pub async fn ask_holder(
     holder: NodeId,
     begin: Option<CheckOptions>,
 ) -> Result<ImageCheck, CommandError> {
-    let checked = call(node, holder, &ReplicaQuery(volume.clone(), begin), ANSWER_MAX).await;
+    let checked = call(node, holder, &ReplicaQuery(volume.clone(), begin), REQUEST_TIMEOUT).await;
     checked.map_err(|e| CommandError::from(e).context(state.name_of(holder)))
 }
 
-/// Begins to check the last copy of a volume. `None`: it has not failed, so the replicas can be compared.
+/// Begins to check the last copy of a volume. Returns `None` if it has not failed, so the replicas can be compared.
 pub async fn begin(
     node: &Node,
     state: &State,
@@ -67,8 +69,8 @@ pub async fn begin(
     Ok(Some(StartedCheck::Failed { node: holder, radiator: state.name_of(holder) }))
 }
 
-/// The radiators with all data of a volume, if the replicas of all of them have failed. Otherwise none: the home uses
-/// the others, or waits for them.
+/// Returns the radiators with all data of a volume, if the replicas of all of them have failed. Otherwise the set is
+/// empty, because the home uses the other replicas or waits for them.
 fn failed_copies(volume: &VolumeName, record: &Volume, leader: Option<&LeaderView>) -> BTreeSet<NodeId> {
     let has_failed = |node: &NodeId| {
         let report = leader.and_then(|leader| leader.reports.get(node)?.replicas.get(volume));
@@ -99,6 +101,7 @@ fn holder(
             .with_hint(format!("`thermidor volume show {volume}` shows all replicas")))
         };
     }
+
     if failed.len() > 1 {
         let names: Vec<String> = failed.iter().map(|node| state.name_of(*node)).collect();
         return Err(CommandError::new(format!(
@@ -135,25 +138,28 @@ mod tests {
         let mut state = serving_home(3, 1);
         let volume = box_volume();
         let failed = || ReplicaState::Failed("the disk failed".into());
-        let found = |state: &State, leader: &LeaderView, on: Option<&str>| {
+        let choose = |state: &State, leader: &LeaderView, on: Option<&str>| {
             let on = on.map(|name| RadiatorName::new(name).unwrap());
             let copies = failed_copies(&volume, &state.volumes[&volume], Some(leader));
             holder(state, &volume, &copies, on.as_ref())
         };
+
         let two = reported(&[(1, failed()), (2, failed()), (3, ReplicaState::Following)]);
-        assert_eq!(found(&state, &two, None), Ok(None), "cave has all data");
+        assert_eq!(choose(&state, &two, None), Ok(None), "cave has all data");
         assert!(
-            found(&state, &two, Some("salon"))
+            choose(&state, &two, Some("salon"))
                 .unwrap_err()
                 .to_string()
                 .contains("salon does not have the last")
         );
+
         let all = reported(&[(1, failed()), (2, failed()), (3, failed())]);
-        assert!(found(&state, &all, None).unwrap_err().hint.unwrap().contains("--on salon"));
-        assert_eq!(found(&state, &all, Some("bureau")), Ok(Some(2)));
+        assert!(choose(&state, &all, None).unwrap_err().hint.unwrap().contains("--on salon"));
+        assert_eq!(choose(&state, &all, Some("bureau")), Ok(Some(2)));
+
         state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
-        assert_eq!(found(&state, &two, None), Ok(Some(1)));
-        assert_eq!(found(&state, &reported(&[]), None), Ok(None), "salon has not reported");
+        assert_eq!(choose(&state, &two, None), Ok(Some(1)));
+        assert_eq!(choose(&state, &reported(&[]), None), Ok(None), "salon has not reported");
     }
 
     #[test]
@@ -161,8 +167,8 @@ mod tests {
         let mut state = serving_home(3, 1);
         let volume = box_volume();
         state.volumes.get_mut(&volume).unwrap().in_sync = [1].into();
-        let is_checked = |words: &str, disk_full| {
-            let mut leader = reported(&[(1, ReplicaState::Failed(words.into()))]);
+        let is_checked = |message: &str, disk_full| {
+            let mut leader = reported(&[(1, ReplicaState::Failed(message.into()))]);
             leader.reports.get_mut(&1).unwrap().replicas.get_mut(&volume).unwrap().disk_full = disk_full;
             !failed_copies(&volume, &state.volumes[&volume], Some(&leader)).is_empty()
         };

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reuse {
     Take,
-    /// It may be taken, but until the volume is served again it may also be the best copy that is left.
+    /// The image may be taken, but until the volume is served again it may also be the best copy that is left.
     TakeLater,
     Copy,
 }
@@ -29,7 +29,7 @@ enum Reuse {
 enum Worth {
     /// The volume has all of its writes.
     Expendable,
-    /// So it has, but the snapshot from before a repair depends on the image.
+    /// The volume has all of its writes, but the snapshot from before a repair depends on the image.
     BacksSnapshot,
     MayBeNewer,
     OfAnotherHome,
@@ -61,7 +61,11 @@ fn worth_of(state: &State, name: &VolumeName, former: &Former, image: &FormerIma
 
 fn reuse_of(state: &State, node: NodeId, name: &VolumeName, image: ReplicaId, worth: Worth) -> Option<Reuse> {
     let volume = state.volumes.get(name)?;
-    let id = volume.replicas.get(&node).filter(|_| !volume.in_sync.contains(&node))?;
+    let id = volume.replicas.get(&node)?;
+    if volume.in_sync.contains(&node) {
+        return None;
+    }
+
     match worth {
         // Taking it was interrupted.
         _ if image == *id => Some(Reuse::Take),
@@ -82,7 +86,7 @@ fn images(paths: &Paths, volume: &VolumeName) -> io::Result<Vec<(Former, FormerI
     Ok(found)
 }
 
-/// Disk space that a new replica of each volume has already, bytes.
+/// Returns the disk space that a new replica of each volume already has.
 pub fn reusable_bytes(paths: &Paths, state: &State) -> io::Result<BTreeMap<VolumeName, u64>> {
     let mut bytes = BTreeMap::new();
     for volume in BTreeSet::from_iter(state.former_replicas.keys().chain(state.rescued_replicas.keys())) {
@@ -117,14 +121,16 @@ pub async fn reuse(paths: &Paths, node: NodeId, volume: &VolumeName, mut state: 
         let paths = paths.clone();
         let name = volume.clone();
         let now = state.borrow_and_update();
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
+
         // Not one of the runtime's threads: the daemon must be able to end during a copy.
         let thread = std::thread::Builder::new().name("former-image".into()).spawn(move || {
-            let done = reuse_now(&paths, node, &name, &now, || !answer.is_closed());
-            let _no_longer_awaited = answer.send(done);
+            let result = reuse_now(&paths, node, &name, &now, || !sender.is_closed());
+            let _no_longer_awaited = sender.send(result);
         });
-        let done = async { thread.map(|_detached| answered)?.await? };
-        match done.await {
+
+        let result = async { thread.map(|_detached| receiver)?.await? };
+        match result.await {
             Ok(Some(Reuse::TakeLater)) if state.changed().await.is_ok() => {}
             Ok(_) => return,
             Err(e) => {
@@ -145,12 +151,14 @@ fn reuse_now(
     if to.image().try_exists()? {
         return Ok(None);
     }
+
     for (former, image) in images(paths, volume)? {
         let worth = worth_of(state, volume, &former, &image)?;
         let Some(reuse) = reuse_of(state, node, volume, image.id, worth) else { continue };
         let id =
             *state.volumes.get(volume).and_then(|v| v.replicas.get(&node)).context("there is no replica")?;
         let from = former.volumes_dir();
+
         match reuse {
             Reuse::Take => {
                 info!(%volume, from = %from.display(), "its new replica begins with the earlier image");
@@ -218,6 +226,7 @@ mod tests {
         let node = join(&mut state, "cave", Role::Radiator);
         let volume = box_volume();
         let reuse = |state: &State, image, worth| reuse_of(state, node, &volume, ReplicaId(image), worth);
+
         assert_eq!(reuse(&state, 3, Worth::Expendable), None, "it has no replica");
         let set_was = state.volumes[&volume].set_version;
         done(&mut state, Command::AddReplica { volume: volume.clone(), set_was, node, id: ReplicaId(4) });
@@ -226,6 +235,7 @@ mod tests {
         assert_eq!(reuse(&state, 77, Worth::MayBeNewer), Some(Reuse::Copy), "it may have later writes");
         assert_eq!(reuse(&state, 3, Worth::BacksSnapshot), Some(Reuse::Copy));
         assert_eq!(reuse(&state, 77, Worth::OfAnotherHome), None, "it is of another home");
+
         state.volumes.get_mut(&volume).unwrap().active = None;
         assert_eq!(reuse(&state, 3, Worth::Expendable), Some(Reuse::TakeLater));
         state.volumes.get_mut(&volume).unwrap().in_sync.insert(node);

@@ -34,28 +34,28 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-/// How often a process is asked that does not answer or cannot report changes.
-const LOOK_EVERY: Duration = Duration::from_millis(150);
+/// How often a process is polled that does not answer or cannot report changes.
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// How long a process may take to answer after its start before it is started again.
-const START_MAX: Duration = Duration::from_secs(3);
+const START_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a process may be silent before it counts as gone. On a busy machine it may have to wait for the processor;
 /// its own watchdog looks after what it serves, and killing it here would only cause an outage.
-const SILENT_MAX: Duration = Duration::from_secs(10);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A process that has left so many checks in a row unanswered hangs for good, and is replaced. They are counted and not
 /// timed, so that a pause of the whole machine kills nothing.
 const UNANSWERED_MAX: u32 = 10;
 
 /// How often a new daemon checks whether the processes have answered.
-const ASKED_EVERY: Duration = Duration::from_millis(10);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How often a folder is checked.
-const FOLDER_EVERY: Duration = Duration::from_secs(4);
+const FOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// How long a folder in use may be unusable before it counts as broken.
-const FOLDER_BROKEN: Duration = Duration::from_secs(20);
+const FOLDER_BROKEN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The unit of a volume's process. At a shutdown it stops after the daemon and the containers that write to the volume,
 /// which Podman keeps in `machine.slice`, and before the network.
@@ -88,11 +88,11 @@ impl VolumeError {
     }
 }
 
-/// What a process answered.
+/// The outcome of a request for a volume process's status.
 #[expect(clippy::large_enum_variant, reason = "it lives for one look")]
-enum ProcessAnswer {
-    Is(Status),
-    /// It exists but does not answer.
+enum ProcessResponse {
+    Responded(Status),
+    /// The process exists but does not answer.
     Silent,
     Gone,
 }
@@ -130,7 +130,7 @@ impl Worker for VolumeSupervisor {
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
-        let wanted = self.volumes.here();
+        let wanted = self.volumes.local_volumes();
         let gone: Vec<_> = self.keepers.keys().filter(|v| !wanted.contains(*v)).cloned().collect();
         for volume in gone {
             if let Some(keeper) = self.keepers.remove(&volume) {
@@ -175,6 +175,7 @@ impl Volumes {
             self.check_folder(volume, &folder).await;
             return Ok(attached?);
         }
+
         self.configure(volume).await?;
         let attached = self.control(volume).attach(epoch, service_epoch).await.map(drop);
         self.check(volume).await;
@@ -188,8 +189,9 @@ impl Volumes {
             self.check_folder(volume, &folder).await;
             return Ok(detached?);
         }
+
         let detached = self.control(volume).detach(force).await;
-        // Now, because the service may start here again at once.
+        // The status is read at once, because the service may start here again immediately.
         self.check(volume).await;
         Ok(detached?)
     }
@@ -204,16 +206,16 @@ impl Volumes {
     }
 
     /// Asks the process for its status and stores it. Without an answer the stored one stays.
-    async fn check(&self, volume: &VolumeName) -> ProcessAnswer {
+    async fn check(&self, volume: &VolumeName) -> ProcessResponse {
         match self.control(volume).status().await {
             Ok(status) => {
-                self.note(volume, Some(status.clone()));
-                ProcessAnswer::Is(status)
+                self.record_status(volume, Some(status.clone()));
+                ProcessResponse::Responded(status)
             }
-            Err(ControlError::Silent(_)) => ProcessAnswer::Silent,
+            Err(ControlError::Silent(_)) => ProcessResponse::Silent,
             Err(_) => {
-                self.note(volume, None);
-                ProcessAnswer::Gone
+                self.record_status(volume, None);
+                ProcessResponse::Gone
             }
         }
     }
@@ -221,13 +223,13 @@ impl Volumes {
     /// Waits until the process reports another state than `seen`, and stores it.
     async fn changed(&self, volume: &VolumeName, seen: Option<Status>) {
         let Some(mut seen) = seen else {
-            return tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
+            return tokio::time::sleep(slowness::stretched_less(POLL_INTERVAL)).await;
         };
         let mut connection = Connection::default();
         loop {
             match self.control(volume).changed(&seen, &mut connection).await {
                 Ok(status) => {
-                    self.note(volume, Some(status.clone()));
+                    self.record_status(volume, Some(status.clone()));
                     if !status.equals_except_progress(&seen) {
                         return;
                     }
@@ -238,12 +240,15 @@ impl Volumes {
         }
     }
 
-    /// The volume's folder; `None` if it is replicated.
+    /// Returns the volume's folder, or `None` if the volume is replicated.
     fn folder(&self, volume: &VolumeName) -> Option<Folder> {
         let state = self.state.borrow();
         let driver = &state.volumes.get(volume)?.driver;
         let dir = self.paths.volume(volume.as_str());
-        let home = state.home.clone().filter(|_| driver.is_folder())?;
+        let home = state.home.clone()?;
+        if !driver.is_folder() {
+            return None;
+        }
         Some(Folder::new(dir, home, volume.clone(), driver))
     }
 
@@ -251,16 +256,20 @@ impl Volumes {
     async fn check_folder(&self, volume: &VolumeName, folder: &Folder) -> bool {
         let new = self.state.borrow().volumes.get(volume).is_some_and(|v| v.epoch == 0);
         let (device, epoch, usable) = match folder.check(new).await {
-            Ok(found) if found.mounted => (Device::Attached(found.epoch), found.epoch, found.usable),
-            Ok(found) => (Device::Detached(found.epoch), found.epoch, found.usable),
+            Ok(checked) if checked.mounted => {
+                (Device::Attached(checked.epoch), checked.epoch, checked.usable)
+            }
+            Ok(checked) => (Device::Detached(checked.epoch), checked.epoch, checked.usable),
             Err(e) => (Device::Absent, 0, Err(e)),
         };
-        let well = usable.is_ok();
+
+        let is_usable = usable.is_ok();
         let state = match usable {
             Ok(()) if matches!(device, Device::Attached(_)) => ReplicaState::Active,
             Ok(()) => ReplicaState::Following,
             Err(e) => ReplicaState::Failed(e.to_string()),
         };
+
         self.shared.record_device(
             volume,
             device,
@@ -277,23 +286,23 @@ impl Volumes {
                 disk_full: false,
             }),
         );
-        well
+        is_usable
     }
 
     /// Checks one folder for as long as the home wants it here.
     async fn keep_folder(self, volume: VolumeName, folder: Folder) {
-        let mut well_at = Instant::now();
+        let mut usable_at = Instant::now();
         loop {
             if self.check_folder(&volume, &folder).await {
-                well_at = Instant::now();
-            } else if well_at.elapsed() > FOLDER_BROKEN {
+                usable_at = Instant::now();
+            } else if usable_at.elapsed() > FOLDER_BROKEN_TIMEOUT {
                 self.shared.mark_folder_broken(&volume);
             }
-            tick(FOLDER_EVERY).await;
+            tick(FOLDER_CHECK_INTERVAL).await;
         }
     }
 
-    fn note(&self, volume: &VolumeName, status: Option<Status>) {
+    fn record_status(&self, volume: &VolumeName, status: Option<Status>) {
         // Without a record it has no image yet, and without an answer nothing is known. Neither is reported as a failed
         // replica: that would replace a good one because its process was slow.
         let known = status.filter(|s| s.set_version > 0);
@@ -301,25 +310,28 @@ impl Volumes {
         let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.short.clone()));
         let report = known.as_ref().map(Status::report);
         let health = known.map(|s| s.health).unwrap_or_default();
+
         self.shared.lock().record_volume_health(volume, health, short);
         self.shared.record_device(volume, device, report);
     }
 
     /// Returns once the state of each volume that is active here is known, or its process counts as gone.
+    #[deprecated = "wait_until_asked=>wait_for_first_status"]
     pub async fn wait_until_asked(&self) {
         let is_one_unknown = || {
             let state = self.state.borrow();
-            let found = self.shared.lock();
+            let observed = self.shared.lock();
             let mut active = state.volumes.iter().filter(|(_, volume)| volume.active == Some(self.node));
-            active.any(|(name, _)| !found.devices().contains_key(name))
+            active.any(|(name, _)| !observed.devices().contains_key(name))
         };
+
         let began = Instant::now();
-        while is_one_unknown() && began.elapsed() < slowness::stretched(START_MAX + SILENT_MAX) {
-            tokio::time::sleep(slowness::stretched(ASKED_EVERY)).await;
+        while is_one_unknown() && began.elapsed() < slowness::stretched(START_TIMEOUT + SILENCE_TIMEOUT) {
+            tokio::time::sleep(slowness::stretched(STARTUP_POLL_INTERVAL)).await;
         }
     }
 
-    fn here(&self) -> BTreeSet<VolumeName> {
+    fn local_volumes(&self) -> BTreeSet<VolumeName> {
         let state = self.state.borrow();
         state
             .volumes
@@ -335,7 +347,7 @@ impl Volumes {
             match self.control(volume).quit().await {
                 // It was started so recently that it does not listen yet.
                 Err(ControlError::Absent { .. }) if self.is_starting(volume) => {
-                    tokio::time::sleep(slowness::stretched_less(LOOK_EVERY)).await;
+                    tokio::time::sleep(slowness::stretched_less(POLL_INTERVAL)).await;
                     continue;
                 }
                 Ok(()) | Err(ControlError::Absent { .. }) => {
@@ -345,6 +357,7 @@ impl Volumes {
             }
             break;
         }
+
         if let Err(e) = memory_cgroup::remove_empty_groups() {
             warn!(%volume, "can't remove the control group of its volume process: {e}");
         }
@@ -353,54 +366,55 @@ impl Volumes {
     }
 
     fn is_starting(&self, volume: &VolumeName) -> bool {
-        self.started.lock().get(volume).is_some_and(|at| at.elapsed() <= slowness::stretched(START_MAX))
+        self.started.lock().get(volume).is_some_and(|at| at.elapsed() <= slowness::stretched(START_TIMEOUT))
     }
 
     /// Keeps one volume's process running and configured, and reads its status.
     async fn keep(self, volume: VolumeName) {
         former_images::reuse(&self.paths, self.node, &volume, self.state.clone()).await;
-        let mut given: Option<Configuration> = None;
+
+        let mut sent_configuration: Option<Configuration> = None;
         let mut pid = None;
-        let mut silent: Option<Instant> = None;
+        let mut silent_since: Option<Instant> = None;
         let mut unanswered = 0;
         loop {
             let mut known = configuration(&self.state.borrow(), self.node, &volume);
-            let asked = Instant::now();
-            let answer = self.check(&volume).await;
-            unanswered = if matches!(answer, ProcessAnswer::Silent) { unanswered + 1 } else { 0 };
+            let requested_at = Instant::now();
+            let response = self.check(&volume).await;
+            unanswered = if matches!(response, ProcessResponse::Silent) { unanswered + 1 } else { 0 };
             if unanswered == UNANSWERED_MAX {
-                warn!(%volume, "killing its volume process, which hangs");
-                if let Err(e) = self.control(&volume).kill().await {
-                    warn!(%volume, "can't kill its volume process: {e}");
-                }
+                self.kill_hung_process(&volume).await;
             }
 
-            let mut seen = match answer {
-                ProcessAnswer::Is(status) => {
-                    silent = None;
+            let mut seen = match response {
+                ProcessResponse::Responded(status) => {
+                    silent_since = None;
                     Some(status)
                 }
-                ProcessAnswer::Silent
-                    if silent.get_or_insert(asked).elapsed() < slowness::stretched(SILENT_MAX) =>
+                ProcessResponse::Silent
+                    if silent_since.get_or_insert(requested_at).elapsed()
+                        < slowness::stretched(SILENCE_TIMEOUT) =>
                 {
                     continue;
                 }
-                ProcessAnswer::Silent => {
-                    self.note(&volume, None);
+                ProcessResponse::Silent => {
+                    self.record_status(&volume, None);
                     None
                 }
-                ProcessAnswer::Gone => None,
+                ProcessResponse::Gone => None,
             };
+
+            // A process that answers gets the present configuration. Otherwise a new one is started.
             if let Some(pid_now) = seen.as_ref().map(|status| status.pid) {
                 if pid.replace(pid_now) != Some(pid_now) {
-                    given = None;
+                    sent_configuration = None;
                 }
                 known = configuration(&self.state.borrow(), self.node, &volume);
-                if given != known
+                if sent_configuration != known
                     && let Some(configuration) = known.clone()
                 {
                     match self.control(&volume).configure(configuration.clone()).await {
-                        Ok(()) => given = Some(configuration),
+                        Ok(()) => sent_configuration = Some(configuration),
                         Err(e) => {
                             warn!(%volume, "can't configure its volume process: {e}");
                             seen = None;
@@ -408,13 +422,14 @@ impl Volumes {
                     }
                 }
             } else {
-                given = None;
+                sent_configuration = None;
                 if !self.is_starting(&volume)
                     && let Err(e) = self.start(&volume).await
                 {
                     warn!(%volume, "can't start its volume process: {e}");
                 }
             }
+
             let mut state = self.state.clone();
             let is_new = |now: &Arc<State>| configuration(now, self.node, &volume) != known;
             tokio::select! {
@@ -424,14 +439,23 @@ impl Volumes {
         }
     }
 
+    async fn kill_hung_process(&self, volume: &VolumeName) {
+        warn!(%volume, "killing its volume process, which hangs");
+        if let Err(e) = self.control(volume).kill().await {
+            warn!(%volume, "can't kill its volume process: {e}");
+        }
+    }
+
     async fn start(&self, volume: &VolumeName) -> std::io::Result<()> {
-        if !self.here().contains(volume) {
+        if !self.local_volumes().contains(volume) {
             return Ok(());
         }
+
         self.started.lock().insert(volume.clone(), Instant::now());
         let dir = self.paths.volume(volume.as_str());
         std::fs::create_dir_all(&dir)?;
         info!(%volume, "starting its volume process");
+
         let program = this_program().map_err(std::io::Error::other)?;
         let description = format!("Thermidor, the volume {volume}");
         let mut command = systemd::in_own_unit(&format!("volume-{volume}"), &description, &UNIT).await;

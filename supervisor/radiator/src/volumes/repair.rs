@@ -30,12 +30,13 @@ use thermidor_volume::loop_device::VolumePaths;
 use thermidor_volume::repair::lost_files;
 use thermidor_worker::Worker;
 
-const EVERY: Duration = Duration::from_secs(1);
-const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// A dying disk may need one repair after another.
-const STALE_RESTARTS_APART: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// `None`: only the progress is wanted.
+/// The shortest time between two restarts for a stale cache. A dying disk may need one repair after another.
+const STALE_RESTART_INTERVAL_MIN: Duration = Duration::from_secs(60);
+
+/// A request for a full check of a volume. Without a [`FullCheck`], only the progress is requested.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RepairQuery(VolumeName, Option<FullCheck>);
 
@@ -46,6 +47,7 @@ impl MemberCall for RepairQuery {
 
 type RepairStatus = (Health, Option<LostAndFound>, Option<RepairLosses>);
 
+#[deprecated = "answer=>handle"]
 pub async fn answer(paths: &Paths, query: RepairQuery) -> Result<RepairStatus, CommandError> {
     carry_out(paths, query).await.map_err(order_error)
 }
@@ -58,6 +60,7 @@ async fn carry_out(
     if let Some(check) = begin {
         control.full_check(check).await?;
     }
+
     let status = control.status().await?;
     let list =
         |path: PathBuf| LostAndFound { entries: std::fs::read_dir(&path).map_or(0, Iterator::count), path };
@@ -78,7 +81,8 @@ async fn read_losses(paths: &Paths, volume: &VolumeName, status: &Status) -> Opt
     Some(RepairLosses::new(epoch, lost.ok()??, list))
 }
 
-/// Begins a full check, or asks for its progress. `None`: the service is between its stop and its start.
+/// Begins a full check, or queries its progress. Returns `None` if the service is between its stop and its start.
+#[deprecated = "ask_active=>query_active"]
 pub async fn ask_active(
     node: &Node,
     state: &State,
@@ -99,6 +103,7 @@ pub async fn ask_active(
         ));
         return Err(refusal.with_hint(format!("run `thermidor service start {service}` first")));
     }
+
     let Some(active) = record.active else {
         let is_restarting =
             state.services.get(&service).is_some_and(|it| it.moving.is_some_and(|it| it.to.is_some()));
@@ -109,9 +114,10 @@ pub async fn ask_active(
             CommandError::new(format!("{volume} can't be repaired while no radiator can start {service}"));
         return Err(refusal.with_hint(format!("`thermidor explain {service}` shows why")));
     };
+
     let radiator = state.name_of(active);
-    let answer = call(node, active, &RepairQuery(volume.clone(), begin), ANSWER_MAX).await;
-    let (health, lost_and_found, losses) = answer.map_err(|e| CommandError::from(e).context(&radiator))?;
+    let response = call(node, active, &RepairQuery(volume.clone(), begin), REQUEST_TIMEOUT).await;
+    let (health, lost_and_found, losses) = response.map_err(|e| CommandError::from(e).context(&radiator))?;
     Ok(Some(RepairProgress { radiator, service, health, lost_and_found, losses }))
 }
 
@@ -139,14 +145,15 @@ fn recorded_result(state: &State, name: &VolumeName) -> Option<CheckOutcome> {
     })
 }
 
-/// What a repair means for the kept backups. They are kept from its beginning, because a standby may back the repaired
-/// files up before it has ended. `is_news`: its result has not been recorded yet, so nobody has released anything.
-fn keep_order(state: &State, name: &VolumeName, health: &Health, is_news: bool) -> Option<KeepOrder> {
+/// Returns what a repair means for the kept backups. They are kept from its beginning, because a standby may back the
+/// repaired files up before it has ended. `is_unrecorded` means that the repair's result has not been recorded yet, so
+/// nobody has released anything.
+fn keep_order(state: &State, name: &VolumeName, health: &Health, is_unrecorded: bool) -> Option<KeepOrder> {
     let volume = state.volumes.get(name)?;
     let reason = KeepReason::Repair { volume: name.clone(), epoch: volume.epoch };
     let may_lose_files = match (&health.damage, health.checked) {
         (Some(Damage::Repairing), _) => true,
-        (Some(Damage::Unrepaired(_)), _) | (None, Some(Checked::Repaired)) => is_news,
+        (Some(Damage::Unrepaired(_)), _) | (None, Some(Checked::Repaired)) => is_unrecorded,
         (None, Some(Checked::NoDamage)) => {
             let needless =
                 state.releasable_backups(&volume.service).iter().find(|kept| kept.reason == reason)?;
@@ -179,6 +186,7 @@ impl RepairWatch {
         if let Some((_, losses)) = self.losses.get(name).filter(|(read_for, _)| read_for == health) {
             return Ok(losses.clone());
         }
+
         let status = VolumeControl::new(&self.paths.run, name.clone()).status().await?;
         let losses = read_losses(&self.paths, name, &status).await;
         self.losses.insert(name.clone(), (status.health, losses.clone()));
@@ -189,16 +197,19 @@ impl RepairWatch {
     async fn record(&mut self, name: &VolumeName, volume: &Volume, health: &Health) -> anyhow::Result<()> {
         let state = self.node.state().borrow();
         let result = check_outcome(health);
-        let is_news = match self.recorded.get(name) {
+        let is_unrecorded = match self.recorded.get(name) {
             Some(recorded) => *recorded != result,
             None => recorded_result(&state, name) != result,
         };
-        if let Some(order) = keep_order(&state, name, health, is_news) {
+
+        if let Some(order) = keep_order(&state, name, health, is_unrecorded) {
             // The next round sees it in the state, and can name the backup.
             return record(&self.node, Command::KeepBackups { service: volume.service.clone(), order }).await;
         }
 
-        if let Some(outcome) = result.clone().filter(|_| is_news) {
+        if let Some(outcome) = result.clone()
+            && is_unrecorded
+        {
             if outcome == CheckOutcome::Repaired {
                 self.record_losses(&state, name, volume, health).await?;
             }
@@ -231,6 +242,7 @@ impl RepairWatch {
         if let Some(damage) = &health.damage {
             return vec![damage_problem(name, &volume.service, damage)];
         }
+
         let losses = self.losses(name, health).await;
         let losses =
             losses.inspect_err(|e| tracing::warn!(volume = %name, "can't ask what its repair has lost: {e}"));
@@ -278,15 +290,15 @@ impl Worker for RepairMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(EVERY)
+        Some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
-        self.restarted.retain(|_, at| at.elapsed() < STALE_RESTARTS_APART);
+        self.restarted.retain(|_, at| at.elapsed() < STALE_RESTART_INTERVAL_MIN);
         let state = self.node.state().borrow();
         let (healths, devices) = {
-            let found = self.shared.lock();
-            (found.file_systems().clone(), found.devices().clone())
+            let observed = self.shared.lock();
+            (observed.file_systems().clone(), observed.devices().clone())
         };
 
         let mut problems = Vec::new();
@@ -305,8 +317,11 @@ impl Worker for RepairMonitor {
                 _ => continue,
             };
             let stop = restart_here(&state, self.node.id(), &volume.service, reason);
-            let Some(stop) = stop.filter(|_| *device == Device::Attached(volume.epoch)) else { continue };
-            match self.node.propose(stop, within(ANSWER_MAX)).await {
+            let Some(stop) = stop else { continue };
+            if *device != Device::Attached(volume.epoch) {
+                continue;
+            }
+            match self.node.propose(stop, within(REQUEST_TIMEOUT)).await {
                 Ok(_) if health.has_stale_cache => drop(self.restarted.insert(name, Instant::now())),
                 Ok(_) => {}
                 Err(e) => tracing::warn!(volume = %name, "can't restart its service yet: {e}"),
@@ -329,14 +344,15 @@ mod tests {
         let mut state = serving_home(3, 1);
         let record = BackupRecord { made: Some(1), ..BackupRecord::default() };
         state.backups.insert(Subject::Service(mail()), [("disk".parse().unwrap(), record)].into());
-        let mut kept_after = |damage, checked, is_news| {
+        let mut kept_after = |damage, checked, is_unrecorded| {
             let health = Health { damage, checked, ..Health::default() };
-            if let Some(order) = keep_order(&state, &box_volume(), &health, is_news) {
+            if let Some(order) = keep_order(&state, &box_volume(), &health, is_unrecorded) {
                 done(&mut state, Command::KeepBackups { service: mail(), order });
             }
-            assert_eq!(keep_order(&state, &box_volume(), &health, is_news), None);
+            assert_eq!(keep_order(&state, &box_volume(), &health, is_unrecorded), None);
             state.releasable_backups(&mail()).len()
         };
+
         assert_eq!(kept_after(Some(Damage::Repairing), None, false), 1);
         assert_eq!(kept_after(None, Some(Checked::NoDamage), true), 0);
         assert_eq!(kept_after(None, Some(Checked::Repaired), false), 0, "a person has released it");

@@ -23,13 +23,15 @@ use thermidor_worker::Worker;
 use tracing::warn;
 
 /// How long another radiator may take to start the comparison.
-const BEGIN_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How often the results are read.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
 /// A volume remembers its last repairs for longer than the home remembers their events, so older ones are no news.
 const NEWS_AGE_MAX_MS: u64 = 86_400_000;
 
-/// Answered with the number of the pass.
+/// A request to begin comparing a volume's replicas. The response is the number of the pass.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct BeginCheck(VolumeName);
 
@@ -38,7 +40,7 @@ impl MemberCall for BeginCheck {
     type Answer = u64;
 }
 
-/// Starts comparing a volume's replicas: [`StartedCheck::Pass`].
+/// Starts comparing a volume's replicas, and returns a [`StartedCheck::Pass`].
 pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedCheck, CommandError> {
     let state = node.state().borrow();
     let record = find_volume(&state, volume)?;
@@ -55,7 +57,8 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedChe
             format!("see `thermidor explain {}`", record.service),
         ));
     };
-    let pass = call(node, active, &BeginCheck(volume.clone()), BEGIN_MAX).await.map_err(|e| {
+
+    let pass = call(node, active, &BeginCheck(volume.clone()), REQUEST_TIMEOUT).await.map_err(|e| {
         CommandError::from(e).context(format!("{} did not start the check", state.name_of(active)))
     })?;
     Ok(StartedCheck::Pass(pass))
@@ -63,12 +66,13 @@ pub async fn check_volume(node: &Node, volume: &VolumeName) -> Result<StartedChe
 
 async fn record_findings(node: &Node, shared: &SharedObserved, recorded: &mut Vec<Fact>) {
     let state = node.state().borrow();
-    let found: Vec<(VolumeName, ScrubRecord)> = {
-        let found = shared.lock();
-        let here = found.replicas().iter().filter(|(_, r)| r.state == ReplicaState::Active);
+    let records: Vec<(VolumeName, ScrubRecord)> = {
+        let observed = shared.lock();
+        let here = observed.replicas().iter().filter(|(_, r)| r.state == ReplicaState::Active);
         here.filter_map(|(volume, r)| Some((volume.clone(), r.scrub.clone()?))).collect()
     };
-    for (volume, record) in found {
+
+    for (volume, record) in records {
         for fact in new_repairs(&state, &volume, &record, unix_ms()) {
             // The state here may not have this daemon's last events yet.
             if recorded.contains(&fact) {
@@ -118,7 +122,7 @@ impl Worker for ScrubRecorder {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(EVERY)
+        Some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -127,7 +131,8 @@ impl Worker for ScrubRecorder {
     }
 }
 
-/// Answers a request of another member.
+/// Handles the request of another member.
+#[deprecated = "answer=>handle"]
 pub async fn answer(paths: &Paths, BeginCheck(volume): BeginCheck) -> Result<u64, ControlError> {
     VolumeControl::new(&paths.run, volume).check().await
 }

@@ -19,10 +19,10 @@ use thermidor_volume::control::VolumeControl;
 use thermidor_volume::snapshot::SnapshotView;
 
 /// How long a radiator may take to list its snapshots.
-const LIST_MAX: Duration = Duration::from_secs(5);
+const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a radiator may take for anything else: it may have to replay a journal or wait for a flush.
-const DO_MAX: Duration = Duration::from_secs(50);
+const ACTION_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// A request to one radiator.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -37,39 +37,42 @@ impl MemberCall for SnapshotRequest {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[deprecated = "SnapshotAnswer=>SnapshotResponse"]
 pub struct SnapshotAnswer {
-    /// Those that the radiator has listed or taken.
+    /// The snapshots that the radiator has listed or taken.
     pub snapshots: Vec<SnapshotView>,
     mount: Option<PathBuf>,
 }
 
-/// Answers a request of another member.
+/// Handles the request of another member.
+#[deprecated = "answer=>handle"]
 pub async fn answer(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, CommandError> {
     carry_out(paths, request).await.map_err(order_error)
 }
 
 async fn carry_out(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, ControlError> {
     let control = VolumeControl::new(&paths.run, request.volume);
-    let mut done = SnapshotAnswer::default();
+    let mut response = SnapshotAnswer::default();
     match request.order {
-        SnapshotCommand::List => done.snapshots = control.snapshots().await?,
-        SnapshotCommand::Take { name } => done.snapshots.push(control.take_snapshot(name).await?),
-        SnapshotCommand::Mount { name } => done.mount = Some(control.mount_snapshot(name).await?),
+        SnapshotCommand::List => response.snapshots = control.snapshots().await?,
+        SnapshotCommand::Take { name } => response.snapshots.push(control.take_snapshot(name).await?),
+        SnapshotCommand::Mount { name } => response.mount = Some(control.mount_snapshot(name).await?),
         SnapshotCommand::Unmount { name } => control.unmount_snapshot(name).await?,
         SnapshotCommand::Remove { name } => control.remove_snapshot(name).await?,
     }
-    Ok(done)
+    Ok(response)
 }
 
 /// Has a radiator carry out an order.
+#[deprecated = "ask_radiator=>call_radiator"]
 pub async fn ask_radiator(
     node: &Node,
     holder: NodeId,
     volume: &VolumeName,
     order: SnapshotCommand,
 ) -> Result<SnapshotAnswer, MemberError> {
-    let within = if order == SnapshotCommand::List { LIST_MAX } else { DO_MAX };
-    call(node, holder, &SnapshotRequest { volume: volume.clone(), order }, within).await
+    let timeout = if order == SnapshotCommand::List { LIST_TIMEOUT } else { ACTION_TIMEOUT };
+    call(node, holder, &SnapshotRequest { volume: volume.clone(), order }, timeout).await
 }
 
 /// Carries out a request about snapshots. Returns a [`SnapshotList`] with all of them, or with the one that was
@@ -83,17 +86,20 @@ pub async fn snapshot(
 ) -> Result<SnapshotList, CommandError> {
     let record = find_volume(state, volume)?;
     if record.driver.is_folder() {
-        let why = format!("{volume} is {}: only replicated volumes have snapshots", record.driver);
-        return Err(CommandError::new(why));
+        let error = format!("{volume} is {}: only replicated volumes have snapshots", record.driver);
+        return Err(CommandError::new(error));
     }
+
     let on = on.map(|name| holder(state, volume, record, name)).transpose()?;
     let holder = match (&order, on) {
         (SnapshotCommand::List, _) => {
-            let asked = on.map_or_else(|| record.replicas.keys().copied().collect(), |node| vec![node]);
-            return Ok(list(node, state, volume, asked).await);
+            let holders = on.map_or_else(|| record.replicas.keys().copied().collect(), |node| vec![node]);
+            return Ok(list(node, state, volume, holders).await);
         }
         (_, Some(holder)) => holder,
-        (SnapshotCommand::Take { .. }, None) => best(record, node.id()).ok_or_else(|| nobody(volume))?,
+        (SnapshotCommand::Take { .. }, None) => {
+            best_holder(record, node.id()).ok_or_else(|| no_copy_error(volume))?
+        }
         (
             SnapshotCommand::Mount { name }
             | SnapshotCommand::Unmount { name }
@@ -101,39 +107,44 @@ pub async fn snapshot(
             None,
         ) => {
             let all = list(node, state, volume, record.replicas.keys().copied().collect()).await;
-            let found = whose(&all, volume, name, &state.name_of(node.id()))?;
-            RadiatorName::new(found).ok().and_then(|name| state.node(&name)).ok_or_else(|| nobody(volume))?
+            let found = find_holder(&all, volume, name, &state.name_of(node.id()))?;
+            RadiatorName::new(found)
+                .ok()
+                .and_then(|name| state.node(&name))
+                .ok_or_else(|| no_copy_error(volume))?
         }
     };
+
     let radiator = state.name_of(holder);
     let warning = match order {
         SnapshotCommand::Take { .. } => write_back::before_snapshot(node, state, &record.service).await,
         _ => None,
     };
-    let done = ask_radiator(node, holder, volume, order).await;
-    let done = done.map_err(|e| CommandError::from(e).context(&radiator))?;
-    let items = done.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
-    Ok(SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: done.mount, warning })
+    let response = ask_radiator(node, holder, volume, order).await;
+    let response = response.map_err(|e| CommandError::from(e).context(&radiator))?;
+    let items = response.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
+    Ok(SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: response.mount, warning })
 }
 
 async fn list(node: &Node, state: &State, volume: &VolumeName, holders: Vec<NodeId>) -> SnapshotList {
-    let asked = holders.into_iter().map(|holder| async move {
+    let requests = holders.into_iter().map(|holder| async move {
         (state.name_of(holder), ask_radiator(node, holder, volume, SnapshotCommand::List).await)
     });
+
     let mut list = SnapshotList::default();
-    for (radiator, said) in futures::future::join_all(asked).await {
-        match said {
-            Ok(said) => {
-                list.items.extend(said.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)));
+    for (radiator, response) in futures::future::join_all(requests).await {
+        match response {
+            Ok(response) => {
+                list.items.extend(response.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)));
             }
-            Err(why) => list.silent.push(format!("{radiator}: {why}")),
+            Err(error) => list.silent.push(format!("{radiator}: {error}")),
         }
     }
     list.items.sort_by(|a, b| (a.taken_ms, &a.radiator).cmp(&(b.taken_ms, &b.radiator)));
     list
 }
 
-fn nobody(volume: &VolumeName) -> CommandError {
+fn no_copy_error(volume: &VolumeName) -> CommandError {
     CommandError::advised(
         format!("no radiator has an up-to-date copy of {volume}"),
         ": ",
@@ -160,13 +171,13 @@ fn holder(
 }
 
 /// Where a snapshot is taken if no radiator is named: here if this replica is in sync, else on the primary.
-fn best(record: &Volume, me: NodeId) -> Option<NodeId> {
+fn best_holder(record: &Volume, me: NodeId) -> Option<NodeId> {
     let in_sync = |node: &NodeId| record.in_sync.contains(node);
     Some(me).filter(in_sync).or(record.active.filter(in_sync)).or(record.in_sync.first().copied())
 }
 
 /// The radiator that has a snapshot of that name: this one, or the only one.
-fn whose(
+fn find_holder(
     list: &SnapshotList,
     volume: &VolumeName,
     name: &SnapshotName,
@@ -175,6 +186,7 @@ fn whose(
     let mut found: Vec<&str> =
         list.items.iter().filter(|s| s.name == name.as_str()).map(|s| s.radiator.as_str()).collect();
     found.dedup();
+
     match found.as_slice() {
         [one] => Ok((*one).to_string()),
         several if several.contains(&me) => Ok(me.to_string()),
@@ -221,7 +233,7 @@ mod tests {
         let volume = box_volume();
         let name = SnapshotName::new("s").unwrap();
         let found =
-            |of: &[(&str, &str)]| whose(&list(of), &volume, &name, "salon").map_err(|e| e.to_string());
+            |of: &[(&str, &str)]| find_holder(&list(of), &volume, &name, "salon").map_err(|e| e.to_string());
         assert_eq!(found(&[("bureau", "s"), ("salon", "t")]), Ok("bureau".into()));
         assert_eq!(found(&[("bureau", "s"), ("salon", "s")]), Ok("salon".into()));
         assert!(found(&[("bureau", "s"), ("ballon", "s")]).unwrap_err().contains("choose one with --on"));
@@ -232,11 +244,11 @@ mod tests {
     fn it_is_taken_here_if_this_replica_is_in_sync_else_on_the_active() {
         let mut record = serving_home(3, 1).volumes[&box_volume()].clone();
         let active = record.active;
-        assert_eq!(best(&record, 2), Some(2));
+        assert_eq!(best_holder(&record, 2), Some(2));
         record.in_sync.remove(&2);
-        assert_eq!(best(&record, 2), active);
+        assert_eq!(best_holder(&record, 2), active);
         record.in_sync.clear();
-        assert_eq!(best(&record, 2), None);
+        assert_eq!(best_holder(&record, 2), None);
     }
 
     #[test]

@@ -22,13 +22,13 @@ use tracing::{debug, warn};
 
 /// How long a volume may make no progress. It is longer than any wait of the replication protocol, and than the 30 s
 /// that the kernel gives a disk.
-const STALL_LIMIT: Duration = Duration::from_secs(45);
+const STALL_TIMEOUT: Duration = Duration::from_secs(45);
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A file system is tested only if its device has answered no write for so long. A test writes it back, so more of them
 /// would undo the slow timer of a quiet volume.
-const TEST_AFTER: Duration = Duration::from_secs(8);
+const WRITE_TEST_DELAY: Duration = Duration::from_secs(8);
 
 /// When a volume last showed each kind of progress.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Progress {
     }
 
     fn needs_test(&self, now: Instant) -> bool {
-        now - self.device_wrote >= TEST_AFTER
+        now - self.device_wrote >= WRITE_TEST_DELAY
     }
 
     /// `activity` is the answer of the volume's process. `is_writable` is false while the last test of the file system
@@ -56,10 +56,10 @@ impl Progress {
         activity: Option<Activity>,
         is_writable: bool,
         now: Instant,
-        limit: Duration,
+        timeout: Duration,
     ) -> Option<Stall> {
         let Some(activity) = activity else {
-            return (now - self.process_answered >= limit).then_some(Stall::Process);
+            return (now - self.process_answered >= timeout).then_some(Stall::Process);
         };
         self.process_answered = now;
 
@@ -73,9 +73,9 @@ impl Progress {
         }
         self.writes_answered = activity.writes_answered;
 
-        if activity.longest_wait >= limit {
+        if activity.longest_wait >= timeout {
             Some(Stall::Request)
-        } else if now - self.wrote >= limit {
+        } else if now - self.wrote >= timeout {
             Some(Stall::FileSystem)
         } else {
             None
@@ -150,7 +150,7 @@ async fn watch(containers: Containers, volumes: Volumes, served: ServedVolume) {
     let stall = wait_for_stall(&containers, &volumes, &served).await;
     let ServedVolume { volume, service, epoch } = served;
 
-    // Both may hang on the disk, and must outlive this task, which ends with the lease.
+    // Recording and detaching may both hang on the disk, and must outlive this task, which ends with the lease.
     let node = containers.node.clone();
     let radiator = node.state().borrow().name_of(node.id());
     let fact = Fact::from(RadiatorEvent::VolumeStalled {
@@ -200,8 +200,8 @@ async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &Ser
             Err(ControlError::Refused { .. }) => (Some(Activity::default()), true),
             Err(_) => (None, is_writable),
         };
-        let limit = slowness::stretched_less(STALL_LIMIT);
-        if let Some(stall) = progress.check(activity, is_writable, Instant::now(), limit) {
+        let timeout = slowness::stretched_less(STALL_TIMEOUT);
+        if let Some(stall) = progress.check(activity, is_writable, Instant::now(), timeout) {
             return stall;
         }
         tick(slowness::stretched_less(CHECK_INTERVAL)).await;
@@ -223,7 +223,7 @@ mod tests {
         (1..180).find_map(|second| {
             let (activity, is_writable) = at_second(second);
             let now = began + Duration::from_secs(second);
-            Some((second, progress.check(activity, is_writable, now, STALL_LIMIT)?))
+            Some((second, progress.check(activity, is_writable, now, STALL_TIMEOUT)?))
         })
     }
 
@@ -248,7 +248,7 @@ mod tests {
             let now = began + Duration::from_secs(*second);
             let is_tested = progress.needs_test(now);
             let write_backs = (*second).min(60) / 5;
-            progress.check(activity(0, write_backs), true, now, STALL_LIMIT);
+            progress.check(activity(0, write_backs), true, now, STALL_TIMEOUT);
             is_tested
         });
         assert_eq!(first_test, Some(69));

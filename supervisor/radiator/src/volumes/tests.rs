@@ -47,11 +47,13 @@ async fn a_process_that_does_not_answer_is_left_as_it_was_and_one_that_is_gone_i
     let (_keep, state) = tokio::sync::watch::channel(Arc::new(serving_home(3, 1)));
     let volumes = Volumes::new(1, paths, SharedObserved::default(), state.into());
     let device = || volumes.shared.lock().device(box_volume().as_str());
+
     volumes.shared.record_device(&box_volume(), Device::Attached(4), None);
-    assert!(matches!(volumes.check(&box_volume()).await, ProcessAnswer::Silent));
+    assert!(matches!(volumes.check(&box_volume()).await, ProcessResponse::Silent));
     assert_eq!(device(), Some(Device::Attached(4)), "what it serves is not ended for its silence");
+
     drop(deaf);
-    assert!(matches!(volumes.check(&box_volume()).await, ProcessAnswer::Gone));
+    assert!(matches!(volumes.check(&box_volume()).await, ProcessResponse::Gone));
     assert_eq!(device(), Some(Device::Absent));
 }
 
@@ -59,12 +61,15 @@ async fn a_process_that_does_not_answer_is_left_as_it_was_and_one_that_is_gone_i
 fn a_device_that_was_cut_is_broken_even_while_it_is_mounted() {
     let mut status = active();
     assert_eq!(device_of(&status), Device::Attached(4));
+
     let seen = status.clone();
     status.behind_bytes = 7;
     assert!(status.equals_except_progress(&seen), "how far it has got is no change");
+
     status.fenced = Some("the lease ended".into());
     assert_eq!(device_of(&status), Device::Broken(4));
     assert!(!status.equals_except_progress(&seen));
+
     status.mounted = None;
     status.state = ReplicaState::Waiting;
     assert_eq!(device_of(&status), Device::Detached(4));

@@ -12,10 +12,9 @@ use thermidor_model::{State, VolumeName};
 use thermidor_raft::Node;
 use thermidor_volume::control::VolumeControl;
 
-/// How long the caller waits before it gets a time-out error.
-const TRIM_MAX: Duration = Duration::from_secs(50);
+const TRIM_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// Answered with the bytes that were freed.
+/// A request to trim a volume. The response is the number of bytes that were freed.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct TrimVolume(VolumeName);
 
@@ -24,7 +23,8 @@ impl MemberCall for TrimVolume {
     type Answer = u64;
 }
 
-/// Answers a request of another member.
+/// Handles the request of another member.
+#[deprecated = "answer=>handle"]
 pub async fn answer(paths: &Paths, TrimVolume(volume): TrimVolume) -> Result<u64, OrderError> {
     Ok(VolumeControl::new(&paths.run, volume).trim().await?)
 }
@@ -43,8 +43,9 @@ pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Tri
             "see `thermidor status`",
         ));
     };
+
     let radiator = state.name_of(active);
-    let freed = call(node, active, &TrimVolume(volume.clone()), TRIM_MAX).await;
+    let freed = call(node, active, &TrimVolume(volume.clone()), TRIM_TIMEOUT).await;
     let bytes = freed.map_err(|e| CommandError::from(e).context(&radiator))?;
     Ok(Trimmed { radiator, bytes })
 }

@@ -27,33 +27,35 @@ use tokio::time::{Interval, MissedTickBehavior, interval_at};
 use tracing::warn;
 
 /// How long a snapshot waits for the active radiator.
-const WRITE_BACK_MAX: Duration = Duration::from_secs(20);
+const WRITE_BACK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How often a volume is written back. Whatever is a second old is then safe, as long as a write-back takes no longer
 /// than this. Nothing is asked first: ext4 has no counter of overwritten data or of renames, and an idle volume's
 /// write-back writes nothing.
-const EVERY: Duration = Duration::from_millis(500);
+const WRITE_BACK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// If the ingress holds all replies of its service, a quiet volume skips so many turns, and so is written back every 4.5 s.
 /// Each line of a log would otherwise cost the disks two flushes.
 const QUIET_SKIPS: u32 = 8;
 // The manual promises five seconds, of which the write-back itself may take one turn.
-const _: () = assert!(EVERY.as_millis() * (QUIET_SKIPS as u128 + 2) <= 5000);
-/// A volume is quiet if its last write-back wrote less than this, bytes.
+const _: () = assert!(WRITE_BACK_INTERVAL.as_millis() * (QUIET_SKIPS as u128 + 2) <= 5000);
+
+/// A volume is quiet if its last write-back wrote less than this.
 const QUIET_MAX_BYTES: u64 = 64 << 10;
 
 /// Has the active radiator write a service's volumes back, so that snapshots taken afterwards on any in-sync replica
 /// contain all that it has written. Returns a warning if that failed, for example because that radiator is away:
 /// snapshots then still have everything that was fsynced.
 pub async fn before_snapshot(node: &Node, state: &State, service: &ServiceName) -> Option<String> {
-    let asked = attached(state).filter(|(_, volume, _)| volume.service == *service);
-    let asked = asked.map(|(name, _, active)| async move {
+    let of_service = attached(state).filter(|(_, volume, _)| volume.service == *service);
+    let requests = of_service.map(|(name, _, active)| async move {
         let request = WriteBack { service: service.clone(), volume: name.clone() };
-        let error = call(node, active, &request, WRITE_BACK_MAX).await.err()?;
+        let error = call(node, active, &request, WRITE_BACK_TIMEOUT).await.err()?;
         let active = state.name_of(active);
         Some(format!("the latest files of {name} may be missing unless they were fsynced: {active}: {error}"))
     });
-    let warning = join_all(asked).await.into_iter().flatten().next()?;
+
+    let warning = join_all(requests).await.into_iter().flatten().next()?;
     warn!("{warning}");
     Some(warning)
 }
@@ -74,11 +76,13 @@ impl MemberCall for WriteBack {
     type Answer = Acknowledged;
 }
 
-/// Answers a request of a member.
+/// Handles the request of a member.
+#[deprecated = "answer=>handle"]
 pub async fn answer(paths: &Paths, WriteBack { service, volume }: WriteBack) -> anyhow::Result<Acknowledged> {
     let page = LeasePage::open(&paths.lease_page()).ok();
     ensure!(!is_paused(page.as_ref(), &service), "{service} is paused");
-    here(paths, &volume).await.map(|()| Acknowledged).map_err(|e| anyhow!("can't write the volume back: {e}"))
+    here(paths, &volume).await.map_err(|e| anyhow!("can't write the volume back: {e}"))?;
+    Ok(Acknowledged)
 }
 
 /// A write-back of a paused volume would wait until the pause ends.
@@ -96,7 +100,7 @@ pub struct PeriodicWriteBack {
 
 impl PeriodicWriteBack {
     pub fn new(node: Node, paths: Paths) -> Self {
-        Self { page: None, schedule: WriteBackSchedule::new(EVERY), node, paths }
+        Self { page: None, schedule: WriteBackSchedule::new(WRITE_BACK_INTERVAL), node, paths }
     }
 }
 
@@ -145,7 +149,8 @@ fn is_covered(state: &State, volume: &VolumeName) -> bool {
     service.is_some_and(covers_all_clients)
 }
 
-/// Takes how much the last write-back wrote; `None`: that is unknown, or the volume's replies are not all held.
+/// Returns how many turns a volume skips after a write-back. `written_bytes` is `None` if the amount is unknown, or if
+/// not all replies of the volume's service are held.
 fn turns_to_skip(written_bytes: Option<u64>) -> u32 {
     if written_bytes.is_some_and(|bytes| bytes < QUIET_MAX_BYTES) { QUIET_SKIPS } else { 0 }
 }
@@ -168,7 +173,7 @@ struct WriteBackSchedule<F: Future> {
     busy: BTreeSet<VolumeName>,
     failing: BTreeSet<VolumeName>,
     /// How many more turns each quiet volume skips.
-    resting: BTreeMap<VolumeName, u32>,
+    skipping: BTreeMap<VolumeName, u32>,
 }
 
 impl<F: Future<Output = io::Result<u32>>> WriteBackSchedule<F> {
@@ -180,19 +185,19 @@ impl<F: Future<Output = io::Result<u32>>> WriteBackSchedule<F> {
             running: FuturesUnordered::new(),
             busy: BTreeSet::new(),
             failing: BTreeSet::new(),
-            resting: BTreeMap::new(),
+            skipping: BTreeMap::new(),
         }
     }
 
     fn begin_turn(&mut self, volumes: Vec<VolumeName>, write_back: impl Fn(VolumeName) -> F) {
         for volume in volumes {
-            if !self.resting.contains_key(&volume) && self.busy.insert(volume.clone()) {
+            if !self.skipping.contains_key(&volume) && self.busy.insert(volume.clone()) {
                 self.running.push(join(ready(volume.clone()), write_back(volume)));
             }
         }
 
-        self.resting.values_mut().for_each(|skips| *skips -= 1);
-        self.resting.retain(|_, skips| *skips > 0);
+        self.skipping.values_mut().for_each(|skips| *skips -= 1);
+        self.skipping.retain(|_, skips| *skips > 0);
     }
 
     /// The write-backs only make progress during this wait.
@@ -211,7 +216,7 @@ impl<F: Future<Output = io::Result<u32>>> WriteBackSchedule<F> {
             Ok(skips) => {
                 self.failing.remove(&volume);
                 if skips > 0 {
-                    self.resting.insert(volume, skips);
+                    self.skipping.insert(volume, skips);
                 }
             }
             Err(e) if self.failing.insert(volume.clone()) => {
@@ -267,7 +272,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_volume_that_hangs_does_not_delay_the_others() {
-        let [hanging, other] = ["hanging", "other"].map(|name| VolumeName::new(name).unwrap());
+        let hanging = VolumeName::new("hanging").unwrap();
+        let other = VolumeName::new("other").unwrap();
         let begun = std::cell::RefCell::new(Vec::new());
         let write_back = |volume: VolumeName| {
             let hangs = volume == hanging;
@@ -275,6 +281,7 @@ mod tests {
             async move { if hangs { std::future::pending().await } else { Ok(0) } }
         };
         let both = || vec![hanging.clone(), other.clone()];
+
         let three_rounds = async {
             while begun.borrow().len() < 4 {
                 tokio::task::yield_now().await;
@@ -290,7 +297,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_quiet_volume_is_written_back_a_ninth_as_often_as_a_busy_one() {
-        let [busy, quiet] = ["busy", "quiet"].map(|name| VolumeName::new(name).unwrap());
+        let busy = VolumeName::new("busy").unwrap();
+        let quiet = VolumeName::new("quiet").unwrap();
         let begun = std::cell::RefCell::new(Vec::new());
         let write_back = |volume: VolumeName| {
             let written = if volume == busy { QUIET_MAX_BYTES } else { QUIET_MAX_BYTES - 1 };
@@ -303,6 +311,7 @@ mod tests {
             vec![busy.clone(), quiet.clone()]
         };
         let count = |volume: &VolumeName| begun.borrow().iter().filter(|it| *it == volume).count();
+
         let twice = async {
             while count(&quiet) < 2 {
                 tokio::task::yield_now().await;
@@ -324,8 +333,8 @@ mod tests {
         let page = LeasePage::create(&paths.lease_page()).unwrap();
         for (until_ns, is_written) in [(u64::MAX, true), (boottime_ns(), false)] {
             page.set("mail", thermidor_fence::lease_page::PageLease { epoch: 1, until_ns }).unwrap();
-            let answered = answer(&paths, WriteBack { service: mail(), volume: box_volume() }).await;
-            assert_eq!(answered.is_ok(), is_written);
+            let response = answer(&paths, WriteBack { service: mail(), volume: box_volume() }).await;
+            assert_eq!(response.is_ok(), is_written);
         }
     }
 

@@ -38,33 +38,42 @@ struct Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Answer {
+struct Response {
     id: u64,
     error: Option<String>,
 }
 
-/// Has the process do a task on a volume. If that is not mounted, nothing of it is in memory.
+/// Has the process do a task on a volume. A volume that is not mounted has nothing in memory, and is skipped.
+#[deprecated = "ask=>request"]
 pub(super) async fn ask(volume: VolumePaths, task: Task) -> io::Result<()> {
     let send = move || -> io::Result<_> {
         if FileSystem::open(&volume)?.is_none() {
             return Ok(None);
         }
+
         let mut known = CONNECTION.lock();
-        let connection = known.take().filter(Connection::is_open).map_or_else(start, Ok)?;
+        let connection = match known.take().filter(Connection::is_open) {
+            Some(open) => open,
+            None => start()?,
+        };
         known.insert(connection).send(volume.dir, task).map(Some)
     };
+
     match tokio::task::spawn_blocking(send).await?? {
-        Some(answer) => outcome(answer).await,
+        Some(response) => outcome(response).await,
         None => Ok(()),
     }
 }
 
-async fn outcome(answer: oneshot::Receiver<Answer>) -> io::Result<()> {
-    let answer = answer.await.map_err(|_| ended())?;
-    answer.error.map_or(Ok(()), |error| Err(io::Error::other(error)))
+async fn outcome(response: oneshot::Receiver<Response>) -> io::Result<()> {
+    let response = response.await.map_err(|_| process_ended_error())?;
+    match response.error {
+        Some(error) => Err(io::Error::other(error)),
+        None => Ok(()),
+    }
 }
 
-fn ended() -> io::Error {
+fn process_ended_error() -> io::Error {
     io::Error::other("the write-back process has ended")
 }
 
@@ -83,8 +92,8 @@ fn start() -> io::Result<Connection> {
     })
 }
 
-/// Who waits for which answer; `None`: the process has ended.
-type Waiting = Option<BTreeMap<u64, oneshot::Sender<Answer>>>;
+/// The callers that wait for a response, by the request's id, or `None` if the process has ended.
+type Waiting = Option<BTreeMap<u64, oneshot::Sender<Response>>>;
 
 /// The daemon's end of the socket pair.
 struct Connection {
@@ -96,10 +105,10 @@ struct Connection {
 impl Connection {
     fn new(socket: UnixStream, at_end: impl FnOnce() + Send + 'static) -> io::Result<Self> {
         let waiting = Arc::new(Mutex::new(Some(BTreeMap::new())));
-        let answers = socket.try_clone()?;
+        let responses = socket.try_clone()?;
         let shared = waiting.clone();
         std::thread::Builder::new().name("write-back".into()).spawn(move || {
-            if let Err(e) = deliver_answers(&answers, &shared).and(answers.shutdown(Shutdown::Both)) {
+            if let Err(e) = deliver_responses(&responses, &shared).and(responses.shutdown(Shutdown::Both)) {
                 warn!("can't read the answers of the write-back process: {e}");
             }
             *shared.lock() = None;
@@ -112,21 +121,21 @@ impl Connection {
         self.waiting.lock().is_some()
     }
 
-    fn send(&mut self, volume_dir: PathBuf, task: Task) -> io::Result<oneshot::Receiver<Answer>> {
+    fn send(&mut self, volume_dir: PathBuf, task: Task) -> io::Result<oneshot::Receiver<Response>> {
         self.last_id += 1;
         let (sender, receiver) = oneshot::channel();
-        self.waiting.lock().as_mut().ok_or_else(ended)?.insert(self.last_id, sender);
+        self.waiting.lock().as_mut().ok_or_else(process_ended_error)?.insert(self.last_id, sender);
         write_line(&self.socket, &Request { id: self.last_id, volume_dir, task })?;
         Ok(receiver)
     }
 }
 
-fn deliver_answers(socket: &UnixStream, waiting: &Mutex<Waiting>) -> io::Result<()> {
+fn deliver_responses(socket: &UnixStream, waiting: &Mutex<Waiting>) -> io::Result<()> {
     for line in BufReader::new(socket).lines() {
-        let answer: Answer = serde_json::from_str(&line?)?;
-        if let Some(sender) = waiting.lock().as_mut().and_then(|waiting| waiting.remove(&answer.id)) {
+        let response: Response = serde_json::from_str(&line?)?;
+        if let Some(sender) = waiting.lock().as_mut().and_then(|waiting| waiting.remove(&response.id)) {
             // The caller may have stopped waiting.
-            let _ = sender.send(answer);
+            let _ = sender.send(response);
         }
     }
     Ok(())
@@ -145,14 +154,15 @@ pub fn run() -> io::Result<()> {
 
 /// Returns when the daemon has ended, without waiting for the requests that are under way.
 fn serve(socket: &UnixStream, carry_out: fn(Request) -> io::Result<()>) -> io::Result<()> {
-    let answers = Arc::new(Mutex::new(socket.try_clone()?));
+    let responses = Arc::new(Mutex::new(socket.try_clone()?));
     for line in BufReader::new(socket).lines() {
         let request: Request = serde_json::from_str(&line?)?;
-        let answers = answers.clone();
+        let responses = responses.clone();
         // An answer can't be written only if the daemon has ended, which ends this loop too.
         std::thread::Builder::new().spawn(move || {
-            let answer = Answer { id: request.id, error: carry_out(request).err().map(|e| e.to_string()) };
-            write_line(&answers.lock(), &answer)
+            let response =
+                Response { id: request.id, error: carry_out(request).err().map(|e| e.to_string()) };
+            write_line(&responses.lock(), &response)
         })?;
     }
     Ok(())
@@ -191,7 +201,7 @@ mod tests {
 
         connection.socket.shutdown(Shutdown::Both).unwrap();
         process.join().unwrap().unwrap();
-        assert_eq!(outcome(paused).await.unwrap_err().to_string(), ended().to_string());
+        assert_eq!(outcome(paused).await.unwrap_err().to_string(), process_ended_error().to_string());
         assert!(!connection.is_open());
     }
 }
