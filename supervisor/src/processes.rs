@@ -190,7 +190,7 @@ fn end_when_outdated(client: &HomeClient) {
     let mut heard = client.generation();
     let own = client.identity().generation;
     let rested = Instant::now() + REST;
-    tokio::spawn(async move {
+    thermidor_worker::spawn(async move {
         while *heard.borrow_and_update() <= own {
             if heard.changed().await.is_err() {
                 return;
@@ -356,7 +356,7 @@ fn ending() -> CancellationToken {
     use tokio::signal::unix::{SignalKind, signal};
     let token = CancellationToken::new();
     let ended = token.clone();
-    tokio::spawn(async move {
+    thermidor_worker::spawn(async move {
         if let Ok(mut terminate) = signal(SignalKind::terminate()) {
             tokio::select! {
                 _ = terminate.recv() => {}

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 use thermidor_host::threads::blocking;
-use thermidor_host::ticks::tick;
 use thermidor_volume::memory::release;
+use thermidor_worker::Worker;
 
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -32,11 +32,23 @@ pub fn configure() {
     }
 }
 
-/// Trims for as long as the daemon lives, so that no feature has to say when it has finished.
-pub(super) async fn run() {
-    loop {
-        tick(TRIM_INTERVAL).await;
+/// Returns free memory regularly, so that no feature has to report when it has finished.
+pub(super) struct MemoryTrimmer;
+
+impl Worker for MemoryTrimmer {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "memory-trim"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(TRIM_INTERVAL)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
         blocking(release).await;
+        Ok(())
     }
 }
 

@@ -13,17 +13,19 @@ use thermidor_api::status::{EventLine, VERSION};
 use thermidor_api::{CommandError, LINE_MAX, Reply, Request};
 use thermidor_backups::restores::{to_folder, validate_request};
 use thermidor_host::paths::Paths;
+use thermidor_model::Backoff;
 use thermidor_radiator::apps::app_files;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::images::image_versions;
 use thermidor_radiator::service_logs::{LogPiece, LogReader};
 use thermidor_radiator::{command_support, user_commands};
 use thermidor_raft::Node;
+use thermidor_worker::{Stopped, Worker};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_util::codec::{Framed, LinesCodec};
-use tracing::{debug, warn};
+use tracing::debug;
 
 /// How many commands may be connected at once.
 const CLIENTS_MAX: usize = 64;
@@ -48,26 +50,55 @@ pub fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Answers requests until the daemon ends.
-pub async fn run(context: Context, listener: UnixListener) {
-    let places = Arc::new(Semaphore::new(CLIENTS_MAX));
-    loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let context = context.clone();
-                tokio::spawn(async move {
-                    if let Err(e) = converse(context, stream).await {
-                        debug!("a command disconnected: {e}");
-                    }
-                    drop(place);
-                });
+/// Accepts the connections of the command line, and serves each in a task of its own.
+pub struct ApiServer {
+    context: Context,
+    listener: UnixListener,
+    permits: Arc<Semaphore>,
+    /// The connection that the next round serves.
+    accepted: Option<std::io::Result<(UnixStream, OwnedSemaphorePermit)>>,
+}
+
+impl ApiServer {
+    pub fn new(context: Context, listener: UnixListener) -> Self {
+        Self { context, listener, permits: Arc::new(Semaphore::new(CLIENTS_MAX)), accepted: None }
+    }
+}
+
+impl Worker for ApiServer {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "api-server"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::from_millis(200, 200))
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let Some(accepted) = self.accepted.take() else { return Ok(()) };
+        let (stream, permit) = accepted.context("can't accept a connection on the command socket")?;
+
+        let context = self.context.clone();
+        thermidor_worker::spawn(async move {
+            if let Err(e) = converse(context, stream).await {
+                debug!("a command disconnected: {e}");
             }
-            Err(e) => {
-                warn!("can't accept a connection on the command socket: {e}");
-                tokio::time::sleep(Duration::from_millis(200)).await;
-            }
-        }
+            drop(permit);
+        });
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let permit = self.permits.clone().acquire_owned().await.map_err(|_| Stopped)?;
+        let accepted = self.listener.accept().await;
+        self.accepted = Some(accepted.map(|(stream, _)| (stream, permit)));
+        Ok(())
     }
 }
 

@@ -18,7 +18,9 @@ use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::member_call::{MemberCall, RawBytes, call};
+use thermidor_raft::StateWatch;
 use thermidor_services::docker::ImageSource;
+use thermidor_worker::{Stopped, Worker};
 use tracing::{info, warn};
 
 /// Answered with [`DPKG_STATUS`] of the service's container.
@@ -64,23 +66,46 @@ struct RebuildWatch {
     built: Option<ImageSource>,
 }
 
-/// Runs for as long as the daemon does.
-pub async fn run(containers: Containers) {
-    let mut states = containers.node.state();
-    let mut watches: BTreeMap<ServiceName, RebuildWatch> = BTreeMap::new();
-    loop {
-        if states.wait_for(|state| !state.auto_updated_services().is_empty()).await.is_err() {
-            return std::future::pending().await;
-        }
-        tick(CHECK_EVERY).await;
-        let services = states.borrow().auto_updated_services();
-        watches.retain(|service, _| services.contains_key(service));
+/// Builds and installs the security updates of the services that have `auto_update`.
+pub struct SecurityUpdater {
+    containers: Containers,
+    states: StateWatch,
+    watches: BTreeMap<ServiceName, RebuildWatch>,
+}
+
+impl SecurityUpdater {
+    pub fn new(containers: Containers) -> Self {
+        Self { states: containers.node.state(), containers, watches: BTreeMap::new() }
+    }
+}
+
+impl Worker for SecurityUpdater {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "update-security"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let services = self.states.borrow().auto_updated_services();
+        self.watches.retain(|service, _| services.contains_key(service));
         for (service, wait_s) in services {
-            let watch = watches.entry(service.clone()).or_default();
-            if let Err(why) = attend(&containers, &service, wait_s, watch).await {
+            let watch = self.watches.entry(service.clone()).or_default();
+            if let Err(why) = attend(&self.containers, &service, wait_s, watch).await {
                 warn!(%service, "its security update can't continue now: {why}");
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.states.wait_for(|state| !state.auto_updated_services().is_empty()).await?;
+        tick(CHECK_EVERY).await;
+        Ok(())
     }
 }
 

@@ -13,7 +13,6 @@ use thermidor_backups::backups;
 use thermidor_heat::shared::SharedHeat;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_host::ticks::tick;
 use thermidor_model::event::{Event, Fact, OutageCause, OutageEvent, RadiatorEvent};
 use thermidor_model::name::UnixMs;
 use thermidor_model::notification::review;
@@ -27,6 +26,7 @@ use thermidor_radiator::notify::notifier;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::sealed_declaration::SealedDeclaration;
 use thermidor_raft::Node;
+use thermidor_worker::Worker;
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -123,58 +123,52 @@ impl Solitude {
     }
 }
 
-/// Runs for as long as the daemon lives. `seen_problems` passes the verdict on to the notifier.
-pub async fn run(parts: HomeWatch, paths: Paths, seen_problems: watch::Sender<Vec<Problem>>) {
-    let (mut last_lead, off_since_ms) = LastLead::open(&paths);
-    let mut solitude = off_since_ms.map(|at| Solitude::begin(Some(at)));
-    let mut beat_at = Instant::now();
-    let mut past: Option<(Solitude, Instant)> = None;
-    let HomeWatch { node, leader, .. } = &parts;
-    loop {
-        tick(LOOK_EVERY).await;
-        let state = node.state().borrow();
-        let leadership = node.leadership().borrow().clone();
-        if leadership.leader.is_some() {
-            last_lead.note(leadership.is_me);
-        }
-        // A follower that hears its leader has nothing to look at. A leader may have lost its majority.
-        let speaks = notifier::speaks_for_home(node, leader).await;
-        if leadership.leader.is_some()
-            && !leadership.is_me
-            && !speaks
-            && solitude.is_none()
-            && past.is_none()
-            && node.unreachable_voters().is_empty()
-        {
-            continue;
-        }
-        let Some(view) = leader.ask_view().await else {
-            let alone = solitude.get_or_insert_with(|| Solitude::begin_or_resume(&mut past));
-            *parts.leaderless.lock() = Some(alone.since);
-            be_alone(&parts, &state, alone).await;
-            continue;
-        };
-        *parts.leaderless.lock() = None;
-        if let Some(alone) = solitude.take() {
+/// Records outages and the home's problems, and sends the heartbeat.
+pub struct HomeMonitor {
+    parts: HomeWatch,
+    /// Passes the problems of the verdict on to the notifier.
+    seen_problems: watch::Sender<Vec<Problem>>,
+    last_lead: LastLead,
+    /// The present period without a leader.
+    leaderless: Option<Solitude>,
+    /// The last period without a leader and its end, until it is recorded.
+    past: Option<(Solitude, Instant)>,
+    next_heartbeat: Instant,
+}
+
+impl HomeMonitor {
+    pub fn new(parts: HomeWatch, paths: &Paths, seen_problems: watch::Sender<Vec<Problem>>) -> Self {
+        let (last_lead, off_since_ms) = LastLead::open(paths);
+        let leaderless = off_since_ms.map(|at| Solitude::begin(Some(at)));
+        Self { parts, seen_problems, last_lead, leaderless, past: None, next_heartbeat: Instant::now() }
+    }
+
+    /// Ends the present period without a leader, and records a past one once the home has settled.
+    async fn end_leaderless_period(&mut self, state: &State, view: &LeaderView) {
+        *self.parts.leaderless.lock() = None;
+        if let Some(period) = self.leaderless.take() {
             let led_for = Duration::from_millis(view.leading_ms);
-            past = Some((Solitude { led_for, ..alone }, Instant::now()));
+            self.past = Some((Solitude { led_for, ..period }, Instant::now()));
         }
-        if let Some((alone, ended)) = past.take_if(|(_, ended)| ended.elapsed() >= SETTLED)
-            && let Some(fact) = after_solitude(&state, node.id(), &alone, ended)
+
+        let node = &self.parts.node;
+        if let Some((period, ended)) = self.past.take_if(|(_, ended)| ended.elapsed() >= SETTLED)
+            && let Some(fact) = after_solitude(state, node.id(), &period, ended)
             && let Err(e) = record(node, Command::Record { fact: Box::new(fact) }).await
         {
             warn!("can't record the end of an outage yet: {e}");
-            past = Some((alone, ended));
+            self.past = Some((period, ended));
         }
-        if !speaks {
-            continue;
-        }
+    }
 
+    /// Records the home's problems, ends expired targets, and sends the heartbeat.
+    async fn speak_for_home(&mut self, view: &LeaderView) {
+        let node = &self.parts.node;
         let state = node.state().borrow();
-        let home = status(&parts, &state, Some(&view));
+        let home = status(&self.parts, &state, Some(view));
         let verdict = Verdict::in_status(&home, unix_ms());
         let review = review(&state, &verdict.problems, |id| is_unknown(&state, &home, id), unix_ms());
-        seen_problems.send_replace(verdict.problems);
+        self.seen_problems.send_replace(verdict.problems);
         if let Some(review) = review
             && let Err(e) = record(node, Command::Review { review: Box::new(review) }).await
         {
@@ -186,13 +180,55 @@ pub async fn run(parts: HomeWatch, paths: Paths, seen_problems: watch::Sender<Ve
             warn!("can't end a target: {e}");
         }
 
-        if verdict.level != Level::Down && beat_at <= Instant::now() {
-            // A little early, so that it is not a tick late.
-            beat_at = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
-            if let Err(why) = notifier::beat(&parts.sealed, &state).await {
+        if verdict.level != Level::Down && self.next_heartbeat <= Instant::now() {
+            // The next heartbeat is due a little early, so that it is not a tick late.
+            self.next_heartbeat = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
+            if let Err(why) = notifier::beat(&self.parts.sealed, &state).await {
                 warn!("can't send the heartbeat: {why:#}");
             }
         }
+    }
+}
+
+impl Worker for HomeMonitor {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "home-monitor"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(LOOK_EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let HomeWatch { node, leader, .. } = &self.parts;
+        let state = node.state().borrow();
+        let leadership = node.leadership().borrow().clone();
+        if leadership.leader.is_some() {
+            self.last_lead.note(leadership.is_me);
+        }
+
+        // A follower that is in contact with its leader has nothing to check. A leader may have lost its majority.
+        let speaks_for_home = notifier::speaks_for_home(node, leader).await;
+        let is_follower = leadership.leader.is_some() && !leadership.is_me;
+        let has_open_period = self.leaderless.is_some() || self.past.is_some();
+        if is_follower && !speaks_for_home && !has_open_period && node.unreachable_voters().is_empty() {
+            return Ok(());
+        }
+
+        let Some(view) = leader.ask_view().await else {
+            let period = self.leaderless.get_or_insert_with(|| Solitude::begin_or_resume(&mut self.past));
+            *self.parts.leaderless.lock() = Some(period.since);
+            be_alone(&self.parts, &state, period).await;
+            return Ok(());
+        };
+
+        self.end_leaderless_period(&state, &view).await;
+        if speaks_for_home {
+            self.speak_for_home(&view).await;
+        }
+        Ok(())
     }
 }
 

@@ -78,11 +78,12 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let leader = context.leader.clone();
     let shared = context.shared.clone();
     let mut tasks = JoinSet::new();
-    tasks.spawn(api_server::run(context.clone(), listener));
+    let workers = context.workers.clone();
+    workers.spawn(api_server::ApiServer::new(context.clone(), listener));
     tasks.spawn(systemd::run(node.clone()));
-    tasks.spawn(allocator::run());
-    tasks.spawn(time_zone::follow(node.clone(), paths.clone()));
-    tasks.spawn(context.upgrades.clone().run());
+    workers.spawn(allocator::MemoryTrimmer);
+    workers.spawn(time_zone::ZoneFollower::new(&node, paths.clone()));
+    workers.spawn(upgrade::UpgradeRunner::new(context.upgrades.clone()));
 
     // One future for all of the daemon's life, so that no signal falls between two.
     let mut stop = std::pin::pin!(async {
@@ -106,7 +107,7 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
     let (seen_problems, problems_to_describe) = tokio::sync::watch::channel(Vec::new());
     let sealed = context.watch.sealed.clone();
     tasks.spawn(notifier::run(sealed, context.leader.clone(), shared.clone(), problems_to_describe));
-    tasks.spawn(home_watch::run(context.watch.clone(), context.paths.clone(), seen_problems));
+    workers.spawn(home_watch::HomeMonitor::new(context.watch.clone(), &context.paths, seen_problems));
     let thermostat_stop = ThermostatStop::default();
     let is_radiator = node.identity().own.role == Role::Radiator;
     if is_radiator {
@@ -148,11 +149,12 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
 fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &ThermostatStop) {
     tasks.spawn(thermidor_mail::run(context.mail(), context.watch.reports.subscribe()));
     tasks.spawn(thermidor_domain::run(context.node.clone(), context.shared.clone()));
-    tasks.spawn(page::run(api_server::for_page(&context)));
+    let workers = context.workers.clone();
+    page::spawn_workers(&workers, api_server::for_page(&context));
     tasks.spawn(thermidor_work::run(context.work()));
     tasks.spawn(context.tie_breaker.clone().run());
     tasks.spawn(context.command_sessions.clone().run());
-    tasks.spawn(upgrade::push::run(context.upgrades.clone(), context.leader.clone()));
+    workers.spawn(upgrade::push::PackagePusher::new(context.upgrades.clone(), context.leader.clone()));
     let Context {
         node,
         leader,
@@ -180,7 +182,7 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(networks::remove_unused(containers.clone()));
     tasks.spawn(firewall_watch::run(containers.clone()));
     tasks.spawn(disk_space::watch_engine_disk(containers.clone()));
-    tasks.spawn(auto_update::run(containers.clone()));
+    workers.spawn(auto_update::SecurityUpdater::new(containers.clone()));
     tasks.spawn(host_folders::run(containers.clone()));
     tasks.spawn(thermidor_radiator::service_logs::expire(containers.clone()));
     tasks.spawn(thermidor_radiator::notify::crash_events::run(containers.clone()));
@@ -199,11 +201,11 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
         shared: shared.clone(),
         deliveries: Default::default(),
     };
-    tasks.spawn(probes::run(probes));
+    workers.spawn(probes::ProbeScheduler::new(probes));
     tasks.spawn(thermidor_radiator::health::silent_services::run(node.clone(), shared.clone()));
     tasks.spawn(thermidor_radiator::notify::restart_events::run(node.clone(), shared.clone()));
     tasks.spawn(thermidor_radiator::health::site_errors::run(node.clone(), shared.clone()));
-    tasks.spawn(router_forwards::run(node.clone(), shared.clone()));
+    workers.spawn(router_forwards::RouterForwarder::new(node.clone(), shared.clone()));
     tasks.spawn(web_config::keep_authority(node.clone()));
     tasks.spawn(volumes::deletion::run(node.clone(), paths.clone()));
     tasks.spawn(volumes::scrub::run(node.clone(), shared.clone()));
@@ -211,14 +213,13 @@ fn start_radiator(tasks: &mut JoinSet<()>, context: Context, thermostat_stop: &T
     tasks.spawn(thermidor_radiator::notify::left_out::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(volumes::write_back::run(node.clone(), paths.clone()));
     tasks.spawn(restores::run(restores));
-    tasks.spawn(updates::nightly::run(updates.clone()));
-    tasks.spawn(updates::run(updates));
+    updates::spawn_workers(&workers, updates);
     tasks.spawn(friends::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::gateway::run(node.clone(), paths.clone(), shared.clone()));
     tasks.spawn(friends::generations::run(node.clone(), shared.clone(), backups.refused.clone()));
     tasks.spawn(kit_rotation::run(node.clone(), paths.clone(), backups.queue.clone()));
     tasks.spawn(backups::run(backups, shared.clone()));
-    tasks.spawn(time_zone::settle(node.clone()));
+    workers.spawn(time_zone::ZoneChooser::new(node.clone()));
     tasks.spawn(heater_watch::run(node.clone(), sealed.clone(), heat.clone()));
     tasks.spawn(history::run(node.clone(), paths.data.clone(), heat.clone()));
     let last_report = reports.subscribe();

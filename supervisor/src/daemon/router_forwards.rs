@@ -10,8 +10,9 @@ use thermidor_dns::router::{Forward, ForwardKeeper, ForwardOutcome};
 use thermidor_model::spec::{HomeSpec, RecipeSpec};
 use thermidor_model::{NodeId, Problem, ProblemCode, State};
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
 use thermidor_services::recipe::publications::{PortKind, publications};
+use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
 /// How soon to look again whether the guard has added the address.
@@ -24,30 +25,64 @@ struct ForwardDuty {
     forwards: BTreeSet<Forward>,
 }
 
-pub async fn run(node: Node, shared: SharedObserved) {
-    let mut applied = node.state();
-    let mut keeping: Option<(Ipv4Addr, ForwardKeeper)> = None;
-    loop {
-        let state = applied.borrow();
-        let now = duty(&state, node.id());
-        if let Some((to, keeper)) = keeping.take_if(|(to, _)| now.as_ref().is_none_or(|now| now.to != *to)) {
+/// Keeps the router's forwards while this radiator holds the floating address.
+pub struct RouterForwarder {
+    node: Node,
+    shared: SharedObserved,
+    states: StateWatch,
+    /// The duty in the last round.
+    duty: Option<ForwardDuty>,
+    /// The keeper, and the address that it forwards to.
+    keeper: Option<(Ipv4Addr, ForwardKeeper)>,
+    /// The time until the next round, unless the duty changes.
+    delay: Duration,
+}
+
+impl RouterForwarder {
+    pub fn new(node: Node, shared: SharedObserved) -> Self {
+        Self { states: node.state(), node, shared, duty: None, keeper: None, delay: Duration::MAX }
+    }
+}
+
+impl Worker for RouterForwarder {
+    fn name(&self) -> &'static str {
+        "router-forwards"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow();
+        self.duty = duty(&state, self.node.id());
+
+        let address = self.duty.as_ref().map(|duty| duty.to);
+        if let Some((to, keeper)) = self.keeper.take_if(|(to, _)| address != Some(*to)) {
             // After a move the next holder needs the same forwards.
             if floating_ipv4(&state) != Some(to) {
                 remove_all(keeper, to).await;
             }
         }
-        let (problem, pause) = match &now {
+
+        let (problem, delay) = match &self.duty {
             Some(ForwardDuty { to, forwards }) => {
-                let (_, keeper) = keeping.get_or_insert_with(|| (*to, ForwardKeeper::new(*to)));
+                let (_, keeper) = self.keeper.get_or_insert_with(|| (*to, ForwardKeeper::new(*to)));
                 keep(keeper, *to, forwards).await
             }
             None => (None, Duration::MAX),
         };
-        shared.lock().set_problems(ProblemCode::RouterForwards, Vec::from_iter(problem));
+        self.delay = delay;
+        self.shared.lock().set_problems(ProblemCode::RouterForwards, Vec::from_iter(problem));
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
-            changed = applied.wait_for(|state| duty(state, node.id()) != now) => if changed.is_err() { return },
-            () = tokio::time::sleep(pause) => {}
+            changed = self.states.wait_for(|state| duty(state, self.node.id()) != self.duty) => drop(changed?),
+            () = tokio::time::sleep(self.delay) => {}
         }
+        Ok(())
     }
 }
 

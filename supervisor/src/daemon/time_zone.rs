@@ -14,8 +14,9 @@ use thermidor_model::time_zone::HomeTimeZone;
 use thermidor_model::{Command, RadiatorName, State};
 use thermidor_radiator::command_support::{record, record_event};
 use thermidor_radiator::member_call::{MemberCall, call};
-use thermidor_raft::Node;
-use tracing::{debug, warn};
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
+use tracing::warn;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -57,49 +58,94 @@ pub fn take_over(state: &State, paths: &Paths) {
     }
 }
 
-/// Runs on every member, for as long as the daemon lives.
-pub async fn follow(node: Node, paths: Paths) {
-    let mut states = node.state();
-    loop {
-        let zone = {
-            let state = states.borrow_and_update();
-            take_over(&state, &paths);
-            state.time_zone.clone()
-        };
-        if states.wait_for(|state| state.time_zone != zone).await.is_err() {
-            return;
-        }
+/// Takes over the home's zone whenever it changes. It runs on every member.
+pub struct ZoneFollower {
+    states: StateWatch,
+    paths: Paths,
+    /// The zone that was taken over last.
+    zone: Option<HomeTimeZone>,
+}
+
+impl ZoneFollower {
+    pub fn new(node: &Node, paths: Paths) -> Self {
+        Self { states: node.state(), paths, zone: None }
     }
 }
 
-/// Runs on every radiator. They all come to the same zone, and the home takes the first proposal.
-pub async fn settle(node: Node) {
-    let is_open = |state: &State| state.time_zone.is_none() || state.awaited_time_zone().is_some();
-    let mut states = node.state();
-    let began = Instant::now();
-    loop {
-        let state = states.borrow_and_update();
-        if is_open(&state) {
-            if let Err(e) = propose_zone(&node, &state, began.elapsed() >= ALL_ANSWERS_TIMEOUT).await {
-                debug!("the home's time zone is not settled yet: {e:#}");
-            }
-            let settled = states.wait_for(|state| !is_open(state));
-            if matches!(tokio::time::timeout(RETRY_DELAY, settled).await, Ok(Err(_))) {
-                return;
-            }
-            continue;
+impl Worker for ZoneFollower {
+    fn name(&self) -> &'static str {
+        "time-zone"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        take_over(&state, &self.paths);
+        self.zone = state.time_zone.clone();
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.states.wait_for(|state| state.time_zone != self.zone).await?;
+        Ok(())
+    }
+}
+
+/// Proposes a zone while the home needs one, and afterwards reports if this machine is set to another zone.
+///
+/// It runs on every radiator. They all come to the same zone, and the home takes the first proposal.
+pub struct ZoneChooser {
+    node: Node,
+    states: StateWatch,
+    began: Instant,
+    /// Whether the home needed a zone in the last round.
+    was_undecided: bool,
+}
+
+impl ZoneChooser {
+    pub fn new(node: Node) -> Self {
+        Self { states: node.state(), node, began: Instant::now(), was_undecided: false }
+    }
+}
+
+impl Worker for ZoneChooser {
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        "time-zone-choice"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(if self.was_undecided { RETRY_DELAY } else { MACHINE_CHECK_INTERVAL })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        self.was_undecided = is_undecided(&state);
+        if self.was_undecided {
+            let has_waited_long = self.began.elapsed() >= ALL_ANSWERS_TIMEOUT;
+            let proposed = propose_zone(&self.node, &state, has_waited_long).await;
+            return proposed.context("the home's time zone is not settled yet");
         }
 
-        let me = state.members.get(&node.id());
+        let me = state.members.get(&self.node.id());
         if let Some(event) = me.and_then(|me| unreported_difference(&state, &me.name, &of_machine())) {
-            record_event(&node, event).await;
+            record_event(&self.node, event).await;
         }
-        drop(state);
-        let opened = states.wait_for(|state| is_open(state));
-        if matches!(tokio::time::timeout(MACHINE_CHECK_INTERVAL, opened).await, Ok(Err(_))) {
-            return;
-        }
+        Ok(())
     }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.states.wait_for(|state| is_undecided(state) != self.was_undecided).await?;
+        Ok(())
+    }
+}
+
+fn is_undecided(state: &State) -> bool {
+    state.time_zone.is_none() || state.awaited_time_zone().is_some()
 }
 
 async fn propose_zone(node: &Node, state: &State, has_waited_long: bool) -> anyhow::Result<()> {

@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::disk_space::DiskSpace;
-use thermidor_host::ticks::tick;
 use thermidor_model::spec::{CrawledSite, HeatClass, RecipeSpec, ServiceSpec, YacySpec};
 use thermidor_model::telemetry::{CrawlerPause, CrawlerReport};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 use thermidor_services::recipe::yacy::{self, DATA};
 use thermidor_services::yacy_admin::{CrawlEntrance, CrawlerStatus, YacyAdmin, YacyError};
 use thermidor_services::yacy_scope::CrawlScope;
+use thermidor_worker::Worker;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// While nothing is to be changed.
@@ -45,39 +45,76 @@ struct Steering {
     failure: Option<String>,
 }
 
-pub async fn run(parts: &WorkParts) {
-    let mut known = BTreeMap::<ServiceName, Steering>::new();
-    loop {
-        tick(LOOK_EVERY).await;
-        let state = parts.node.state().borrow();
-        let running = running(parts, &state);
-        known.retain(|name, steering| running.iter().any(|it| it.name == name && it.pid == steering.pid));
-        for yacy in &running {
-            let steering = known
-                .entry(yacy.name.clone())
-                .or_insert_with(|| Steering { pid: yacy.pid, ..Steering::default() });
-            if steering
-                .asked
-                .is_none_or(|(at, may_crawl)| at.elapsed() >= ASK_EVERY || may_crawl != yacy.may_crawl)
-            {
-                steering.asked = Some((Instant::now(), yacy.may_crawl));
-                let steered = steering.steer(parts, yacy).await;
-                let had_failed = steering.report.is_none();
-                if steered.is_err() {
-                    steering.report = None;
-                }
-                // The first failure may be that of a password that a person has just changed.
-                steering.failure = steered.err().filter(|_| had_failed).map(|why| format!("{why:#}"));
-            }
+/// Steers every YaCy that runs on this radiator, and publishes its report and its problems.
+pub struct CrawlerController {
+    parts: WorkParts,
+    steerings: BTreeMap<ServiceName, Steering>,
+}
+
+impl CrawlerController {
+    pub fn new(parts: WorkParts) -> Self {
+        Self { parts, steerings: BTreeMap::new() }
+    }
+
+    async fn steer_if_due(&mut self, yacy: &RunningYacy<'_>) {
+        let steering = self
+            .steerings
+            .entry(yacy.name.clone())
+            .or_insert_with(|| Steering { pid: yacy.pid, ..Steering::default() });
+        let is_due = steering
+            .asked
+            .is_none_or(|(at, may_crawl)| at.elapsed() >= ASK_EVERY || may_crawl != yacy.may_crawl);
+        if !is_due {
+            return;
         }
-        let mut found = parts.shared.lock();
-        let reports =
-            known.iter().filter_map(|(name, steering)| Some((name.clone(), steering.report?))).collect();
+
+        steering.asked = Some((Instant::now(), yacy.may_crawl));
+        let steered = steering.steer(&self.parts, yacy).await;
+        let had_failed = steering.report.is_none();
+        if steered.is_err() {
+            steering.report = None;
+        }
+
+        // The first failure is not shown, because a person may just have changed the password.
+        steering.failure = if had_failed { steered.err().map(|why| format!("{why:#}")) } else { None };
+    }
+
+    fn publish(&self) {
+        let mut found = self.parts.shared.lock();
+        let reports = self
+            .steerings
+            .iter()
+            .filter_map(|(name, steering)| Some((name.clone(), steering.report?)))
+            .collect();
         found.services.replace(|it| &mut it.crawler, reports);
         found.set_problems(
             ProblemCode::Crawler,
-            known.iter().flat_map(|(name, it)| it.problems(name)).collect(),
+            self.steerings.iter().flat_map(|(name, it)| it.problems(name)).collect(),
         );
+    }
+}
+
+impl Worker for CrawlerController {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "yacy-crawler"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(LOOK_EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.parts.node.state().borrow();
+        let running = running(&self.parts, &state);
+        self.steerings
+            .retain(|name, steering| running.iter().any(|it| it.name == name && it.pid == steering.pid));
+        for yacy in &running {
+            self.steer_if_due(yacy).await;
+        }
+        self.publish();
+        Ok(())
     }
 }
 

@@ -12,10 +12,12 @@ use thermidor_model::energy::Computing;
 use thermidor_model::name::HomeName;
 use thermidor_model::{ServiceName, State};
 use thermidor_radiator::container_specs::run_folder;
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 use tokio::io::{AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
-use tracing::{debug, warn};
+use tracing::{Instrument as _, debug};
 
 const OPENING_MAX: Duration = Duration::from_secs(30);
 
@@ -26,37 +28,87 @@ fn door(state: &State) -> Option<ServiceName> {
     state.spec()?.jobs_service().and(vault_of(state)).map(|(name, ..)| name.clone())
 }
 
-pub async fn run(parts: &WorkParts) {
-    let mut states = parts.node.state();
-    loop {
-        let vault = door(&states.borrow_and_update());
-        let served = async {
-            let Some(vault) = &vault else { return std::future::pending().await };
-            let Err(why) = listen(parts, vault).await;
-            warn!("can't listen for friends that ask for work: {why}");
-            tokio::time::sleep(OPENING_MAX).await;
+/// Listens on a socket in the vault's folder, and passes each request of a friend on to the home's server of jobs.
+pub struct FriendsListener {
+    parts: WorkParts,
+    states: StateWatch,
+    vault: Option<ServiceName>,
+    /// `None` if there is no vault, or if listening has failed.
+    socket: Option<WorkSocket>,
+    /// The connection that the next round serves. Without one, the round opens the socket anew.
+    accepted: Option<std::io::Result<UnixStream>>,
+}
+
+/// The listening socket. Its connections end when it is dropped; the vault limits their number for each friend.
+struct WorkSocket {
+    listener: UnixListener,
+    connections: JoinSet<()>,
+}
+
+impl FriendsListener {
+    pub fn new(parts: WorkParts) -> Self {
+        Self { states: parts.node.state(), parts, vault: None, socket: None, accepted: None }
+    }
+
+    fn reopen(&mut self) -> std::io::Result<()> {
+        self.socket = None;
+        self.vault = door(&self.states.borrow_and_update());
+        let Some(vault) = &self.vault else { return Ok(()) };
+
+        let folder = run_folder(&self.parts.paths, vault);
+        durable_file::make_dir(&folder)?;
+        durable_file::remove_if_there(&folder.join(WORK_SOCKET))?;
+        let listener = UnixListener::bind(folder.join(WORK_SOCKET))?;
+        self.socket = Some(WorkSocket { listener, connections: JoinSet::new() });
+        Ok(())
+    }
+
+    fn serve(&mut self, accepted: std::io::Result<UnixStream>) -> std::io::Result<()> {
+        let stream = accepted.inspect_err(|_| self.socket = None)?;
+        let Some(WorkSocket { connections, .. }) = &mut self.socket else { return Ok(()) };
+        while connections.try_join_next().is_some() {}
+
+        let parts = self.parts.clone();
+        let connection = async move {
+            if let Err(why) = pass_on(&parts, stream).await {
+                debug!("a friend's request has failed: {why:#}");
+            }
         };
-        tokio::select! {
-            () = served => {}
-            changed = states.wait_for(|state| door(state) != vault) => if changed.is_err() { return },
-        }
+        connections.spawn(connection.in_current_span());
+        Ok(())
     }
 }
 
-/// The vault limits the connections of each friend.
-async fn listen(parts: &WorkParts, vault: &ServiceName) -> std::io::Result<std::convert::Infallible> {
-    let folder = run_folder(&parts.paths, vault);
-    durable_file::make_dir(&folder)?;
-    durable_file::remove_if_there(&folder.join(WORK_SOCKET))?;
-    let listener = UnixListener::bind(folder.join(WORK_SOCKET))?;
-    let mut callers = JoinSet::new();
-    loop {
-        let stream = listener.accept().await?.0;
-        let parts = parts.clone();
-        while callers.try_join_next().is_some() {}
-        callers.spawn(async move {
-            pass_on(&parts, stream).await.inspect_err(|why| debug!("a friend's request has failed: {why:#}"))
-        });
+impl Worker for FriendsListener {
+    fn name(&self) -> &'static str {
+        "jobs-server"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let result = match self.accepted.take() {
+            Some(accepted) => self.serve(accepted),
+            None => self.reopen(),
+        };
+        result.context("can't listen for friends that ask for work")
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let has_failed = self.vault.is_some() && self.socket.is_none();
+        let connection = async {
+            let Some(socket) = &self.socket else { return std::future::pending().await };
+            socket.listener.accept().await.map(|(stream, _)| stream)
+        };
+
+        tokio::select! {
+            accepted = connection => self.accepted = Some(accepted),
+            () = tokio::time::sleep(OPENING_MAX), if has_failed => {}
+            changed = self.states.wait_for(|state| door(state) != self.vault) => drop(changed?),
+        }
+        Ok(())
     }
 }
 

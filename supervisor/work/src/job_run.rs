@@ -11,7 +11,7 @@ use thermidor_api::jobs::{JobNews, JobsRequest};
 use thermidor_heat::shared::LaneShare;
 use thermidor_model::energy::Computing;
 use tokio::task::JoinSet;
-use tracing::{debug, warn};
+use tracing::{Instrument as _, debug, warn};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
@@ -154,7 +154,7 @@ impl JobRun {
     fn start(&mut self, number: u64) {
         let job = self.job.clone();
         self.running.insert(number);
-        self.sandboxes.spawn(async move { (number, job.run_sandbox(number).await) });
+        self.sandboxes.spawn(async move { (number, job.run_sandbox(number).await) }.in_current_span());
     }
 
     /// Counts what was used since the last time, and returns the lane's share.

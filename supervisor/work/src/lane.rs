@@ -8,6 +8,7 @@ use crate::{image, lending, work_disk};
 use anyhow::Context;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::jobs::{JobOffer, JobsRequest};
 use thermidor_heat::shared::Lane;
@@ -15,9 +16,11 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::{durable_file, memory_cgroup};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::LendingTerms;
-use thermidor_model::{Problem, ProblemCode, State};
+use thermidor_model::{Backoff, Problem, ProblemCode, State};
+use thermidor_raft::StateWatch;
 use thermidor_services::docker::sandbox::{LANES, OWN_MEMORY};
 use thermidor_services::docker::total_memory;
+use thermidor_worker::{Stopped, Worker};
 use tracing::{debug, info, warn};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -30,7 +33,7 @@ const FRIEND_PATIENCE: Duration = Duration::from_secs(1800);
 /// An image stays for so long without work, because a room is soon cold again.
 const IMAGE_KEPT: Duration = Duration::from_secs(6 * 3600);
 
-pub type LaneTroubles = parking_lot::Mutex<BTreeMap<&'static str, Vec<Problem>>>;
+pub type LaneTroubles = Arc<parking_lot::Mutex<BTreeMap<&'static str, Vec<Problem>>>>;
 
 pub fn name(lane: Lane) -> &'static str {
     LANES[lane as usize]
@@ -51,8 +54,12 @@ impl Room {
     }
 }
 
-struct LaneState<'a> {
-    parts: &'a WorkParts,
+/// Asks for the jobs of one lane and runs them. A round lasts for as long as this radiator works on one job.
+pub struct LaneRunner {
+    parts: WorkParts,
+    states: StateWatch,
+    troubles: LaneTroubles,
+    next_round: NextRound,
     lane: Lane,
     folder: PathBuf,
     image: Option<PresentImage>,
@@ -68,47 +75,62 @@ struct PresentImage {
     used: Instant,
 }
 
-pub async fn run(parts: &WorkParts, lane: Lane, troubles: &LaneTroubles) {
-    let folder = parts.paths.data.join("jobs").join(name(lane));
-    let mut own =
-        LaneState { parts, lane, folder, image: None, failed: BTreeMap::new(), unreached: BTreeMap::new() };
-    let mut states = parts.node.state();
-    loop {
-        let state = states.borrow_and_update();
-        let is_declared = state.spec().is_some_and(|home| match lane {
+/// When a lane begins its next round.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextRound {
+    /// The last round has run tasks, so there may be more.
+    AtOnce,
+    AfterInterval,
+    /// home.yaml declares no jobs for this lane.
+    WhenStateChanges,
+}
+
+impl Worker for LaneRunner {
+    // A lasting failure is a problem, which is logged only when it changes.
+    const EXPECTS_FAILURES: bool = true;
+
+    fn name(&self) -> &'static str {
+        match self.lane {
+            Lane::Home => "jobs-home",
+            Lane::Friends => "jobs-friends",
+            Lane::Anyway => "jobs-anyway",
+        }
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        let interval = if self.lane == Lane::Friends { ASK_FRIENDS_EVERY } else { LOOK_EVERY };
+        (self.next_round == NextRound::AfterInterval).then_some(interval)
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff { first: AFTER_FAILURE, max: AFTER_FAILURE })
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        let is_declared = state.spec().is_some_and(|home| match self.lane {
             Lane::Friends => !home.heating.lending.is_empty(),
             _ => home.jobs_service().is_some(),
         });
-        let worked = own.work(&state, is_declared).await;
-        let mut all = Vec::new();
-        if lane == Lane::Friends {
-            all.extend(lending::unfit_friends(&state));
-        }
-        all.extend(
-            own.troubles_with_friends(&state).into_iter().map(|text| Problem::new(ProblemCode::Jobs, text)),
-        );
-        if let Err(why) = &worked {
-            let whose = if lane == Lane::Friends { "friends' jobs" } else { "jobs" };
-            let error =
-                thermidor_api::CommandError::from(why).context(format!("can't run {whose}")).problem();
-            all.push(Problem { code: ProblemCode::Jobs, severity: ProblemCode::Jobs.severity(), ..error });
-        }
-        if troubles.lock().insert(name(lane), all.clone()).unwrap_or_default() != all {
-            all.iter().for_each(|problem| warn!("{problem}"));
-            let all = troubles.lock().values().flatten().cloned().collect();
-            parts.shared.lock().set_problems(ProblemCode::Jobs, all);
-        }
-        match worked {
-            Ok(true) => {}
-            Err(_) => tokio::time::sleep(AFTER_FAILURE).await,
-            Ok(false) if !is_declared => {
-                if states.changed().await.is_err() {
-                    return;
-                }
-            }
-            Ok(false) => {
-                tokio::time::sleep(if lane == Lane::Friends { ASK_FRIENDS_EVERY } else { LOOK_EVERY }).await
-            }
+        let worked = self.run_next_job(&state, is_declared).await;
+        self.report_problems(&state, worked.as_ref().err());
+
+        let has_worked = worked.with_context(|| self.failure_text())?;
+        self.next_round = if has_worked {
+            NextRound::AtOnce
+        } else if is_declared {
+            NextRound::AfterInterval
+        } else {
+            NextRound::WhenStateChanges
+        };
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        match self.next_round {
+            NextRound::AtOnce => Ok(()),
+            NextRound::AfterInterval => std::future::pending().await,
+            NextRound::WhenStateChanges => Ok(self.states.changed().await?),
         }
     }
 }
@@ -120,7 +142,53 @@ pub fn is_on(parts: &WorkParts, state: &State) -> bool {
         && state.superseded_by().is_none()
 }
 
-impl LaneState<'_> {
+impl LaneRunner {
+    pub fn new(parts: WorkParts, lane: Lane, troubles: LaneTroubles) -> Self {
+        Self {
+            states: parts.node.state(),
+            folder: parts.paths.data.join("jobs").join(name(lane)),
+            parts,
+            troubles,
+            next_round: NextRound::AtOnce,
+            lane,
+            image: None,
+            failed: BTreeMap::new(),
+            unreached: BTreeMap::new(),
+        }
+    }
+
+    fn failure_text(&self) -> String {
+        let whose = if self.lane == Lane::Friends { "friends' jobs" } else { "jobs" };
+        format!("can't run {whose}")
+    }
+
+    /// Publishes the problems of all lanes if those of this lane have changed.
+    fn report_problems(&mut self, state: &State, error: Option<&anyhow::Error>) {
+        let mut problems = Vec::new();
+        if self.lane == Lane::Friends {
+            problems.extend(lending::unfit_friends(state));
+        }
+        problems.extend(
+            self.troubles_with_friends(state).into_iter().map(|text| Problem::new(ProblemCode::Jobs, text)),
+        );
+        if let Some(error) = error {
+            let problem = thermidor_api::CommandError::from(error).context(self.failure_text()).problem();
+            problems.push(Problem {
+                code: ProblemCode::Jobs,
+                severity: ProblemCode::Jobs.severity(),
+                ..problem
+            });
+        }
+
+        // The lock is held to the end, so that no lane publishes an outdated list after another lane's newer one.
+        let mut by_lane = self.troubles.lock();
+        if by_lane.insert(name(self.lane), problems.clone()).unwrap_or_default() != problems {
+            problems.iter().for_each(|problem| warn!("{problem}"));
+            let of_all_lanes = by_lane.values().flatten().cloned().collect();
+            self.parts.shared.lock().set_problems(ProblemCode::Jobs, of_all_lanes);
+        }
+    }
+
     fn troubles_with_friends(&mut self, state: &State) -> Vec<String> {
         let is_lent =
             |friend: &HomeName| state.spec().is_some_and(|it| it.heating.lending.contains_key(friend));
@@ -131,7 +199,7 @@ impl LaneState<'_> {
     }
 
     /// Returns whether it has run tasks.
-    async fn work(&mut self, state: &State, is_declared: bool) -> anyhow::Result<bool> {
+    async fn run_next_job(&mut self, state: &State, is_declared: bool) -> anyhow::Result<bool> {
         if self.image.as_ref().is_none_or(|it| !is_declared || it.used.elapsed() > IMAGE_KEPT) {
             self.clear().await?;
         }
@@ -142,7 +210,7 @@ impl LaneState<'_> {
             lending::ensure_gvisor(&self.parts.engine).await?;
         }
         let is_paused = self.parts.heat.lock().lanes[self.lane as usize].is_paused();
-        if !is_declared || is_paused || !is_on(self.parts, state) {
+        if !is_declared || is_paused || !is_on(&self.parts, state) {
             self.unreached.clear();
             self.failed.retain(|_, (until, _)| *until > Instant::now());
             return Ok(false);
@@ -179,7 +247,7 @@ impl LaneState<'_> {
                 durable_file::make_dir(&self.folder)?;
                 let most_bytes = room.disk.saturating_sub(offer.disk_bytes);
                 let fetched =
-                    image::fetch(self.parts, name(self.lane), &self.folder, &owner, &offer, most_bytes);
+                    image::fetch(&self.parts, name(self.lane), &self.folder, &owner, &offer, most_bytes);
                 fetched.await.context("its image can't be taken")?
             }
         };
@@ -211,7 +279,7 @@ impl LaneState<'_> {
         let here = Room { memory: total_memory() / 3, disk };
         let mut owners = vec![(JobOwner(None), here)];
         if self.lane == Lane::Friends {
-            let friends = lending::friends_in_turn(self.parts, state).await.into_iter();
+            let friends = lending::friends_in_turn(&self.parts, state).await.into_iter();
             let room = |it: LendingTerms| Room {
                 memory: it.memory_bytes.min(here.memory),
                 disk: it.disk_bytes.min(disk),

@@ -19,6 +19,7 @@ use thermidor_host::paths::Paths;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::Engine;
+use thermidor_worker::Workers;
 
 /// What all work needs of the daemon. Cheap to clone.
 #[derive(Clone)]
@@ -30,9 +31,12 @@ pub struct WorkParts {
     pub heat: SharedHeat,
 }
 
-/// Runs for as long as the daemon lives.
-pub async fn run(parts: WorkParts) {
+/// Starts a worker for each lane, one for the requests of friends, and one for the crawlers.
+pub fn spawn_workers(workers: &Workers, parts: WorkParts) {
     let troubles = lane::LaneTroubles::default();
-    let lanes = [Lane::Home, Lane::Friends, Lane::Anyway].map(|lane| lane::run(&parts, lane, &troubles));
-    tokio::join!(futures::future::join_all(lanes), friends_door::run(&parts), crawler::run(&parts));
+    for lane in [Lane::Home, Lane::Friends, Lane::Anyway] {
+        workers.spawn(lane::LaneRunner::new(parts.clone(), lane, troubles.clone()));
+    }
+    workers.spawn(friends_door::FriendsListener::new(parts.clone()));
+    workers.spawn(crawler::CrawlerController::new(parts));
 }

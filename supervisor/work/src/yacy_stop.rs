@@ -57,7 +57,7 @@ pub async fn ask_first(
             let fact = Fact::from(RadiatorEvent::StopCutShort { service: service.clone(), grace_s });
             warn!("{}", Wording::of(&fact));
             let node = containers.node.clone();
-            tokio::spawn(async move { record_event(&node, fact).await });
+            thermidor_worker::spawn(async move { record_event(&node, fact).await });
             break;
         }
     }

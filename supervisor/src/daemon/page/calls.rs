@@ -33,7 +33,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::codec::{Framed, LinesCodec};
-use tracing::debug;
+use tracing::{Instrument as _, debug};
 
 const CALLS_MAX: usize = 300;
 const ASK_MAX: Duration = Duration::from_secs(5);
@@ -83,7 +83,8 @@ pub(super) async fn answer_all(parts: &PageParts, listener: UnixListener) -> any
     loop {
         tokio::select! {
             accepted = listener.accept(), if calls.len() < CALLS_MAX => {
-                calls.spawn(answers.clone().converse(accepted.context("the socket for its process")?.0));
+                let (stream, _) = accepted.context("the socket for its process")?;
+                calls.spawn(answers.clone().converse(stream).in_current_span());
             }
             Some(ended) = calls.join_next() => if let Ok(Err(why)) = ended {
                 debug!("a call of the page has ended early: {why:#}");

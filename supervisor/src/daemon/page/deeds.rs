@@ -104,7 +104,7 @@ pub(super) async fn run(
     let command = deed.command();
     let output = Arc::new(Mutex::new(Vec::new()));
     let is_shown = may_read_output(&viewer, &deed);
-    let running = tokio::spawn({
+    let running = thermidor_worker::spawn({
         let node = node.clone();
         let paths = paths.clone();
         let output = output.clone();
@@ -139,7 +139,7 @@ pub(super) async fn run(
 pub(super) fn record(node: &Node, event: PageEvent) {
     info!("{}", Wording::of(&event.clone().into()));
     let node = node.clone();
-    tokio::spawn(async move { record_event(&node, event).await });
+    thermidor_worker::spawn(async move { record_event(&node, event).await });
 }
 
 /// The command reads its deed from standard input, which is a socket, and writes its result back there.

@@ -1,6 +1,7 @@
 //! Answers for `HOME.local` and for the sites below `.local` by multicast DNS (RFC 6762). mdns-sd can't do that: it
 //! renames a host whose name another one has, and its answers stay valid for two minutes.
 
+use anyhow::Context as _;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::rdata::NULL;
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
@@ -12,8 +13,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use thermidor_model::{NodeId, State};
 use thermidor_raft::Node;
+use thermidor_worker::{Stopped, Worker};
 use tokio::net::UdpSocket;
-use tracing::{debug, warn};
+use tokio::sync::watch;
+use tracing::debug;
 
 const GROUP: (Ipv4Addr, u16) = (Ipv4Addr::new(224, 0, 0, 251), 5353);
 
@@ -25,22 +28,73 @@ const UNIQUE_IN: DNSClass = DNSClass::Unknown(0x8001);
 
 const AGAIN: Duration = Duration::from_secs(10);
 
-pub(super) async fn run(node: &Node, has_page: bool) {
-    let mut has_warned = false;
-    loop {
-        let mut applied = node.state();
-        if applied.wait_for(|state| !names(state, node.id(), has_page).is_empty()).await.is_err() {
-            return;
+/// Responds to queries for the home's `.local` names. It serves between its rounds, which only report a failure.
+pub(super) struct LocalNameResponder {
+    node: Node,
+    /// Each value that arrives restarts the responder at once.
+    has_page: watch::Receiver<bool>,
+    /// How the last attempt to serve has ended, or `None` if the next one may begin without a delay.
+    last_attempt: Option<io::Result<()>>,
+    has_warned: bool,
+}
+
+impl LocalNameResponder {
+    pub fn new(node: Node, has_page: watch::Receiver<bool>) -> Self {
+        Self { node, has_page, last_attempt: None, has_warned: false }
+    }
+}
+
+impl Worker for LocalNameResponder {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "local-names"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        if let Some(Err(error)) = &self.last_attempt
+            && !self.has_warned
+        {
+            self.has_warned = true;
+            return Err(anyhow::anyhow!("{error}"))
+                .context("can't answer for the home's .local names; its addresses work");
         }
-        let own = node.address().ip();
-        let has_moved = applied.wait_for(|_| node.address().ip() != own);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let has_page = *self.has_page.borrow();
+        let attempt = async {
+            if self.last_attempt.is_some() {
+                tokio::time::sleep(AGAIN).await;
+            }
+            self.node.state().wait_for(|state| !names(state, self.node.id(), has_page).is_empty()).await?;
+            Ok::<_, Stopped>(serve_until_moved(&self.node, has_page).await)
+        };
+
         tokio::select! {
-            Err(why) = answer_questions(node, own, has_page) => if !std::mem::replace(&mut has_warned, true) {
-                warn!("can't answer for the home's .local names; its addresses work: {why}");
-            },
-            _ = has_moved => {}
+            ended = attempt => self.last_attempt = Some(ended?),
+            changed = self.has_page.changed() => {
+                changed?;
+                self.last_attempt = None;
+                self.has_warned = false;
+            }
         }
-        tokio::time::sleep(AGAIN).await;
+        Ok(())
+    }
+}
+
+/// Responds to queries until this member's address changes.
+async fn serve_until_moved(node: &Node, has_page: bool) -> io::Result<()> {
+    let own = node.address().ip();
+    let mut states = node.state();
+    tokio::select! {
+        Err(error) = answer_questions(node, own, has_page) => Err(error),
+        _ = states.wait_for(|_| node.address().ip() != own) => Ok(()),
     }
 }
 

@@ -21,7 +21,8 @@ use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::home_keys;
 use thermidor_radiator::ingress::web_config::{authority, ensure_authority};
 use thermidor_radiator::leader::Leader;
-use thermidor_raft::Node;
+use thermidor_raft::{Node, StateWatch};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::{Semaphore, watch};
 use tracing::debug;
 
@@ -71,16 +72,6 @@ impl Logins {
         state.page_port().or((!is_declared && self.local.borrow().was_opened).then_some(PAGE_PORT))
     }
 
-    /// A theft ends this radiator's own logins as it ends the home's.
-    pub(super) async fn end_own_after_thefts(&self) {
-        let mut applied = self.node.state();
-        let mut keys = applied.borrow_and_update().keys.number;
-        while let Ok(state) = applied.wait_for(|state| state.keys.number != keys).await {
-            keys = state.keys.number;
-            self.local.send_modify(PageRecords::end_all);
-        }
-    }
-
     pub(super) fn login(&self, token: &str) -> Option<PageLogin> {
         let hash = secret_hash(token);
         let now = unix_ms();
@@ -95,7 +86,7 @@ impl Logins {
             && let Ok(turn) = self.noting_use.clone().try_acquire_owned()
         {
             let logins = self.clone();
-            tokio::spawn(async move {
+            thermidor_worker::spawn(async move {
                 if let Err(why) = logins.propose(PageChange::Seen { hash }).await {
                     debug!("can't note the use of a login: {why}");
                 }
@@ -279,6 +270,45 @@ impl Logins {
         if tokio::time::timeout(ARRIVES_MAX, has_arrived).await.is_err() {
             debug!("this radiator does not show a change of the page's logins yet");
         }
+        Ok(())
+    }
+}
+
+/// Ends this radiator's own logins after a theft, just as the home's logins end.
+pub(super) struct TheftWatcher {
+    logins: Logins,
+    states: StateWatch,
+    /// The number of the home's keys, which a theft changes.
+    key_number: u64,
+}
+
+impl TheftWatcher {
+    pub fn new(logins: Logins) -> Self {
+        let mut states = logins.node.state();
+        let key_number = states.borrow_and_update().keys.number;
+        Self { logins, states, key_number }
+    }
+}
+
+impl Worker for TheftWatcher {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "page-logins"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.logins.local.send_modify(PageRecords::end_all);
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        let state = self.states.wait_for(|state| state.keys.number != self.key_number).await?;
+        self.key_number = state.keys.number;
         Ok(())
     }
 }

@@ -22,13 +22,16 @@ use thermidor_api::Request;
 use thermidor_host::owned_descriptor::watch_readable;
 use thermidor_host::paths::Paths;
 use thermidor_mail::MailParts;
+use thermidor_model::page::PageRecords;
 use thermidor_model::spec::web_types::published;
 use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_radiator::command_support::ApiConnection;
 use thermidor_radiator::container_specs::ContainerSpecs;
 use thermidor_radiator::observed::SharedObserved;
-use thermidor_raft::listening_ip;
+use thermidor_raft::{StateWatch, listening_ip};
+use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::process::Command;
+use tokio::sync::watch;
 
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -59,34 +62,66 @@ fn wanted(state: &State, logins: &Logins) -> Option<(u16, Option<String>)> {
     Some((port, user.map(|(name, _)| name.to_string())))
 }
 
-pub async fn run(parts: PageParts) {
-    tokio::join!(follow_port(&parts), parts.logins.end_own_after_thefts());
+pub fn spawn_workers(workers: &Workers, parts: PageParts) {
+    let (has_page, page_changes) = watch::channel(false);
+    workers.spawn(local_name::LocalNameResponder::new(parts.watch.node.clone(), page_changes));
+    workers.spawn(logins::TheftWatcher::new(parts.logins.clone()));
+    workers.spawn(PageServer::new(parts, has_page));
 }
 
-async fn follow_port(parts: &PageParts) {
-    let mut applied = parts.watch.node.state();
-    let mut local = parts.logins.local.subscribe();
-    loop {
-        let now = wanted(&applied.borrow_and_update(), &parts.logins);
-        report(parts, None);
-        let has_page = matches!(now, Some((_, None)));
+/// Serves the page on the port that the home wants. A round chooses the port, which is then served until the next one.
+struct PageServer {
+    parts: PageParts,
+    states: StateWatch,
+    local_logins: watch::Receiver<PageRecords>,
+    wanted: Option<(u16, Option<String>)>,
+    /// Whether the home's `.local` name leads to a page. It is sent in each round.
+    has_page: watch::Sender<bool>,
+}
+
+impl PageServer {
+    fn new(parts: PageParts, has_page: watch::Sender<bool>) -> Self {
+        let states = parts.watch.node.state();
+        let local_logins = parts.logins.local.subscribe();
+        Self { parts, states, local_logins, wanted: None, has_page }
+    }
+}
+
+impl Worker for PageServer {
+    fn name(&self) -> &'static str {
+        "page-server"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        self.wanted = wanted(&self.states.borrow_and_update(), &self.parts.logins);
+        report(&self.parts, None);
+        if let Some((port, Some(user))) = &self.wanted {
+            report(&self.parts, Some(cannot_serve(format!("{user} has port {port}"), OTHER_PORT)));
+        }
+        self.has_page.send_replace(matches!(self.wanted, Some((_, None))));
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         let serving = async {
-            match &now {
-                Some((port, None)) => keep_serving(parts, *port).await,
-                Some((port, Some(user))) => {
-                    report(parts, Some(cannot_serve(format!("{user} has port {port}"), OTHER_PORT)))
-                }
-                None => {}
+            match self.wanted {
+                Some((port, None)) => keep_serving(&self.parts, port).await,
+                _ => std::future::pending().await,
             }
-            std::future::pending().await
         };
+        let port_changed = self.states.wait_for(|state| wanted(state, &self.parts.logins) != self.wanted);
+
         tokio::select! {
-            changed = applied.wait_for(|state| wanted(state, &parts.logins) != now) => if changed.is_err() { return },
-            _ = local.changed(), if now.is_none() => {}
+            changed = port_changed => drop(changed?),
+            _ = self.local_logins.changed(), if self.wanted.is_none() => {}
             () = thermidor_host::time_zone::changed() => {}
             () = serving => {}
-            () = local_name::run(&parts.watch.node, has_page) => {}
         }
+        Ok(())
     }
 }
 

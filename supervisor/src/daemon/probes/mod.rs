@@ -7,10 +7,10 @@ mod web;
 
 use anyhow::Context as _;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness;
-use thermidor_host::ticks::tick;
 use thermidor_mail::config::probe_password;
 use thermidor_model::spec::{JOBS_PORT, MailSpec, PROBE_ACCOUNT, RecipeSpec, ServiceSpec, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
@@ -22,6 +22,7 @@ use thermidor_services::docker::{self, Engine};
 use thermidor_services::probe::{MailProbe, Probe, Probed};
 use thermidor_services::recipe::mail::{PROXY_OFFSET, mail_authority};
 use thermidor_services::recipe::{jobs, yacy};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::mpsc;
 use tracing::{debug, info};
 
@@ -55,37 +56,72 @@ const HEALTH_EVERY: Duration = Duration::from_secs(15);
 /// Probes in progress: one for each service.
 const PROBES_MAX: usize = 64;
 
-/// Probes for as long as the daemon lives.
-pub async fn run(probes: Probes) {
-    let (done, mut ended) = mpsc::channel::<(ServiceName, docker::ContainerStatus, Probed)>(PROBES_MAX);
-    let mut under_way: BTreeSet<ServiceName> = BTreeSet::new();
-    loop {
-        tokio::select! {
-            _ = tick(LOOK_EVERY) => {}
-            Some((service, of, probed)) = ended.recv() => {
-                under_way.remove(&service);
-                probes.note_probe(&service, &of, probed);
+/// The result of a probe of one container.
+struct FinishedProbe {
+    service: ServiceName,
+    instance: docker::ContainerStatus,
+    probed: Probed,
+}
+
+/// Starts each probe that is due in a task of its own, and records the results.
+pub struct ProbeScheduler {
+    probes: Probes,
+    under_way: BTreeSet<ServiceName>,
+    result_sender: mpsc::Sender<FinishedProbe>,
+    results: mpsc::Receiver<FinishedProbe>,
+    /// The result that the next round records.
+    finished: Option<FinishedProbe>,
+}
+
+impl ProbeScheduler {
+    pub fn new(probes: Probes) -> Self {
+        let (result_sender, results) = mpsc::channel(PROBES_MAX);
+        Self { probes, under_way: BTreeSet::new(), result_sender, results, finished: None }
+    }
+
+    fn spawn_probe(&self, state: Arc<State>, service: ServiceName, instance: docker::ContainerStatus) {
+        let probes = self.probes.clone();
+        let result_sender = self.result_sender.clone();
+        thermidor_worker::spawn(async move {
+            let limit = slowness::stretched_less(PROBE_MAX);
+            let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &instance))
+                .await
+                .unwrap_or_else(|_| Probed::of(vec![], Some(format!("no answer in {} s", limit.as_secs()))));
+            // The scheduler outlives every probe; if it is gone, the daemon is ending.
+            let _ended_daemon = result_sender.send(FinishedProbe { service, instance, probed }).await;
+        });
+    }
+}
+
+impl Worker for ProbeScheduler {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "probes"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(LOOK_EVERY)
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        if let Some(FinishedProbe { service, instance, probed }) = self.finished.take() {
+            self.under_way.remove(&service);
+            self.probes.note_probe(&service, &instance, probed);
+        }
+
+        let state = self.probes.node.state().borrow();
+        for (service, instance) in self.probes.due_probes(&state) {
+            if self.under_way.len() < PROBES_MAX && self.under_way.insert(service.clone()) {
+                self.spawn_probe(state.clone(), service, instance);
             }
         }
-        let state = probes.node.state().borrow();
-        for (service, found) in probes.due_probes(&state) {
-            if under_way.len() >= PROBES_MAX || !under_way.insert(service.clone()) {
-                continue;
-            }
-            let probes = probes.clone();
-            let state = state.clone();
-            let done = done.clone();
-            tokio::spawn(async move {
-                let limit = slowness::stretched_less(PROBE_MAX);
-                let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &found))
-                    .await
-                    .unwrap_or_else(|_| {
-                        Probed::of(vec![], Some(format!("no answer in {} s", limit.as_secs())))
-                    });
-                // The loop outlives every probe; if it is gone, the daemon is ending.
-                let _ended_daemon = done.send((service, found, probed)).await;
-            });
-        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.finished = Some(self.results.recv().await.ok_or(Stopped)?);
+        Ok(())
     }
 }
 

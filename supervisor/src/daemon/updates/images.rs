@@ -5,6 +5,7 @@ use super::{ImageProgress, Updates};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use thermidor_model::backup_images::PartImage;
 use thermidor_model::restore::Restore;
@@ -13,7 +14,9 @@ use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_radiator::member_call::{MemberCall, call};
+use thermidor_raft::StateWatch;
 use thermidor_services::docker::ImageSource;
+use thermidor_worker::{Stopped, Worker};
 use tracing::{debug, info};
 
 /// Has a radiator fetch the images of the update with this number.
@@ -86,7 +89,7 @@ impl Updates {
             let updates = self.clone();
             let service = service.clone();
             let update = update.clone();
-            tokio::spawn(async move {
+            thermidor_worker::spawn(async move {
                 let fetched = updates.get_new_images(&service, &update).await;
                 let progress = fetched.map_or_else(ImageProgress::Failed, |()| ImageProgress::Done);
                 updates.fetches.lock().insert(number, progress);
@@ -105,41 +108,6 @@ impl Updates {
             self.containers.engine.ensure_image(&image).await.map_err(|e| e.to_string())?;
         }
         Ok(())
-    }
-
-    /// Removes the images of the versions that the home has decided against, for as long as the daemon lives.
-    pub(super) async fn remove_unused_images(&self) {
-        let mut states = self.containers.node.state();
-        let mut before = states.borrow();
-        let mut tidied = BTreeSet::new();
-        loop {
-            let state = states.borrow_and_update();
-            for (service, update) in &state.updates {
-                // A later update ends the way back to the version before the last.
-                let kept = update.of_present_version().map(|it| it.number);
-                let replaced = before.updates.get(service).and_then(Update::of_present_version);
-                let replaced = replaced
-                    .filter(|it| it.has_stayed() && it.number != update.number && Some(it.number) != kept);
-                // `restore --undo` may return to the other version.
-                let is_settled = !state.restores.contains_key(service)
-                    && (update.stage.end() == Some(UpdateEnd::WentBack)
-                        || (update.has_stayed() && !update.undo.keeps_old_images));
-                for ended in replaced.into_iter().chain(is_settled.then_some(update)) {
-                    if tidied.insert((ended.number, ended.has_stayed())) {
-                        self.remove_images_of(&state, service, ended).await;
-                    }
-                }
-            }
-            for (service, restore) in &before.restores {
-                if !state.restores.contains_key(service) {
-                    self.remove_images_set_aside(&state, service, restore).await;
-                }
-            }
-            before = state;
-            if states.changed().await.is_err() {
-                return;
-            }
-        }
     }
 
     async fn remove_images_of(&self, state: &State, service: &ServiceName, update: &Update) {
@@ -170,5 +138,65 @@ impl Updates {
         if let Err(e) = self.containers.engine.remove_unused_image(name).await {
             info!(%service, "the image {name} stays: {e}");
         }
+    }
+}
+
+/// Removes the images of the versions that the home has decided against.
+pub(super) struct UnusedImageRemover {
+    updates: Updates,
+    states: StateWatch,
+    /// The state in the last round.
+    before: Arc<State>,
+    /// The updates whose images were removed: the number of each, and whether its new version had stayed.
+    tidied: BTreeSet<(u64, bool)>,
+}
+
+impl UnusedImageRemover {
+    pub fn new(updates: Updates) -> Self {
+        let states = updates.containers.node.state();
+        Self { updates, before: states.borrow(), states, tidied: BTreeSet::new() }
+    }
+}
+
+impl Worker for UnusedImageRemover {
+    fn name(&self) -> &'static str {
+        "update-image-removal"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow_and_update();
+        for (service, update) in &state.updates {
+            // A later update ends the way back to the version before the last.
+            let kept = update.of_present_version().map(|it| it.number);
+            let replaced = self.before.updates.get(service).and_then(Update::of_present_version);
+            let replaced = replaced
+                .filter(|it| it.has_stayed() && it.number != update.number && Some(it.number) != kept);
+
+            // `restore --undo` may return to the other version.
+            let is_settled = !state.restores.contains_key(service)
+                && (update.stage.end() == Some(UpdateEnd::WentBack)
+                    || (update.has_stayed() && !update.undo.keeps_old_images));
+            for ended in replaced.into_iter().chain(is_settled.then_some(update)) {
+                if self.tidied.insert((ended.number, ended.has_stayed())) {
+                    self.updates.remove_images_of(&state, service, ended).await;
+                }
+            }
+        }
+
+        for (service, restore) in &self.before.restores {
+            if !state.restores.contains_key(service) {
+                self.updates.remove_images_set_aside(&state, service, restore).await;
+            }
+        }
+        self.before = state;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.states.changed().await?)
     }
 }

@@ -3,7 +3,7 @@
 
 mod commands;
 mod images;
-pub(super) mod nightly;
+mod nightly;
 mod prepared;
 mod snapshots;
 mod undo;
@@ -27,6 +27,8 @@ use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::command_support::COMMAND_TIMEOUT;
 use thermidor_radiator::containers::Containers;
 use thermidor_radiator::ingress::client_writes;
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
@@ -43,21 +45,39 @@ const STOPPING_MAX_MIN: u64 = 10;
 /// An update's number, its stage, the epoch in which that is done, whether it goes back by itself, and its limits.
 type StageKey = (u64, UpdateStage, u64, bool, (u64, u64));
 
-/// Works on updates for as long as the daemon lives. Without one it only waits.
-pub async fn run(updates: Updates) {
-    tokio::select! {
-        () = work_on_stages(&updates) => {}
-        () = updates.remove_unused_images() => {}
-        () = updates.expire_ways_back() => {}
+/// Starts the workers for updates. Without an update they only wait.
+pub fn spawn_workers(workers: &Workers, updates: Updates) {
+    workers.spawn(nightly::NightlyUpdater::new(updates.clone()));
+    workers.spawn(images::UnusedImageRemover::new(updates.clone()));
+    workers.spawn(undo::UndoExpirer::new(updates.clone()));
+    workers.spawn(StageRunner::new(updates));
+}
+
+/// Keeps one task for the present stage of each update whose service is active here.
+struct StageRunner {
+    updates: Updates,
+    states: StateWatch,
+    tasks: BTreeMap<ServiceName, (StageKey, JoinHandle<()>)>,
+}
+
+impl StageRunner {
+    fn new(updates: Updates) -> Self {
+        Self { states: updates.containers.node.state(), updates, tasks: BTreeMap::new() }
     }
 }
 
-async fn work_on_stages(updates: &Updates) {
-    let node = &updates.containers.node;
-    let mut states = node.state();
-    let mut tasks: BTreeMap<ServiceName, (StageKey, JoinHandle<()>)> = BTreeMap::new();
-    loop {
-        let state = states.borrow_and_update();
+impl Worker for StageRunner {
+    fn name(&self) -> &'static str {
+        "update-stages"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let node = &self.updates.containers.node;
+        let state = self.states.borrow_and_update();
         let due = |service: &ServiceName| {
             let update = state.open_update(service)?;
             let placed = state.services.get(service)?;
@@ -66,26 +86,35 @@ async fn work_on_stages(updates: &Updates) {
             let limits_s = (update.wish.wait_s, update.wish.timeout_s);
             is_here.then_some((update.number, update.stage, placed.epoch, update.rolls_back(), limits_s))
         };
-        tasks.retain(|service, (key, task)| {
+
+        self.tasks.retain(|service, (key, task)| {
             let goes_on = due(service) == Some(*key);
             if !goes_on {
                 task.abort();
             }
             goes_on
         });
+
         for (service, update) in &state.updates {
-            if let Some(key) = due(service).filter(|_| !tasks.contains_key(service)) {
-                let updates = updates.clone();
+            if let Some(key) = due(service)
+                && !self.tasks.contains_key(service)
+            {
+                let updates = self.updates.clone();
                 let state = state.clone();
                 let name = service.clone();
                 let update = update.clone();
-                let task = tokio::spawn(async move { updates.work_on(&state, &name, &update, key.2).await });
-                tasks.insert(service.clone(), (key, task));
+                let task =
+                    thermidor_worker::spawn(
+                        async move { updates.work_on(&state, &name, &update, key.2).await },
+                    );
+                self.tasks.insert(service.clone(), (key, task));
             }
         }
-        if states.changed().await.is_err() {
-            return;
-        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        Ok(self.states.changed().await?)
     }
 }
 

@@ -3,40 +3,70 @@
 use super::Updates;
 use crate::daemon::auto_update::{CHECK_EVERY, QUIET_HOURS};
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
 use thermidor_model::ServiceName;
 use thermidor_model::event::{NightlyObstacle, UpdateEvent};
 use thermidor_model::state::Phase;
 use thermidor_model::update::{UpdateEnd, UpdateOrder};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 
-/// Runs for as long as the daemon does.
-pub async fn run(updates: Updates) {
-    let mut states = updates.containers.node.state();
-    let mut checked_on: BTreeMap<ServiceName, jiff::civil::Date> = BTreeMap::new();
-    let mut misses: BTreeMap<ServiceName, u32> = BTreeMap::new();
-    loop {
-        if states.wait_for(|state| !state.auto_updated_apps().is_empty()).await.is_err() {
-            return std::future::pending().await;
-        }
-        tick(CHECK_EVERY).await;
+/// Updates at most one app in each round of the quiet hours, and each app at most once a night.
+pub(super) struct NightlyUpdater {
+    updates: Updates,
+    states: StateWatch,
+    checked_on: BTreeMap<ServiceName, jiff::civil::Date>,
+    /// For how many nights in a row each app has missed its update.
+    missed_nights: BTreeMap<ServiceName, u32>,
+}
+
+impl NightlyUpdater {
+    pub fn new(updates: Updates) -> Self {
+        let states = updates.containers.node.state();
+        Self { updates, states, checked_on: BTreeMap::new(), missed_nights: BTreeMap::new() }
+    }
+}
+
+impl Worker for NightlyUpdater {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "update-nightly"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
         let now = thermidor_host::time_zone::now();
         if !QUIET_HOURS.contains(&now.hour()) {
-            continue;
+            return Ok(());
         }
-        let apps = states.borrow().auto_updated_apps();
-        let is_due =
-            |app: &ServiceName| checked_on.get(app) != Some(&now.date()) && updates.runs_well_here(app);
-        let Some(app) = apps.into_iter().find(is_due) else { continue };
-        checked_on.insert(app.clone(), now.date());
-        let Err(because) = updates.update_unattended(&app).await else {
-            misses.remove(&app);
-            continue;
+
+        let apps = self.states.borrow().auto_updated_apps();
+        let is_due = |app: &ServiceName| {
+            self.checked_on.get(app) != Some(&now.date()) && self.updates.runs_well_here(app)
         };
-        let nights = misses.entry(app.clone()).or_default();
+        let Some(app) = apps.into_iter().find(is_due) else { return Ok(()) };
+        self.checked_on.insert(app.clone(), now.date());
+
+        let Err(because) = self.updates.update_unattended(&app).await else {
+            self.missed_nights.remove(&app);
+            return Ok(());
+        };
+        let nights = self.missed_nights.entry(app.clone()).or_default();
         *nights += 1;
-        updates.record_event(UpdateEvent::NightMissed { app, nights: *nights, because }).await;
+        self.updates.record_event(UpdateEvent::NightMissed { app, nights: *nights, because }).await;
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.states.wait_for(|state| !state.auto_updated_apps().is_empty()).await?;
+        tick(CHECK_EVERY).await;
+        Ok(())
     }
 }
 

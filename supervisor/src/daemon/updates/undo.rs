@@ -8,6 +8,8 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::update::{StageResult, Update, UpdateOrder};
 use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, ServiceName};
+use thermidor_raft::StateWatch;
+use thermidor_worker::{Stopped, Worker};
 
 /// An earlier backup is there, so this one only has to send what has changed.
 const BACKUP_MAX_MIN: u64 = 30;
@@ -39,23 +41,46 @@ impl Updates {
         self.record(Command::Update { service: service.clone(), order }).await;
         Ok(None)
     }
+}
 
-    /// Runs for as long as the daemon lives. Every radiator does this, because a stopped service has no active one.
-    pub(super) async fn expire_ways_back(&self) {
-        let mut states = self.containers.node.state();
-        while states
-            .wait_for(|state| state.updates.values().any(|it| it.undo_ends_ms().is_some()))
-            .await
-            .is_ok()
-        {
-            tokio::time::sleep(EXPIRY_CHECK_INTERVAL).await;
-            let state = states.borrow();
-            for (service, update) in &state.updates {
-                if update.undo_ends_ms().is_some_and(|end| end < unix_ms()) {
-                    self.record(Command::Update { service: service.clone(), order: UpdateOrder::Expire })
-                        .await;
-                }
+/// Ends the ways back that are too old. Every radiator does this, because a stopped service has no active radiator.
+pub(super) struct UndoExpirer {
+    updates: Updates,
+    states: StateWatch,
+}
+
+impl UndoExpirer {
+    pub fn new(updates: Updates) -> Self {
+        Self { states: updates.containers.node.state(), updates }
+    }
+}
+
+impl Worker for UndoExpirer {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "update-undo-expiry"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn work(&mut self) -> anyhow::Result<()> {
+        let state = self.states.borrow();
+        for (service, update) in &state.updates {
+            if update.undo_ends_ms().is_some_and(|end| end < unix_ms()) {
+                self.updates
+                    .record(Command::Update { service: service.clone(), order: UpdateOrder::Expire })
+                    .await;
             }
         }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.states.wait_for(|state| state.updates.values().any(|it| it.undo_ends_ms().is_some())).await?;
+        tokio::time::sleep(EXPIRY_CHECK_INTERVAL).await;
+        Ok(())
     }
 }

@@ -32,6 +32,7 @@ use thermidor_radiator::leader::Leader;
 use thermidor_radiator::member_call::{Body, BodyError, MemberCall, MemberError, call};
 use thermidor_raft::version::kept_program;
 use thermidor_raft::{CallError, Node};
+use thermidor_worker::{Stopped, Worker};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -83,7 +84,7 @@ pub struct Upgrades {
     node: Node,
     leader: Leader,
     paths: Paths,
-    /// Wakes [`Self::run`].
+    /// Wakes the [`UpgradeRunner`].
     wake: Arc<Notify>,
     /// The version that waits on some member, and when its switcher said so.
     announced: Arc<Mutex<Option<(Release, Obstacle, Instant)>>>,
@@ -240,27 +241,6 @@ impl Upgrades {
         Ok(())
     }
 
-    /// Runs for as long as the daemon does, also on trial.
-    pub async fn run(self) {
-        let mut is_program_kept = false;
-        loop {
-            let this = self.clone();
-            match spawn_blocking(move || this.tend(is_program_kept)).await.unwrap_or_else(|e| Err(e.into())) {
-                Ok(is_kept) => is_program_kept = is_kept,
-                Err(e) => warn!("can't go on with the upgrade: {e:#}"),
-            }
-            if self.node.has_begun()
-                && let Err(e) = self.report().await
-            {
-                warn!("can't report the result of the upgrade yet: {e:#}");
-            }
-            tokio::select! {
-                () = tokio::time::sleep(CHECK_INTERVAL) => {}
-                () = self.wake.notified() => {}
-            }
-        }
-    }
-
     /// Goes on with what a power cut or a crash has interrupted. Returns whether the program is kept. It blocks.
     fn tend(&self, is_program_kept: bool) -> Result<bool> {
         let paths = &self.paths;
@@ -298,6 +278,47 @@ impl Upgrades {
             replaced_package: self.inspect()?.running.and_then(|running| running.package),
         };
         staging::reject(&self.paths, arrival, format!("apt can't install it: {error:#}"))
+    }
+}
+
+/// Installs an ordered package, keeps the switcher running, and reports the result. It also runs during a trial.
+pub struct UpgradeRunner {
+    upgrades: Upgrades,
+    is_program_kept: bool,
+}
+
+impl UpgradeRunner {
+    pub fn new(upgrades: Upgrades) -> Self {
+        Self { upgrades, is_program_kept: false }
+    }
+}
+
+impl Worker for UpgradeRunner {
+    fn name(&self) -> &'static str {
+        "upgrade"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(CHECK_INTERVAL)
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let upgrades = self.upgrades.clone();
+        let is_program_kept = self.is_program_kept;
+        match spawn_blocking(move || upgrades.tend(is_program_kept)).await.unwrap_or_else(|e| Err(e.into())) {
+            Ok(is_kept) => self.is_program_kept = is_kept,
+            Err(e) => warn!("can't go on with the upgrade: {e:#}"),
+        }
+
+        if self.upgrades.node.has_begun() {
+            self.upgrades.report().await.context("can't report the result of the upgrade yet")?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_work(&mut self) -> Result<(), Stopped> {
+        self.upgrades.wake.notified().await;
+        Ok(())
     }
 }
 

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_api::Ask;
 use thermidor_api::upgrade::{Inspect, Install, Receive, UpgradeStep};
-use thermidor_host::ticks::tick;
 use thermidor_machine::upgrade::dpkg::{self, PackageFile};
 use thermidor_machine::upgrade::{record, staging};
 use thermidor_model::NodeId;
 use thermidor_radiator::leader::Leader;
 use thermidor_radiator::notify::notifier::speaks_for_home;
+use thermidor_worker::Worker;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
@@ -22,40 +22,67 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SENT_DELAY: Duration = Duration::from_secs(600);
 const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// Runs on every radiator, and acts on the one that speaks for the home.
-pub async fn run(upgrades: Upgrades, leader: Leader) {
-    let node = &upgrades.node;
-    let mut due: BTreeMap<NodeId, Instant> = BTreeMap::new();
-    loop {
-        tick(CHECK_INTERVAL).await;
-        if !speaks_for_home(node, &leader).await {
-            continue;
+/// Sends the package to members with an older version. It acts only on the radiator that speaks for the home.
+pub struct PackagePusher {
+    upgrades: Upgrades,
+    leader: Leader,
+    next_attempts: BTreeMap<NodeId, Instant>,
+}
+
+impl PackagePusher {
+    pub fn new(upgrades: Upgrades, leader: Leader) -> Self {
+        Self { upgrades, leader, next_attempts: BTreeMap::new() }
+    }
+
+    async fn push_if_due(&mut self, member: NodeId) {
+        if self.next_attempts.get(&member).is_some_and(|at| Instant::now() < *at) {
+            return;
         }
+
+        let name = self.upgrades.node.state().borrow().name_of(member);
+        let delay = match self.upgrades.push(member).await {
+            Ok(false) => return,
+            Ok(true) => {
+                info!("{name} runs an older version, and was sent the package");
+                SENT_DELAY
+            }
+            Err(e) => {
+                warn!("{name} runs an older version, and can't be upgraded from here: {e:#}");
+                // Most such reasons stay for long.
+                if self.next_attempts.contains_key(&member) { SENT_DELAY } else { RETRY_DELAY }
+            }
+        };
+        self.next_attempts.insert(member, Instant::now() + delay);
+    }
+}
+
+impl Worker for PackagePusher {
+    const WAITS_FIRST: bool = true;
+
+    fn name(&self) -> &'static str {
+        "upgrade-push"
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        Some(CHECK_INTERVAL)
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let node = &self.upgrades.node;
+        if !speaks_for_home(node, &self.leader).await {
+            return Ok(());
+        }
+
         let is_leader = node.leadership().borrow().is_me;
         let older = if is_leader {
             node.older_members()
         } else {
-            leader.ask_view().await.map(|it| it.older).unwrap_or_default()
+            self.leader.ask_view().await.map(|it| it.older).unwrap_or_default()
         };
         for member in older {
-            if due.get(&member).is_some_and(|at| Instant::now() < *at) {
-                continue;
-            }
-            let name = node.state().borrow().name_of(member);
-            let delay = match upgrades.push(member).await {
-                Ok(false) => continue,
-                Ok(true) => {
-                    info!("{name} runs an older version, and was sent the package");
-                    SENT_DELAY
-                }
-                Err(e) => {
-                    warn!("{name} runs an older version, and can't be upgraded from here: {e:#}");
-                    // Most such reasons stay for long.
-                    if due.contains_key(&member) { SENT_DELAY } else { RETRY_DELAY }
-                }
-            };
-            due.insert(member, Instant::now() + delay);
+            self.push_if_due(member).await;
         }
+        Ok(())
     }
 }
 
