@@ -1,4 +1,4 @@
-//! `thermidor`: see `thermidor --help`.
+//! The entry point of the program. `thermidor --help` lists its commands.
 
 #![forbid(unsafe_code)]
 
@@ -7,9 +7,9 @@ use thermidor_cli::program;
 use thermidor_supervisor::processes;
 
 fn main() -> ExitCode {
-    let done = thermidor_cli::help::read_arguments().and_then(|arguments| {
+    let result = thermidor_cli::help::read_arguments().and_then(|arguments| {
         program::begin();
         thermidor_cli::main(arguments, processes::run, processes::claim_tie_breaker, env!("THERMIDOR_COMMIT"))
     });
-    program::end(done.map(|()| ExitCode::SUCCESS))
+    program::end(result.map(|()| ExitCode::SUCCESS))
 }

@@ -34,27 +34,28 @@ use thermidor_volume::{process as volume_process, watchdog};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Time limit of a change of a volume's in-sync set.
-const PROPOSE_MAX: Duration = Duration::from_secs(2);
+/// How long a change of a volume's in-sync set may take.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a volume frees the disk space that its file system does not use.
-const TRIM_EVERY: Duration = Duration::from_secs(24 * 3600);
+const TRIM_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// How often a process looks for the list of members while its radiator's daemon has never run.
-const MEMBERS_AGAIN: Duration = Duration::from_millis(200);
+/// How often a process checks for the list of members while its radiator's daemon has never run.
+const MEMBERS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a process that fails waits before it exits: systemd restarts it at once, for ever.
-const REST: Duration = Duration::from_secs(1);
+const EXIT_DELAY: Duration = Duration::from_secs(1);
 
-/// How long a guard or an ingress waits for one that is just ending, and how often it checks.
-const PREVIOUS_ENDS_MAX: Duration = Duration::from_secs(1);
-const PREVIOUS_AGAIN: Duration = Duration::from_millis(5);
+/// How long a guard or an ingress waits for a predecessor that is just ending, and how often it checks.
+const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(1);
+const PREDECESSOR_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// Runs one of the radiator's processes until it ends.
 pub fn run(paths: &Paths, process: ProcessCommand) -> Result<(), CommandError> {
     match process {
-        ProcessCommand::Run(args) => rested(run_daemon(paths, args)),
-        ProcessCommand::Guard => rested(run_guard(paths)),
-        ProcessCommand::Ingress => rested(run_ingress(paths)),
+        ProcessCommand::Run(args) => delay_failure(run_daemon(paths, args)),
+        ProcessCommand::Guard => delay_failure(run_guard(paths)),
+        ProcessCommand::Ingress => delay_failure(run_ingress(paths)),
         ProcessCommand::Switch => upgrade::switcher::run(paths).map_err(refused),
         ProcessCommand::Replay => thermidor_raft::version::replay_main().map_err(refused),
         ProcessCommand::VolumeProcess(args) => volume(paths, args),
@@ -79,20 +80,22 @@ fn wait_for_home(paths: &Paths) {
     if Identity::exists(&paths.data) {
         return;
     }
+
     tracing::info!("{} has no home: waiting for `thermidor init` or `thermidor join`", paths.data.display());
     systemd::notify("READY=1\nSTATUS=waits for `thermidor init` or `thermidor join`");
-    let every = systemd::watchdog_interval();
-    let mut told = Instant::now();
+
+    let interval = systemd::watchdog_interval();
+    let mut last_notified = Instant::now();
     while !Identity::exists(&paths.data) {
-        if told.elapsed() >= every {
+        if last_notified.elapsed() >= interval {
             systemd::notify("WATCHDOG=1");
-            told = Instant::now();
+            last_notified = Instant::now();
         }
         std::thread::sleep(HOME_AGAIN);
     }
 }
 
-/// An identity that follows its files: the daemon rewrites them when members or keys change.
+/// Loads an identity that follows its files, which the daemon rewrites when members or keys change.
 fn followed_identity(paths: &Paths) -> Result<Arc<Identity>, CommandError> {
     let identity = identity(paths)?;
     identity.follow_files(&paths.data).map_err(refused)?;
@@ -108,11 +111,11 @@ fn small_runtime() -> Result<tokio::runtime::Runtime, CommandError> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(refused)
 }
 
-/// TLS configuration for connections between the home's processes.
-fn link(identity: &Identity) -> Result<PeerTls, CommandError> {
-    let papers = identity.credentials().clone();
+/// Returns the TLS configuration for connections between the home's processes.
+fn peer_tls(identity: &Identity) -> Result<PeerTls, CommandError> {
+    let credentials = identity.credentials().clone();
     Ok(PeerTls {
-        until_refused: Arc::new(move |certificate| papers.until_refused(certificate)),
+        until_refused: Arc::new(move |certificate| credentials.until_refused(certificate)),
         node: identity.node(),
         server: identity.server_config(false).map_err(refused)?,
         client: identity.client_config().map_err(refused)?,
@@ -121,21 +124,21 @@ fn link(identity: &Identity) -> Result<PeerTls, CommandError> {
     })
 }
 
-/// The address given to `init` or `join`.
-fn listener(paths: &Paths, identity: &Identity) -> SocketAddr {
+/// Returns the address that was given to `init` or `join`, or else the default one.
+fn listen_address(paths: &Paths, identity: &Identity) -> SocketAddr {
     saved_address(paths).unwrap_or((identity.own.advertise_ip, HOME_PORT).into())
 }
 
-/// For `rescue`: whether this radiator has won the tie-breaker, so that the home needs none.
+/// Claims the tie-breaker for `rescue`. If this radiator wins it, the home needs no rescue.
 pub fn claim_tie_breaker(paths: &Paths) -> Result<TieOutcome, CommandError> {
     // `rescue` itself explains a machine without a home.
     let Ok(identity) = Identity::load(&paths.data) else { return Ok(TieOutcome::NoHelp) };
-    // It also says that a daemon has to be stopped, which claims for itself until then.
+    // `rescue` also explains that a running daemon has to be stopped. Until then that daemon claims for itself.
     if std::os::unix::net::UnixStream::connect(paths.api_socket()).is_ok() {
         return Ok(TieOutcome::NoHelp);
     }
 
-    match runtime(2)?.block_on(claim_without_daemon(paths, listener(paths, &identity))) {
+    match runtime(2)?.block_on(claim_without_daemon(paths, listen_address(paths, &identity))) {
         Ok(LastClaim::Won) => return Ok(TieOutcome::Won),
         Ok(LastClaim::Failed { place, error }) => {
             eprintln!("warning: can't claim the tie-breaker {place}: {error:#}");
@@ -159,72 +162,77 @@ fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {
         );
     }
     priority::raise(priority::OTHERS);
+
     membership::hold(paths).map_err(refused)?;
     if !Identity::exists(&paths.data) {
         let waiting = std::fs::File::create(waiting_file(paths)).map_err(refused)?;
         flock(&waiting, FlockOperation::LockExclusive).map_err(refused)?;
         wait_for_home(paths);
     }
+
     let identity = identity(paths)?;
     let engine_socket = engine_socket(args.docker.as_deref());
-    let listen = args.listen.unwrap_or_else(|| listener(paths, &identity));
+    let listen = args.listen.unwrap_or_else(|| listen_address(paths, &identity));
     let advertise = args.listen.filter(|given| !given.ip().is_unspecified());
     let options = RunOptions { paths: paths.clone(), listen, advertise, engine_socket };
     runtime(2)?.block_on(daemon::run(options)).map_err(CommandError::from)
 }
 
-/// A client of the home, once the daemon has stored the members' addresses.
+/// Returns a client of the home, once the daemon has stored the members' addresses.
 async fn home_client(paths: &Paths, identity: &Arc<Identity>) -> Result<HomeClient, CommandError> {
     loop {
         let client = HomeClient::of(identity.clone(), &paths.data).map_err(refused)?;
         if !client.members().is_empty() {
             return Ok(client);
         }
-        tokio::time::sleep(MEMBERS_AGAIN).await;
+        tokio::time::sleep(MEMBERS_POLL_INTERVAL).await;
     }
 }
 
 /// Exits when a member reports a higher generation than this process's identity has. The restarted process reads the
 /// new identity, or keeps failing until the radiator joins again.
-fn end_when_outdated(client: &HomeClient) {
-    let mut heard = client.generation();
+fn exit_when_outdated(client: &HomeClient) {
+    let mut generation = client.generation();
     let own = client.identity().generation;
-    let rested = Instant::now() + REST;
+    let earliest_exit = Instant::now() + EXIT_DELAY;
+
     thermidor_worker::spawn(async move {
-        while *heard.borrow_and_update() <= own {
-            if heard.changed().await.is_err() {
+        while *generation.borrow_and_update() <= own {
+            if generation.changed().await.is_err() {
                 return;
             }
         }
+
         tracing::warn!("the home has a newer generation than this process: exiting, to be restarted with it");
-        tokio::time::sleep_until(rested).await;
+        tokio::time::sleep_until(earliest_exit).await;
         terminate();
     });
 }
 
 /// Locks a file, so that no second `thermidor VERB` takes this one's socket and files.
-fn run_alone(paths: &Paths, verb: &str) -> Result<std::fs::File, CommandError> {
+fn lock_process(paths: &Paths, verb: &str) -> Result<std::fs::File, CommandError> {
     let lock = membership::lock_file(paths, &format!("{verb}.lock")).map_err(refused)?;
     let began = Instant::now();
     while !membership::try_exclusive(&lock).map_err(refused)? {
-        if began.elapsed() > PREVIOUS_ENDS_MAX {
+        if began.elapsed() > PREDECESSOR_TIMEOUT {
             return Err(CommandError::new(format!("this radiator's {verb} runs already"))
                 .with_hint(format!("`systemctl status thermidor-{verb}` shows it")));
         }
-        std::thread::sleep(PREVIOUS_AGAIN);
+        std::thread::sleep(PREDECESSOR_POLL_INTERVAL);
     }
     Ok(lock)
 }
 
-/// Waits [`REST`] after a failure.
-fn rested(ended: Result<(), CommandError>) -> Result<(), CommandError> {
-    ended.inspect_err(|_| std::thread::sleep(REST))
+/// Delays the exit after a failure by [`EXIT_DELAY`].
+fn delay_failure(ended: Result<(), CommandError>) -> Result<(), CommandError> {
+    ended.inspect_err(|_| std::thread::sleep(EXIT_DELAY))
 }
 
 fn run_guard(paths: &Paths) -> Result<(), CommandError> {
-    let _alone = run_alone(paths, "guard")?;
+    let _lock = lock_process(paths, "guard")?;
     membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
+
     let identity = followed_identity(paths)?;
     let options = GuardOptions {
         node: identity.node(),
@@ -232,68 +240,77 @@ fn run_guard(paths: &Paths) -> Result<(), CommandError> {
         timing: identity.own.timing,
         raise: true,
     };
+
     small_runtime()?.block_on(async {
         let client = Arc::new(home_client(paths, &identity).await?);
-        end_when_outdated(&client);
+        exit_when_outdated(&client);
         let ending = ending();
         write_pid_file(paths, "guard").map_err(refused)?;
-        let ask_max = options.request_timeout();
-        let ask = move |request: LeaseRequest| {
-            let client = client.clone();
-            async move {
-                let body = request.to_bytes().map_err(|e| e.to_string())?;
-                let answer = client.call_leader(LeaseRequest::NAME, body, Instant::now() + ask_max).await;
-                // The guard adds that no leader answers.
-                let answer = answer.map_err(|e| match e {
-                    ClientError::NoLeader(why) => why,
-                    e => e.to_string(),
-                })?;
-                let grant = <LeaseRequest as MemberCall>::Answer::from_bytes(answer)
-                    .map_err(|e| format!("can't read the leader's answer: {e}"))?;
-                client.set_members(grant.members.clone());
-                Ok::<_, String>(grant)
-            }
-            .boxed()
-        };
-        guard::run(options, ask, ending).await.map_err(refused)
+
+        let request_timeout = options.request_timeout();
+        let request_lease = move |request| request_lease(client.clone(), request, request_timeout).boxed();
+        guard::run(options, request_lease, ending).await.map_err(refused)
     })
 }
 
+async fn request_lease(
+    client: Arc<HomeClient>,
+    request: LeaseRequest,
+    timeout: Duration,
+) -> Result<<LeaseRequest as MemberCall>::Answer, String> {
+    let body = request.to_bytes().map_err(|e| e.to_string())?;
+    let response = client.call_leader(LeaseRequest::NAME, body, Instant::now() + timeout).await;
+    let response = response.map_err(|e| match e {
+        // The guard itself adds that no leader answers.
+        ClientError::NoLeader(reason) => reason,
+        e => e.to_string(),
+    })?;
+
+    let grant = <LeaseRequest as MemberCall>::Answer::from_bytes(response)
+        .map_err(|e| format!("can't read the leader's answer: {e}"))?;
+    client.set_members(grant.members.clone());
+    Ok(grant)
+}
+
 fn run_ingress(paths: &Paths) -> Result<(), CommandError> {
-    let _alone = run_alone(paths, "ingress")?;
+    let _lock = lock_process(paths, "ingress")?;
     membership::hold(paths).map_err(refused)?;
     wait_for_home(paths);
     priority::raise(priority::OTHERS);
+
     let identity = followed_identity(paths)?;
     let tunnel = SocketAddr::new(listening_ip(identity.own.advertise_ip), TUNNEL_PORT);
-    let mut options = IngressOptions::new(&paths.run, &paths.lease_page(), link(&identity)?, tunnel);
+    let mut options = IngressOptions::new(&paths.run, &paths.lease_page(), peer_tls(&identity)?, tunnel);
     options.listen = usable_addresses(&options.listen, listening_ip(Ipv4Addr::UNSPECIFIED.into()));
+
     write_pid_file(paths, "ingress").map_err(refused)?;
     runtime(1)?.block_on(async { thermidor_ingress::run(options, ending()).await });
     Ok(())
 }
 
-/// Leaves IPv6 out on a machine whose address for "all addresses" is IPv4: every port would be reported as not open.
+/// Leaves IPv6 out if the machine's address for "all addresses" is IPv4, or every port would be reported as not open.
 fn usable_addresses(wanted: &[IpAddr], all: IpAddr) -> Vec<IpAddr> {
     wanted.iter().copied().filter(|ip| ip.is_ipv4() || all.is_ipv6()).collect()
 }
 
 fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
-    for word in volume_process::prepare(&args.name) {
-        tracing::warn!("{word}");
+    for warning in volume_process::prepare(&args.name) {
+        tracing::warn!("{warning}");
     }
-    // After `prepare` it has a session of its own, and the kernel weighs priorities only within a session.
+    // After `prepare` the process has a session of its own, and the kernel weighs priorities only within a session.
     priority::raise(priority::OTHERS);
+
     let identity = followed_identity(paths)?;
     runtime(2)?.block_on(async {
         let client = Arc::new(home_client(paths, &identity).await?);
-        end_when_outdated(&client);
+        exit_when_outdated(&client);
+
         let propose = move |command| {
             let client = client.clone();
             async move {
                 // After any error the outcome is unknown, and a replica being added then counts as in the set.
                 let proposed =
-                    client.propose(command, Instant::now() + slowness::stretched(PROPOSE_MAX)).await;
+                    client.propose(command, Instant::now() + slowness::stretched(PROPOSE_TIMEOUT)).await;
                 proposed.map_err(|e| {
                     tracing::warn!("no confirmed result for a change of the in-sync set: {e}");
                     thermidor_volume::Unknown
@@ -301,12 +318,13 @@ fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
             }
             .boxed()
         };
+
         let options = VolumeOptions {
             dir: paths.volume(args.name.as_str()),
             name: args.name,
             run_dir: paths.run.clone(),
             node: identity.node(),
-            link: link(&identity)?,
+            link: peer_tls(&identity)?,
             listen: listening_ip(identity.own.advertise_ip),
             propose: Arc::new(propose),
             lease_page: paths.lease_page(),
@@ -314,7 +332,7 @@ fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
             replica_timeout: Duration::from_millis(identity.own.timing.replica_timeout_ms),
             lease: Duration::from_millis(identity.own.timing.lease_ms),
             pace: Pace::default(),
-            trim_every: TRIM_EVERY,
+            trim_every: TRIM_INTERVAL,
         };
         volume_process::run(options).await.map_err(refused)
     })
@@ -335,9 +353,11 @@ fn page(paths: &Paths) -> Result<(), CommandError> {
     let listener = std::io::stdin().as_fd().try_clone_to_owned().map_err(refused)?;
     thermidor_host::time_zone::load(&paths.run);
     let zone = thermidor_host::time_zone::get();
+
     rustix::thread::set_name(c"thermidor").map_err(refused)?;
     confinement::confine_to(&paths.page())
         .map_err(|e| CommandError::new(format!("the page's process can't give up its privileges: {e}")))?;
+
     let socket = std::path::Path::new("/").join(thermidor_api::page::SOCKET);
     small_runtime()?.block_on(thermidor_page::serve(listener.into(), socket, zone)).map_err(refused)
 }
@@ -351,7 +371,7 @@ fn volume_watchdog(arguments: &[std::ffi::OsString]) -> Result<(), CommandError>
     watchdog::run(&watch, std::io::stdin()).map(drop).map_err(refused)
 }
 
-/// Cancelled by SIGTERM or Ctrl-C.
+/// Returns a token that SIGTERM or Ctrl-C cancels.
 fn ending() -> CancellationToken {
     use tokio::signal::unix::{SignalKind, signal};
     let token = CancellationToken::new();
@@ -376,11 +396,14 @@ mod tests {
     fn a_second_guard_is_refused_until_the_first_has_ended() {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
-        let first = run_alone(&paths, "guard").unwrap();
-        let _beside = run_alone(&paths, "ingress").unwrap();
-        assert_eq!(run_alone(&paths, "guard").unwrap_err().to_string(), "this radiator's guard runs already");
+        let first = lock_process(&paths, "guard").unwrap();
+        let _beside = lock_process(&paths, "ingress").unwrap();
+        assert_eq!(
+            lock_process(&paths, "guard").unwrap_err().to_string(),
+            "this radiator's guard runs already"
+        );
         drop(first);
-        run_alone(&paths, "guard").unwrap();
+        lock_process(&paths, "guard").unwrap();
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Returns the daemon's free memory to the kernel.
 //!
-//! Reading a backup's index and folders takes far more memory than the daemon otherwise needs. Left to itself, glibc keeps
-//! it: the ends of its heaps up to a limit that grows with the largest block, and all gaps between blocks that are in use.
+//! Reading a backup's index and folders takes far more memory than the daemon otherwise needs. Left to itself, glibc
+//! keeps that memory: the ends of its heaps up to a limit that grows with the largest block, and all gaps between
+//! blocks that are in use.
 
 use std::time::Duration;
 use thermidor_host::threads::blocking;
@@ -58,7 +59,7 @@ mod tests {
     use std::hint::black_box;
     use std::process::Command;
 
-    /// Tells the test that it has a process of its own.
+    /// The variable that is set when the test has a process of its own.
     const IS_ALONE: &str = "THERMIDOR_TEST_IS_ALONE";
 
     fn resident_mib() -> usize {
@@ -67,7 +68,7 @@ mod tests {
         line.trim_end_matches("kB").trim().parse::<usize>().unwrap() / 1024
     }
 
-    /// Allocates like a restore: one large file, and then many small records. Returns a few early ones that stay in use.
+    /// Allocates like a restore: one large file, then many small records. Returns a few early records that stay in use.
     fn read_backup(mib: usize) -> Vec<Vec<u8>> {
         drop(black_box(vec![1_u8; 24 << 20]));
         let records = Vec::from_iter((0..mib * 512).map(|_| vec![1_u8; 2048]));

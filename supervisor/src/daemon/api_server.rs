@@ -1,4 +1,4 @@
-//! The Unix socket of the CLI: one request for each connection, limited in size and number.
+//! The Unix socket of the command line. Each connection has one request, and their size and number are limited.
 
 use super::commands;
 use super::page::PageParts;
@@ -30,14 +30,14 @@ use tracing::debug;
 /// How many commands may be connected at once.
 const CLIENTS_MAX: usize = 64;
 
-/// How long a command may take to send its request: a silent one must not use up a connection.
-const ASK_MAX: Duration = Duration::from_secs(5);
+/// How long a command may take to send its request. A silent command must not use up a connection.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A command that takes longer is told if a majority is missing.
-const SAY_WAITING_AFTER: Duration = Duration::from_millis(1500);
+/// After this delay a command that still waits is notified if a majority is missing.
+const WAITING_NOTICE_DELAY: Duration = Duration::from_millis(1500);
 
 /// How often a reader who follows a log gets new lines.
-const LINES_EVERY: std::time::Duration = std::time::Duration::from_millis(500);
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Opens the socket, for root only.
 pub fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
@@ -45,6 +45,7 @@ pub fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
     if path.exists() {
         std::fs::remove_file(&path)?;
     }
+
     let listener = UnixListener::bind(&path)?;
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
     Ok(listener)
@@ -86,7 +87,7 @@ impl Worker for ApiServer {
 
         let context = self.context.clone();
         thermidor_worker::spawn(async move {
-            if let Err(e) = converse(context, stream).await {
+            if let Err(e) = serve(context, stream).await {
                 debug!("a command disconnected: {e}");
             }
             drop(permit);
@@ -102,116 +103,132 @@ impl Worker for ApiServer {
     }
 }
 
-async fn converse(context: Context, stream: UnixStream) -> anyhow::Result<()> {
-    let mut line = Framed::new(stream, LinesCodec::new_with_max_length(LINE_MAX));
-    let Some(text) = timeout(ASK_MAX, line.next()).await.context("it sent no request")? else {
+async fn serve(context: Context, stream: UnixStream) -> anyhow::Result<()> {
+    let mut connection = Framed::new(stream, LinesCodec::new_with_max_length(LINE_MAX));
+    let Some(text) = timeout(REQUEST_TIMEOUT, connection.next()).await.context("it sent no request")? else {
         return Ok(());
     };
+
     let request = match text.map_err(anyhow::Error::from).and_then(|t| Ok(serde_json::from_str(&t)?)) {
         Ok(request) => request,
         Err(e) => {
-            return send_reply(&mut line, Reply::Refused(CommandError::new(format!("invalid request: {e}"))))
-                .await;
+            return send_reply(
+                &mut connection,
+                Reply::Refused(CommandError::new(format!("invalid request: {e}"))),
+            )
+            .await;
         }
     };
-    respond(context, line, request).await
+    respond(context, connection, request).await
 }
 
-/// The page passes some requests on to here.
+/// Returns the parts of the daemon that the page needs. The page relays some requests to this server.
 pub fn for_page(context: &Context) -> PageParts {
     let Context { paths, shared, watch, containers, logins, .. } = context.clone();
     let mail = context.mail();
     let context = context.clone();
-    let respond = Arc::new(move |line, request| respond(context.clone(), line, request).boxed());
+    let respond = Arc::new(move |connection, request| respond(context.clone(), connection, request).boxed());
     PageParts { paths, shared, watch, specs: containers.specs, mail, logins, respond }
 }
 
-async fn respond(context: Context, mut line: ApiConnection, request: Request) -> anyhow::Result<()> {
+async fn respond(context: Context, mut connection: ApiConnection, request: Request) -> anyhow::Result<()> {
     match request {
         request if !context.node.has_begun() => {
-            let answer = trial::answer(&context.node, request).await;
-            send_reply(&mut line, answer.map_or_else(Reply::Refused, Reply::Ok)).await
+            let response = trial::answer(&context.node, request).await;
+            send_reply(&mut connection, response.map_or_else(Reply::Refused, Reply::Ok)).await
         }
         Request::Logs { service, part, follow, tail, since_ms, until_ms, timestamps, .. } => {
             match LogReader::begin(&context.node, service, part, tail as usize, (since_ms, until_ms)).await {
-                Ok((reader, piece)) => logs(&mut line, reader, piece, follow, timestamps).await,
-                Err(refused) => send_reply(&mut line, Reply::Refused(refused)).await,
+                Ok((reader, chunk)) => send_logs(&mut connection, reader, chunk, follow, timestamps).await,
+                Err(refused) => send_reply(&mut connection, Reply::Refused(refused)).await,
             }
         }
         Request::Attach(_) => {
-            user_commands::relay(&context.node, &context.leader, &context.app_holds, line).await
+            user_commands::relay(&context.node, &context.leader, &context.app_holds, connection).await
         }
         Request::RestoreTo { service, wish, dir, reply } => {
             let checked = validate_request(&context.node.state().borrow(), &service, wish);
             match checked {
-                Ok(wish) => to_folder(&context.restores, &mut line, service, wish, dir, reply).await,
-                Err(refused) => send_reply(&mut line, Reply::Refused(refused)).await,
+                Ok(wish) => to_folder(&context.restores, &mut connection, service, wish, dir, reply).await,
+                Err(refused) => send_reply(&mut connection, Reply::Refused(refused)).await,
             }
         }
-        Request::RenewImages(reply) => image_versions::renew(&context.containers, &mut line, reply).await,
+        Request::RenewImages(reply) => {
+            image_versions::renew(&context.containers, &mut connection, reply).await
+        }
         Request::CopyData { app, .. } => {
-            app_files::relay(&context.node, &context.leader, &context.app_holds, line, app).await
+            app_files::relay(&context.node, &context.leader, &context.app_holds, connection, app).await
         }
-        Request::Events { follow, .. } => events(&context.node, &mut line, follow).await,
-        request => {
-            let mut answer = std::pin::pin!(commands::answer(&context, request));
-            let answer = match timeout(SAY_WAITING_AFTER, &mut answer).await {
-                Ok(answer) => answer,
-                Err(_late) => {
-                    let said = match command_support::missing_voters(&context.node) {
-                        Some(missing) => send_reply(&mut line, Reply::Line(missing.awaited())).await,
-                        None => Ok(()),
-                    };
-                    // A request that was accepted is carried out, also if its caller has gone.
-                    let answer = answer.await;
-                    said?;
-                    answer
-                }
-            };
-            send_reply(&mut line, answer.map_or_else(Reply::Refused, Reply::Ok)).await
-        }
+        Request::Events { follow, .. } => send_events(&context.node, &mut connection, follow).await,
+        request => respond_once(&context, &mut connection, request).await,
     }
 }
 
+/// Handles a request that has a single response.
+async fn respond_once(
+    context: &Context,
+    connection: &mut ApiConnection,
+    request: Request,
+) -> anyhow::Result<()> {
+    let mut handling = std::pin::pin!(commands::answer(context, request));
+    let response = match timeout(WAITING_NOTICE_DELAY, &mut handling).await {
+        Ok(response) => response,
+        Err(_late) => {
+            let notified = match command_support::missing_voters(&context.node) {
+                Some(missing) => send_reply(connection, Reply::Line(missing.awaited())).await,
+                None => Ok(()),
+            };
+
+            // A request that was accepted is carried out, even if its client has gone.
+            let response = handling.await;
+            notified?;
+            response
+        }
+    };
+    send_reply(connection, response.map_or_else(Reply::Refused, Reply::Ok)).await
+}
+
 /// Sends the last lines, then new ones, even when the service moves meanwhile.
-async fn logs(
-    line: &mut ApiConnection,
+async fn send_logs(
+    connection: &mut ApiConnection,
     mut reader: LogReader,
-    mut piece: LogPiece,
+    mut chunk: LogPiece,
     follow: bool,
     timestamps: bool,
 ) -> anyhow::Result<()> {
     loop {
-        for text in reader.printed(piece.lines, timestamps) {
-            send_reply(line, Reply::Line(text)).await?;
+        for text in reader.printed(chunk.lines, timestamps) {
+            send_reply(connection, Reply::Line(text)).await?;
         }
-        // After the lines, where they don't scroll away.
-        for gap in piece.gaps {
-            send_reply(line, Reply::Warning(gap.to_string())).await?;
+
+        // Warnings come after the lines, where they don't scroll away.
+        for gap in chunk.gaps {
+            send_reply(connection, Reply::Warning(gap.to_string())).await?;
         }
 
         if !follow {
             return Ok(());
         }
         tokio::select! {
-            _ = tokio::time::sleep(LINES_EVERY) => {}
-            // A reader sends nothing more: this is the end of the connection.
-            _ = line.next() => return Ok(()),
+            _ = tokio::time::sleep(LOG_POLL_INTERVAL) => {}
+            // A reader sends nothing more, so this is the end of the connection.
+            _ = connection.next() => return Ok(()),
         }
-        piece = reader.next().await;
+        chunk = reader.next().await;
     }
 }
 
-async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::Result<()> {
+async fn send_events(node: &Node, connection: &mut ApiConnection, follow: bool) -> anyhow::Result<()> {
     let mut state = node.state();
-    let mut seen = 0;
+    let mut last_sent = 0;
     loop {
-        let fresh: Vec<_> = {
+        let new_events: Vec<_> = {
             let state = state.borrow_and_update();
-            state.events.iter().filter(|e| e.number > seen).cloned().collect()
+            state.events.iter().filter(|e| e.number > last_sent).cloned().collect()
         };
-        for event in fresh {
-            seen = event.number;
+
+        for event in new_events {
+            last_sent = event.number;
             let mailed = event.fact.weight() == thermidor_model::event::Weight::Mail;
             let event = EventLine {
                 version: VERSION,
@@ -221,14 +238,15 @@ async fn events(node: &Node, line: &mut ApiConnection, follow: bool) -> anyhow::
                 text: thermidor_api::events::Wording::of(&event.fact).to_string(),
                 summary: thermidor_api::events::Wording::of(&event.fact).text,
             };
-            send_reply(line, Reply::Line(serde_json::to_string(&event)?)).await?;
+            send_reply(connection, Reply::Line(serde_json::to_string(&event)?)).await?;
         }
+
         if !follow {
             return Ok(());
         }
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return Ok(()) },
-            _ = line.next() => return Ok(()),
+            _ = connection.next() => return Ok(()),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! `auto_update`: a standby builds the image of mail or of the web server again once a week. If packages have changed, the
-//! active radiator begins an update to that image in a quiet night; `daemon/updates` hands it on, watches the probe, and
-//! goes back.
+//! `auto_update`: a standby builds the image of mail or of the web server again once a week. If packages have changed,
+//! the active radiator begins an update to that image in a quiet night. `daemon/updates` then distributes the image,
+//! watches the probe, and rolls back if need be.
 
 use anyhow::{Context as _, anyhow, ensure};
 use serde::{Deserialize, Serialize};
@@ -23,7 +23,7 @@ use thermidor_services::docker::ImageSource;
 use thermidor_worker::{Stopped, Worker};
 use tracing::{info, warn};
 
-/// Answered with [`DPKG_STATUS`] of the service's container.
+/// Requests the file [`DPKG_STATUS`] from a service's container.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ListPackages(ServiceName);
 
@@ -35,34 +35,34 @@ impl MemberCall for ListPackages {
 /// Where Debian lists the installed packages.
 const DPKG_STATUS: &str = "/var/lib/dpkg/status";
 
-/// Time limit for reading that, here and on another radiator.
-const READ_MAX: Duration = Duration::from_secs(20);
-const CALL_MAX: Duration = Duration::from_secs(25);
+/// How long reading [`DPKG_STATUS`] may take on this radiator, and by a call to another one.
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
+const CALL_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// How often the state and the clock are read.
-pub(super) const CHECK_EVERY: Duration = Duration::from_secs(5);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often a radiator finds out whether it should build, for which it asks the engine, ms.
-const LOOK_EVERY_MS: u64 = 600_000;
+/// How often a radiator checks whether it should build. That takes requests to the engine.
+const BUILD_CHECK_INTERVAL_MS: u64 = 600_000;
 
-/// How long each radiator leaves a build that is due to the one before it, ms.
+/// How long each radiator leaves a due build to the radiator before it.
 const TURN_MS: u64 = 3_600_000;
 
 /// When a service may restart, by the active radiator's clock.
 pub(super) const QUIET_HOURS: Range<i8> = 3..5;
 
-/// How long the new image may take to become healthy, s.
-const TIMEOUT_S: u64 = 300;
+/// How long the new image may take to become healthy.
+const HEALTH_TIMEOUT_S: u64 = 300;
 
-/// How much of a failed build's output is recorded, characters.
+/// How many characters of a failed build's output are recorded.
 const ERROR_MAX: usize = 1000;
 
-/// What this radiator remembers of a service between two looks.
+/// What this radiator remembers of a service between two checks.
 #[derive(Default)]
 struct RebuildWatch {
-    looked_ms: u64,
+    checked_ms: u64,
     due_since_ms: Option<u64>,
-    /// What it has built, until that is taken or of no more use.
+    /// The image that this radiator has built, until it is installed or of no more use.
     built: Option<ImageSource>,
 }
 
@@ -95,8 +95,8 @@ impl Worker for SecurityUpdater {
         self.watches.retain(|service, _| services.contains_key(service));
         for (service, wait_s) in services {
             let watch = self.watches.entry(service.clone()).or_default();
-            if let Err(why) = attend(&self.containers, &service, wait_s, watch).await {
-                warn!(%service, "its security update can't continue now: {why}");
+            if let Err(error) = check_service(&self.containers, &service, wait_s, watch).await {
+                warn!(%service, "its security update can't continue now: {error}");
             }
         }
         Ok(())
@@ -104,12 +104,13 @@ impl Worker for SecurityUpdater {
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         self.states.wait_for(|state| !state.auto_updated_services().is_empty()).await?;
-        tick(CHECK_EVERY).await;
+        tick(CHECK_INTERVAL).await;
         Ok(())
     }
 }
 
-async fn attend(
+/// Installs a service's prepared image, or builds a new one if that is due and it is this radiator's turn.
+async fn check_service(
     containers: &Containers,
     service: &ServiceName,
     wait_s: u64,
@@ -117,40 +118,58 @@ async fn attend(
 ) -> anyhow::Result<()> {
     let state = containers.node.state().borrow();
     let record = state.auto_update_record(service);
-    if record.prepared.is_none() && unix_ms().abs_diff(watch.looked_ms) < LOOK_EVERY_MS {
+    if record.prepared.is_none() && unix_ms().abs_diff(watch.checked_ms) < BUILD_CHECK_INTERVAL_MS {
         return Ok(());
     }
+
     let plan =
         containers.specs.plans().get(service).map(|plan| plan.as_ref().ok().map(|plan| plan.image.clone()));
     let Some(image) = plan.flatten() else { return Ok(()) };
     let due_since_ms = watch.due_since_ms.take();
     if let Some(prepared) = &record.prepared {
-        return take(containers, &state, service, &image, prepared, wait_s).await;
+        return install_prepared(containers, &state, service, &image, prepared, wait_s).await;
     }
-    watch.looked_ms = unix_ms();
+
+    // No image is prepared, so an earlier build is of no more use unless the service runs it.
+    watch.checked_ms = unix_ms();
     if let Some(built) = watch.built.take().filter(|built| built.reference() != image.reference()) {
         containers.engine.remove_unused_image(&built.reference()).await?;
     }
+
     let Some(turn) = turn_of(&state, service, containers.node.id()) else { return Ok(()) };
     if !record.is_due(unix_ms())
         || state.update_refusal(service).is_some()
-        || is_young(containers, &image).await?
+        || has_recent_packages(containers, &image).await?
     {
         return Ok(());
     }
+
     let since_ms = *watch.due_since_ms.insert(due_since_ms.unwrap_or_else(unix_ms));
     if unix_ms().abs_diff(since_ms) < TURN_MS * u64::from(turn) {
         return Ok(());
     }
-    let running = running_packages(containers, &state, service).await?;
-    change(containers, service, AutoUpdateChange::Begin).await?;
-    let mark = (unix_ms() / 1000).to_string();
-    let newest = watch.built.insert(image.clone().at_version(Some(mark.clone())));
+
+    rebuild(containers, &state, service, &image, watch).await
+}
+
+/// Builds the image with the newest packages, and records the outcome.
+async fn rebuild(
+    containers: &Containers,
+    state: &State,
+    service: &ServiceName,
+    image: &ImageSource,
+    watch: &mut RebuildWatch,
+) -> anyhow::Result<()> {
+    let running = running_packages(containers, state, service).await?;
+    propose_change(containers, service, AutoUpdateChange::Begin).await?;
+
+    let version = (unix_ms() / 1000).to_string();
+    let newest = watch.built.insert(image.clone().at_version(Some(version.clone())));
     let outcome = match build(containers, service, newest, &running).await {
         Ok(packages) => {
             let old = state.agreed_version(service, WHOLE_SERVICE, &image.name()).map(str::to_owned);
             AutoUpdateChange::Built(PreparedImage {
-                change: VersionChange { image: image.name(), old, new: mark },
+                change: VersionChange { image: image.name(), old, new: version },
                 packages,
             })
         }
@@ -159,10 +178,11 @@ async fn attend(
             error: error.to_string().chars().take(ERROR_MAX).collect(),
         },
     };
-    change(containers, service, outcome).await
+    propose_change(containers, service, outcome).await
 }
 
-/// How many turns a radiator waits before it builds, from 1. The active one comes last. `None`: it is no standby.
+/// Returns how many turns a radiator waits before it builds, from 1, or `None` if it does not have the service's data.
+/// The active radiator comes last.
 fn turn_of(state: &State, service: &ServiceName, me: NodeId) -> Option<u32> {
     let active = state.active_radiator(service)?;
     let standbys = state.members_with_data(service).into_iter().filter(|member| *member != active);
@@ -170,39 +190,41 @@ fn turn_of(state: &State, service: &ServiceName, me: NodeId) -> Option<u32> {
 }
 
 /// Whether the packages were installed within the week, as after the first start or an update by hand.
-async fn is_young(containers: &Containers, image: &ImageSource) -> anyhow::Result<bool> {
+async fn has_recent_packages(containers: &Containers, image: &ImageSource) -> anyhow::Result<bool> {
     if !containers.engine.has_image(image).await? {
-        // It is being built now, or this radiator can't run the service.
+        // The image is being built now, or this radiator can't run the service.
         return Ok(true);
     }
     let installed_ms = containers.engine.packages_installed_ms(&image.reference()).await?;
     Ok(installed_ms.is_some_and(|at_ms| unix_ms().abs_diff(at_ms) < REBUILD_EVERY_MS))
 }
 
-/// The packages in the container that runs. Radiators may have built their first images on different days.
+/// Lists the packages in the running container. Radiators may have built their first images on different days.
 async fn running_packages(
     containers: &Containers,
     state: &State,
     service: &ServiceName,
 ) -> anyhow::Result<Packages> {
     let active = state.active_radiator(service).context("it runs nowhere")?;
-    let status = call(&containers.node, active, &ListPackages(service.clone()), CALL_MAX).await;
+    let status = call(&containers.node, active, &ListPackages(service.clone()), CALL_TIMEOUT).await;
     let status = status.map_err(|e| anyhow!("{} does not list its packages: {e}", state.name_of(active)))?;
     Ok(installed_packages(&String::from_utf8_lossy(&status.0)))
 }
 
-/// Answers a radiator that is about to build.
+/// Lists the installed packages for a radiator that is about to build.
+#[deprecated = "answer=>list_packages"]
 pub async fn answer(
     containers: &Containers,
     ListPackages(service): ListPackages,
 ) -> anyhow::Result<RawBytes> {
     let services = containers.node.state().borrow().auto_updated_services();
     ensure!(services.contains_key(&service), "that service does not have `auto_update`");
-    let status = containers.engine.run_tool(&service, vec!["cat".into(), DPKG_STATUS.into()], READ_MAX).await;
+    let status =
+        containers.engine.run_tool(&service, vec!["cat".into(), DPKG_STATUS.into()], READ_TIMEOUT).await;
     Ok(RawBytes(status.map_err(|e| anyhow!("{e}"))?.into()))
 }
 
-/// Returns the packages that differ from those that run.
+/// Builds the image, and returns its packages that differ from the running ones.
 async fn build(
     containers: &Containers,
     service: &ServiceName,
@@ -211,14 +233,15 @@ async fn build(
 ) -> anyhow::Result<Packages> {
     info!(%service, "building its image again for security updates");
     containers.engine.ensure_image(newest).await?;
+
     let status = containers.engine.file_of_image(service, newest, DPKG_STATUS).await?;
     let built = installed_packages(&status);
     ensure!(!running.is_empty() && !built.is_empty(), "{DPKG_STATUS} lists no packages");
     Ok(changed_packages(running, built))
 }
 
-/// On the active radiator: begins the update to a prepared image, and records its end.
-async fn take(
+/// Begins the update to a prepared image, and later records its end. Only the active radiator does this.
+async fn install_prepared(
     containers: &Containers,
     state: &State,
     service: &ServiceName,
@@ -232,12 +255,14 @@ async fn take(
     if !runs_here || state.open_update(service).is_some() {
         return Ok(());
     }
+
     let VersionChange { image: name, old, .. } = &prepared.change;
     let is_outdated =
         *name != image.name() || state.agreed_version(service, WHOLE_SERVICE, name) != old.as_deref();
     if is_outdated || state.updates.get(service).is_some_and(|update| prepared.is_of(update)) {
-        return change(containers, service, AutoUpdateChange::Close).await;
+        return propose_change(containers, service, AutoUpdateChange::Close).await;
     }
+
     // A probe that fails already would speak against any image.
     let is_healthy = containers
         .shared
@@ -250,13 +275,14 @@ async fn take(
     {
         return Ok(());
     }
+
     let changes = [(WHOLE_SERVICE.to_owned(), prepared.change.clone())].into();
-    let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s, timeout_s: TIMEOUT_S } };
+    let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s, timeout_s: HEALTH_TIMEOUT_S } };
     propose_command(&containers.node, Command::Update { service: service.clone(), order }).await?;
     Ok(())
 }
 
-async fn change(
+async fn propose_change(
     containers: &Containers,
     service: &ServiceName,
     change: AutoUpdateChange,

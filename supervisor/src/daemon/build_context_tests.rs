@@ -1,4 +1,4 @@
-//! Build contexts between members in one process, which have the daemon's handlers but none of its tasks.
+//! Tests build contexts between members in one process, which have the daemon's handlers but none of its workers.
 
 use crate::daemon::context::Context;
 use crate::daemon::{RunOptions, commands, handlers};
@@ -20,7 +20,7 @@ use thermidor_model::{RadiatorName, State};
 use thermidor_radiator::images::build_contexts::*;
 use thermidor_raft::{InitOptions, JoinOptions, Node, StartOptions};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct TestMember {
     parts: Context,
@@ -35,11 +35,12 @@ impl TestMember {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().join("data"), run: dir.path().join("run") };
         paths.create().unwrap();
+
         let listen: SocketAddr = "127.0.0.1:0".parse().unwrap();
         let data = paths.data.clone();
         let name = RadiatorName::new(name).unwrap();
         if let Some(first) = first {
-            let token = first.parts.node.invite(PATIENCE).await.unwrap().text();
+            let token = first.parts.node.invite(TIMEOUT).await.unwrap().text();
             let options = JoinOptions { data, token, name, listen, advertise: None, witness };
             thermidor_raft::join(&options).await.unwrap();
         } else {
@@ -48,6 +49,7 @@ impl TestMember {
             let options = InitOptions { data, home, radiator: name, listen, advertise: None, timing };
             thermidor_raft::init(&options).unwrap();
         }
+
         let here: Arc<OnceLock<Arc<Context>>> = Arc::default();
         let start = StartOptions {
             data: paths.data.clone(),
@@ -57,11 +59,12 @@ impl TestMember {
             snapshot_every: None,
         };
         let node = Node::start(start).await.unwrap();
+
         let options = RunOptions { paths, listen, advertise: None, engine_socket: "/nowhere".into() };
         Self { parts: Context::new(options, node).unwrap(), here, _dir: dir }
     }
 
-    fn answer_from_now_on(&self) {
+    fn start_handling_requests(&self) {
         self.here.get_or_init(|| Arc::new(self.parts.clone()));
     }
 
@@ -74,10 +77,10 @@ impl TestMember {
     }
 
     async fn state(&self) -> Arc<State> {
-        self.parts.node.current_state(within(PATIENCE)).await.unwrap()
+        self.parts.node.current_state(within(TIMEOUT)).await.unwrap()
     }
 
-    /// What `thermidor apply` sends if mail is built from this context.
+    /// Sends what `thermidor apply` sends if mail is built from this context.
     async fn apply(&self, packed: &[u8]) -> Result<(), CommandError> {
         let mut spec = home_spec(1);
         spec.services.get_mut(&mail()).unwrap().build = Some(BuildSpec {
@@ -86,6 +89,7 @@ impl TestMember {
             args: BTreeMap::new(),
             hash: Some(hash_of(packed)),
         });
+
         let request = request::Apply {
             revision_was: self.state().await.declared.as_ref().map_or(0, |declared| declared.revision),
             text: String::new(),
@@ -102,34 +106,34 @@ fn hash_of(packed: &[u8]) -> String {
     blake3::hash(packed).to_hex().to_string()
 }
 
-/// A context of several parts.
+/// Returns a context that is large enough to travel in several parts.
 fn packed(seed: u8) -> Vec<u8> {
     (0..100_000_u32).map(|at| (at % 251) as u8 ^ seed).collect()
 }
 
-async fn until(what: &str, is_true: impl Fn() -> bool) {
+async fn wait_until(what: &str, is_true: impl Fn() -> bool) {
     let began = Instant::now();
     while !is_true() {
-        assert!(began.elapsed() < PATIENCE, "not in time: {what}");
+        assert!(began.elapsed() < TIMEOUT, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
-/// Three voters, of which only the first answers the daemon's requests.
-async fn three(last_is_witness: bool) -> [TestMember; 3] {
+/// Starts three voters, of which only the first handles the daemon's requests.
+async fn start_three_voters(last_is_witness: bool) -> [TestMember; 3] {
     let first = TestMember::start(RADIATORS[0], None, false).await;
-    first.answer_from_now_on();
+    first.start_handling_requests();
     let second = TestMember::start(RADIATORS[1], Some(&first), false).await;
     let third = TestMember::start(RADIATORS[2], Some(&first), last_is_witness).await;
-    first.parts.node.set_voters([1, 2, 3].into(), within(PATIENCE)).await.unwrap();
-    until("three voters", || first.parts.node.leadership().borrow().voters.len() == 3).await;
+    first.parts.node.set_voters([1, 2, 3].into(), within(TIMEOUT)).await.unwrap();
+    wait_until("three voters", || first.parts.node.leadership().borrow().voters.len() == 3).await;
     [first, second, third]
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn apply_needs_a_second_copy_and_gives_none_to_the_log_or_to_a_witness() {
-    let [salon, bureau, witness] = three(true).await;
-    witness.answer_from_now_on();
+    let [salon, bureau, witness] = start_three_voters(true).await;
+    witness.start_handling_requests();
     let site = packed(1);
     let refused = salon.apply(&site).await.unwrap_err();
     assert!(
@@ -138,7 +142,7 @@ async fn apply_needs_a_second_copy_and_gives_none_to_the_log_or_to_a_witness() {
     );
     assert!(salon.state().await.declared.is_none());
 
-    bureau.answer_from_now_on();
+    bureau.start_handling_requests();
     salon.apply(&site).await.unwrap();
     assert!(salon.has(&site) && bureau.has(&site));
     let state = witness.state().await;
@@ -151,11 +155,12 @@ async fn apply_needs_a_second_copy_and_gives_none_to_the_log_or_to_a_witness() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_radiator_that_missed_apply_fetches_the_context_from_any_that_has_it_undamaged() {
-    let [salon, bureau, cave] = three(false).await;
-    bureau.answer_from_now_on();
+    let [salon, bureau, cave] = start_three_voters(false).await;
+    bureau.start_handling_requests();
     let site = packed(1);
     let hash = hash_of(&site);
     salon.apply(&site).await.unwrap();
+
     let state = cave.state().await;
     assert_eq!(cave.contexts().for_build(&state, &hash), Err(ContextError::OnItsWay));
     let is_planned = || cave.parts.containers.specs.plans()[&mail()].is_ok();
@@ -163,7 +168,7 @@ async fn a_radiator_that_missed_apply_fetches_the_context_from_any_that_has_it_u
 
     std::fs::write(salon.parts.paths.data.join(context_files::FOLDER).join(&hash), "rot").unwrap();
     tokio::spawn(cave.contexts().clone().run(cave.parts.shared.clone()));
-    until("its container can be configured", is_planned).await;
+    wait_until("its container can be configured", is_planned).await;
     assert!(cave.has(&site));
 }
 
@@ -183,12 +188,13 @@ async fn a_lost_context_is_reported_until_it_is_applied_again_and_stops_no_backu
         )
         .join("\n")
     };
-    until("the report", || problems().contains("mail: no radiator that answers has its build context")).await;
+    wait_until("the report", || problems().contains("mail: no radiator that answers has its build context"))
+        .await;
 
     salon.apply(&site).await.unwrap();
     let exported = salon.contexts().state_for_export(&state).await;
     assert!(exported.contexts[&hash_of(&site)].to_vec() == site);
-    until("the end of the report", || problems().is_empty()).await;
+    wait_until("the end of the report", || problems().is_empty()).await;
 
     salon.contexts().files.remove(&hash_of(&site)).unwrap();
     salon.contexts().state_for_export(&state).await;
@@ -202,6 +208,7 @@ async fn a_context_that_join_has_put_aside_is_used_again_and_others_stay_there()
     let other = packed(2);
     salon.apply(&other).await.unwrap();
     salon.apply(&site).await.unwrap();
+
     let data = &salon.parts.paths.data;
     let folder = context_files::FOLDER;
     std::fs::create_dir(data.join("former.1")).unwrap();
@@ -225,6 +232,7 @@ async fn an_unused_context_is_deleted_but_not_while_an_apply_may_still_declare_i
     let coming = packed(3);
     salon.apply(&old).await.unwrap();
     salon.apply(&used).await.unwrap();
+
     assert_eq!(salon.state().await.used_context_files(), [(mail(), hash_of(&used))].into());
     salon.contexts().write(&hash_of(&coming), Bytes::from(coming.clone())).await.unwrap();
     let unused_max = Duration::from_millis(200);
@@ -232,7 +240,7 @@ async fn an_unused_context_is_deleted_but_not_while_an_apply_may_still_declare_i
     assert!(salon.has(&old) && salon.has(&coming));
 
     tokio::time::sleep(unused_max).await;
-    // As when another radiator's `apply` asks this one to hold it.
+    // The same happens when another radiator's `apply` asks this one to hold the context.
     salon.contexts().get(&hash_of(&coming), None).await.unwrap();
     salon.contexts().delete_unused(unused_max).await.unwrap();
     assert_eq!([salon.has(&old), salon.has(&used), salon.has(&coming)], [false, true, true]);

@@ -1,6 +1,6 @@
-//! Requests of the CLI, turned into commands for the home.
+//! Handles the requests of the command line, most of which become commands for the home.
 
-use super::mail_accounts::{mail_account, mail_accounts};
+use super::mail_accounts::{account_command, list_accounts};
 use super::readdress::try_address;
 use super::revoke_member::leave_stolen;
 use super::upgrade;
@@ -32,50 +32,57 @@ use thermidor_radiator::volumes::{failed_volume, repair};
 use thermidor_radiator::{command_support, home_keys, usage};
 use thermidor_raft::Node;
 
-/// A radiator that was silent for longer does not count as a holder of data when another one leaves, ms.
+/// A radiator that was silent for longer does not count as a holder of data when another one leaves.
 const HOLDER_SILENT_MAX_MS: u64 = 10_000;
 
 /// How long a command waits for the home's state on a member that has just joined.
-const FIRST_STATE_MAX: Duration = Duration::from_secs(3);
+const FIRST_STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Answers every request that has a single answer. If it fails because the home refuses this machine or has no majority,
-/// the error says so.
+/// Handles any request that has a single response. If it fails because the home refuses this machine or has no
+/// majority, the error says so.
+#[deprecated = "answer=>handle"]
 pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
     let node = &context.node;
     let needs_others = command_support::needs_others(&request);
-    match execute(context, request).await {
-        Ok(value) => Ok(value),
-        Err(failed) => match node.refusal() {
-            Some(why) if context.leader.ask_view().await.is_none() => {
-                Err(CommandError { exit: failed.exit, ..refusal::error(&why.to_string()) })
-            }
-            _ if failed.is_no_quorum() || (needs_others && context.leader.ask_view().await.is_none()) => {
-                Err(command_support::missing_voters(node).map_or(failed, |missing| missing.error()))
-            }
-            _ => Err(failed),
-        },
+    let error = match execute(context, request).await {
+        Ok(response) => return Ok(response),
+        Err(error) => error,
+    };
+
+    if let Some(reason) = node.refusal()
+        && context.leader.ask_view().await.is_none()
+    {
+        return Err(CommandError { exit: error.exit, ..refusal::error(&reason.to_string()) });
     }
+
+    let lacks_quorum = error.is_no_quorum() || (needs_others && context.leader.ask_view().await.is_none());
+    if lacks_quorum && let Some(missing) = command_support::missing_voters(node) {
+        return Err(missing.error());
+    }
+    Err(error)
 }
 
-/// A member that has just joined answers before the leader has sent it the state, and would know no radiator or service.
+/// A member that has just joined gets requests before the leader has sent it the state, when it knows no radiator or
+/// service yet.
 async fn wait_for_first_state(node: &Node) {
-    let mut applied = node.state();
+    let mut states = node.state();
     let id = node.id();
-    let has_joined = applied.wait_for(|state| state.members.contains_key(&id));
-    if tokio::time::timeout(FIRST_STATE_MAX, has_joined).await.is_err() {
+    let has_joined = states.wait_for(|state| state.members.contains_key(&id));
+    if tokio::time::timeout(FIRST_STATE_TIMEOUT, has_joined).await.is_err() {
         tracing::warn!("answering a command although this member is not in the state that it has");
     }
 }
 
 async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
     let Context { node, leader, paths, .. } = context;
-    // These show what is wrong when the state does not arrive.
+    // These requests don't wait, because they show what is wrong when the state does not arrive.
     if !matches!(
         request,
         Request::Status(_) | Request::State(_) | Request::Workers(_) | Request::CheckPeers { .. }
     ) {
         wait_for_first_state(node).await;
     }
+
     let state = node.state().borrow();
     let propose = |command| propose_command(node, command);
     match request {
@@ -109,7 +116,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         }
         Request::Secrets(reply) => reply.with(state.secret_names().map(ToString::to_string).collect()),
         Request::WebAuthority(reply) => reply.with(web_config::root_pem(node, &state)?),
-        Request::MailAccounts { service, reply } => reply.with(mail_accounts(&state, &service)?),
+        Request::MailAccounts { service, reply } => reply.with(list_accounts(&state, &service)?),
         Request::Invite { ttl_s, reply } => {
             let token = node.invite(Duration::from_secs(ttl_s)).await;
             reply.with(token?.text())
@@ -188,29 +195,23 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(repair::ask_active(node, &state, &volume, begin).await?)
         }
         Request::Promote { volume, radiator, reply } => {
-            let mut command = promote(&state, volume, &radiator, leader.ask_view().await.as_ref())?;
-            if let Command::Promote { volume, node: holder, positions, .. } = &mut command {
-                *positions = restores::positions_for_promotion(node, &state, volume, *holder).await?;
-                leader.prepare_promotion(volume, *holder).await?;
-            }
-            let state = node.state().borrow();
-            if let Some(keep) = state.keeping_before(&command) {
-                propose(keep).await?;
-            }
-            reply.with(propose(command).await?)
+            reply.with(promote_replica(node, leader, &state, volume, &radiator).await?)
         }
         Request::Apply { revision_was, mut text, mut spec, keep_overrides, contexts, sources, reply } => {
             thermidor_mail::check_declared_logins(&context.mail(), &state, &spec).await?;
             context.tie_breaker.test_if_new(&spec).await?;
+
             let specs = &context.containers.specs;
             let removed = specs.removed_after(&state, &spec);
             let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;
             context.build_contexts.distribute(&state, &spec, contexts).await?;
+
             let view = leader.ask_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
             let declare = Command::Declare { revision_was, text, spec, keep_overrides, not_grown, sealed };
             let done = propose(declare).await?;
-            // The command goes on by this member's state, in which a follower may not have the change yet.
+
+            // The command goes on with this member's state, in which a follower may not have the change yet.
             if let Err(e) = command_support::current_state(node).await {
                 tracing::warn!("the declaration is accepted, but has not arrived here yet: {}", e.text);
             }
@@ -276,20 +277,21 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(snapshot(node, &state, &volume, on.as_ref(), order).await?)
         }
         Request::SetStopped { service, stopped, reply } => {
-            reply.with(propose(set_stopped(&state, service, stopped)?).await?)
+            reply.with(propose(stop_command(&state, service, stopped)?).await?)
         }
         Request::SetPartStopped { app, part, stopped, reply } => {
             reply.with(propose(Command::SetPartStopped { app, part, stopped }).await?)
         }
         Request::SetSecret { name, value, reply } => {
-            reply.with(propose(set_secret(node, &state, name, value)?).await?)
+            reply.with(propose(secret_command(node, &state, name, value)?).await?)
         }
         Request::MailAccount { service, account, password, aliases, remove, reopen, reply } => {
             if reopen {
                 thermidor_mail::check_reopening(&context.mail(), &state, &service, &account).await?;
             }
             reply.with(
-                propose(mail_account(&state, service, account, password, aliases, remove, reopen)?).await?,
+                propose(account_command(&state, service, account, password, aliases, remove, reopen)?)
+                    .await?,
             )
         }
         Request::ConfirmFriend { home, words, reply } => {
@@ -308,7 +310,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(propose(Command::Overrule { generation: later_generation(&state)? }).await?)
         }
         Request::Restore { service, ask, reply } => {
-            reply.with(propose(restore(&state, service, ask)?).await?)
+            reply.with(propose(restore_command(&state, service, ask)?).await?)
         }
         Request::RemoveVolume { volume, reply } => {
             reply.with(propose(Command::RemoveVolume { volume }).await?)
@@ -324,7 +326,28 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
     }
 }
 
-fn set_stopped(state: &State, service: ServiceName, stopped: bool) -> Result<Command, CommandError> {
+/// Promotes a radiator's replica, after the commands that prepare for it.
+async fn promote_replica(
+    node: &Node,
+    leader: &Leader,
+    state: &State,
+    volume: VolumeName,
+    radiator: &RadiatorName,
+) -> Result<Done, CommandError> {
+    let mut command = promote(state, volume, radiator, leader.ask_view().await.as_ref())?;
+    if let Command::Promote { volume, node: holder, positions, .. } = &mut command {
+        *positions = restores::positions_for_promotion(node, state, volume, *holder).await?;
+        leader.prepare_promotion(volume, *holder).await?;
+    }
+
+    let state = node.state().borrow();
+    if let Some(keep) = state.keeping_before(&command) {
+        propose_command(node, keep).await?;
+    }
+    propose_command(node, command).await
+}
+
+fn stop_command(state: &State, service: ServiceName, stopped: bool) -> Result<Command, CommandError> {
     if stopped && state.is_restoring(&service) {
         return Err(CommandError::new(format!("a restore of {service} is under way, and needs its volumes"))
             .with_hint(format!("wait for its end, or run `thermidor restore {service} --cancel` first")));
@@ -332,32 +355,36 @@ fn set_stopped(state: &State, service: ServiceName, stopped: bool) -> Result<Com
     Ok(Command::SetStopped { service, stopped })
 }
 
-fn set_secret(
+fn secret_command(
     node: &Node,
     state: &State,
     name: String,
     value: Option<String>,
 ) -> Result<Command, CommandError> {
     // The same value stays the same bytes, so that an account whose password it is keeps its app passwords.
-    let seal = |v: String| match state.secrets.get(&name) {
+    let seal = |plain: String| match state.secrets.get(&name) {
         Some(known)
             if known.key == state.keys.sealed_under
-                && home_keys::open(node, &name, known).is_ok_and(|known| known == v) =>
+                && home_keys::open(node, &name, known).is_ok_and(|known| known == plain) =>
         {
             Ok(known.clone())
         }
-        _ => home_keys::seal(node, &name, v.as_bytes()).map_err(|e| CommandError::new(e.to_string())),
+        _ => home_keys::seal(node, &name, plain.as_bytes()).map_err(|e| CommandError::new(e.to_string())),
     };
     let sealed = value.map(seal).transpose()?;
     Ok(Command::SetSecret { name, sealed })
 }
 
-fn restore(state: &State, service: ServiceName, ask: RestoreRequest) -> Result<Command, CommandError> {
-    if matches!(ask, RestoreRequest::Begin { .. }) && state.overrides.stopped.contains(&service) {
+fn restore_command(
+    state: &State,
+    service: ServiceName,
+    request: RestoreRequest,
+) -> Result<Command, CommandError> {
+    if matches!(request, RestoreRequest::Begin { .. }) && state.overrides.stopped.contains(&service) {
         return Err(CommandError::new(format!("{service} is stopped, and a restore needs its volumes"))
             .with_hint(format!("run `thermidor service start {service}` first")));
     }
-    Ok(Command::Restore { order: restores::resolve_request(state, &service, ask)?, service })
+    Ok(Command::Restore { order: restores::resolve_request(state, &service, request)?, service })
 }
 
 /// Fails if a radiator may be the last one that still has some data.
@@ -369,8 +396,9 @@ async fn ensure_data_stays(
 ) -> Result<(), CommandError> {
     // Without a leader, nobody can leave.
     let Some(view) = leader.ask_view().await else { return Ok(()) };
-    let answers = |id| view.silence_ms(id) <= HOLDER_SILENT_MAX_MS;
-    match state.last_answering(node, answers).first() {
+
+    let is_reachable = |id| view.silence_ms(id) <= HOLDER_SILENT_MAX_MS;
+    match state.last_answering(node, is_reachable).first() {
         None => Ok(()),
         Some((volume, others)) => {
             let others = others.join(" and ");
@@ -394,6 +422,7 @@ async fn explain(
     let Some(view) = leader.ask_view().await else {
         return Err(CommandError::no_quorum("no leader answers: a majority of the voters must be reachable"));
     };
+
     match view.reasons.get(&service) {
         Some(reason) => Ok(Explanation {
             version: VERSION,
@@ -409,7 +438,7 @@ async fn explain(
     }
 }
 
-/// The later generation that makes this home stand down.
+/// Returns the later generation that makes this home stand down.
 fn later_generation(state: &State) -> Result<u64, CommandError> {
     state.outlived.as_ref().map(|known| known.generation).ok_or_else(|| {
         CommandError::new(
@@ -418,6 +447,7 @@ fn later_generation(state: &State) -> Result<u64, CommandError> {
     })
 }
 
+/// Returns the command that promotes a radiator's replica, unless the replica is unreported, empty or incomplete.
 fn promote(
     state: &State,
     volume: VolumeName,
@@ -425,9 +455,10 @@ fn promote(
     leader: Option<&LeaderView>,
 ) -> Result<Command, CommandError> {
     let node = member(state, radiator)?;
-    let v = find_volume(state, &volume)?;
+    let record = find_volume(state, &volume)?;
     let report = |node: &NodeId| leader.and_then(|leader| leader.reports.get(node)?.replicas.get(&volume));
     let is_torn = |node: &NodeId| report(node).is_some_and(|replica| replica.torn);
+
     let Some(replica) = report(&node) else {
         return Err(CommandError::new(format!(
             "{radiator} has not reported its replica of {volume}, so it is not known what it holds"
@@ -436,26 +467,33 @@ fn promote(
             "switch {radiator} on, and wait until `thermidor volume show {volume}` shows its replica"
         )));
     };
-    if replica.epoch == 0 && v.epoch > 0 && !matches!(replica.state, ReplicaState::Failed(_)) {
+
+    if replica.epoch == 0 && record.epoch > 0 && !matches!(replica.state, ReplicaState::Failed(_)) {
         return Err(CommandError::new(format!("the replica of {volume} on {radiator} is empty: it never had the data"))
             .with_hint(
                 "if the data should be there, check that the disk of its volumes is mounted; otherwise choose another \
                  radiator, or restore the service from its backup",
             ));
     }
+
     if is_torn(&node) {
         let name = |node: &NodeId| state.members.get(node).map(|member| member.name.to_string());
-        let others: Vec<String> =
-            v.replicas.keys().filter(|other| **other != node && !is_torn(other)).filter_map(name).collect();
+        let others: Vec<String> = record
+            .replicas
+            .keys()
+            .filter(|other| **other != node && !is_torn(other))
+            .filter_map(name)
+            .collect();
         let others = if others.is_empty() { "no other radiator".into() } else { others.join(", ") };
         return Err(CommandError::new(format!(
             "the replica of {volume} on {radiator} is incomplete: its last resync was interrupted. A \
              complete replica is on {others}: turn that on again, or restore the service from its backup"
         )));
     }
+
     Ok(Command::Promote {
-        epoch: v.epoch,
-        set_was: v.set_version,
+        epoch: record.epoch,
+        set_was: record.set_version,
         volume,
         node,
         positions: Default::default(),
@@ -491,12 +529,14 @@ mod tests {
             replicas: [(box_volume(), replica(epoch, torn))].into(),
             ..Report::default()
         };
+
         let reports = [(2, report(2, 1, true)), (3, report(3, 1, false))].into();
         let leader = LeaderView { leader: 2, reports, ..LeaderView::default() };
         let promote = |node: u64| {
             let radiator = state.members[&node].name.clone();
             promote(&state, volume.clone(), &radiator, Some(&leader))
         };
+
         let refused = promote(2).unwrap_err().to_string();
         let first = &state.members[&1].name;
         let third = &state.members[&3].name;
@@ -506,6 +546,7 @@ mod tests {
         );
         assert!(promote(3).is_ok());
         assert!(promote(1).unwrap_err().to_string().contains("has not reported"));
+
         let reports = [(1, report(1, 0, false))].into();
         let leader = LeaderView { leader: 2, reports, ..LeaderView::default() };
         let empty = super::promote(&state, volume, first, Some(&leader)).unwrap_err();

@@ -1,5 +1,5 @@
-//! The parts of the daemon, put together. Only what starts tasks or passes requests on sees all of them; each part has
-//! what it uses.
+//! The parts of the daemon, put together. Only the code that starts workers or passes requests on sees all of them.
+//! Each part has just what it uses.
 
 use super::home_watch::HomeWatch;
 use super::updates::Updates;
@@ -48,9 +48,9 @@ const HOOKS: ServiceHooks = ServiceHooks {
 #[derive(Debug, Clone)]
 pub struct RunOptions {
     pub paths: Paths,
-    /// Its IP is one of this machine's; other members reach this one at all of them.
+    /// The address to listen on. Its IP is one of this machine's, and other members reach this one at all of them.
     pub listen: SocketAddr,
-    /// The address to tell the home, if a person has given one.
+    /// The address to advertise to the home, if a person has given one.
     pub advertise: Option<SocketAddr>,
     /// The container engine's socket.
     pub engine_socket: PathBuf,
@@ -86,7 +86,7 @@ pub struct Context {
     mail_pauses: Arc<parking_lot::Mutex<thermidor_mail::LoginPauses>>,
 }
 
-/// Each feature writes the files of its recipe.
+/// Returns the function that lets each feature write the files of its recipe.
 fn recipe_files(node: Node, mail: MailConfigs) -> Arc<WriteFiles> {
     Arc::new(move |state, name, recipe, folder| match recipe {
         RecipeSpec::Mail(settings) => mail.write_mail_config(state, name, settings, folder),
@@ -116,6 +116,8 @@ impl Context {
         let engine = Engine::new(EngineConfig { socket: options.engine_socket, guard_dir, ..config })?;
         let shared = SharedObserved::default();
         shared.lock().apps = AppRuns::load(&paths.run);
+
+        // The engine masks the home's secrets, so it is only complete once the sealed declaration is there.
         let build_contexts = BuildContexts::new(node.clone(), &paths);
         let mail_configs = MailConfigs::new(node.clone(), paths.clone());
         let write_files = recipe_files(node.clone(), mail_configs.clone());
@@ -125,6 +127,7 @@ impl Context {
         let home = node.state();
         let own_id = node.id();
         let engine = engine.with_layer_rules(move |service| home.borrow().layer_rules(service, own_id));
+
         let volumes = Volumes::new(node.id(), paths.clone(), shared.clone(), node.state());
         let containers = Containers {
             node: node.clone(),
@@ -138,6 +141,7 @@ impl Context {
             shared: shared.clone(),
             hooks: HOOKS,
         };
+
         let mail = mail_configs.clone();
         let backups = Backups {
             node: node.clone(),
@@ -159,9 +163,11 @@ impl Context {
             progress: Default::default(),
             containers: Some(containers.clone()),
         };
+
         let images = ImageHandover::new(containers.clone());
         let updates =
             Updates { containers: containers.clone(), restores: restores.clone(), fetches: Arc::default() };
+
         let heat = SharedHeat::default();
         let upgrades = Upgrades::new(node.clone(), leader.clone(), paths.clone());
         let watch = HomeWatch {
@@ -174,6 +180,7 @@ impl Context {
             shared: shared.clone(),
             sealed: containers.specs.sealed.clone(),
         };
+
         Ok(Self {
             command_sessions: CommandSessions::new(containers.clone()),
             usage: UsageMeter::new(containers.clone()),
@@ -216,6 +223,7 @@ mod tests {
     async fn a_start_goes_through_the_hooks_of_restores() {
         let home = SmallHome::new().await;
         home.apply(declare(&home.state(), home_spec(1))).await;
+
         let root = home.paths.volume("box").join("mnt");
         let staged = root.join(STAGING).join("volumes/box");
         [&staged, &root.join(BEFORE)].iter().for_each(|folder| fs::create_dir_all(folder).unwrap());

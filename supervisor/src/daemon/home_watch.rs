@@ -1,5 +1,5 @@
-//! Puts the home's status together, and sees to it that somebody hears what it says: the review of its problems, the
-//! heartbeat, the message of a radiator that has no leader, and the record of an outage.
+//! Puts the home's status together, and makes sure that somebody learns of it: through the review of its problems,
+//! the heartbeat, the message of a radiator that has no leader, and the record of an outage.
 
 use super::last_lead::LastLead;
 use super::upgrade::Upgrades;
@@ -30,20 +30,20 @@ use thermidor_worker::Worker;
 use tokio::sync::watch;
 use tracing::warn;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-const BEAT_EVERY: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A radiator that has had no leader for so long says so by itself.
-const ALONE_MAX: Duration = Duration::from_secs(120);
+/// A radiator that has had no leader for so long sends a notification by itself.
+const LEADERLESS_NOTICE_DELAY: Duration = Duration::from_secs(120);
 
-/// A shorter time without a leader is no outage: members start one after another.
+/// A shorter time without a leader is no outage, because members start one after another.
 const OUTAGE_MIN: Duration = Duration::from_secs(20);
-/// A shorter power cut can't be told from a failover, because the leader notes the time only once a minute.
+/// A shorter power cut can't be told from a failover, because the leader records the time only once a minute.
 const POWER_CUT_MIN: Duration = Duration::from_secs(90);
-/// Services have their radiators again by then.
-const SETTLED: Duration = Duration::from_secs(15);
+/// How long after the return of a leader the services have their radiators again.
+const SETTLE_DELAY: Duration = Duration::from_secs(15);
 
-/// Cheap to clone.
+/// The parts of the daemon that the home's status is made from. Cheap to clone.
 #[derive(Clone)]
 pub struct HomeWatch {
     pub node: Node,
@@ -58,11 +58,18 @@ pub struct HomeWatch {
     pub leaderless: Arc<Mutex<Option<Instant>>>,
 }
 
-/// The whole status as this member knows it.
+/// Returns the whole status as this member knows it.
 pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> HomeStatus {
     let node = &parts.node;
     let mut home = HomeStatus::of(state, view);
-    home.refused = node.refusal().filter(|_| view.is_none()).map(|why| why.to_string());
+    let refusal = node.refusal();
+    if view.is_none() {
+        home.refused = refusal.map(|reason| reason.to_string());
+    } else {
+        home.refused = None;
+    }
+
+    // Without a leader, this member adds what it knows itself.
     if view.is_none() && home.refused.is_none() {
         home.add_unreachable(state, voting_members(node), &node.unreachable_voters());
         home.leaderless_ms = parts.leaderless.lock().map(|since| since.elapsed().as_millis() as u64);
@@ -72,6 +79,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
         let paused = parts.shared.lock().services.names_where(|it| it.paused_lease.is_some());
         home.services.iter_mut().for_each(|line| line.paused = paused.contains(line.name.as_str()));
     }
+
     let (statuses, warnings) = backups::backup_statuses(state);
     home.backups = statuses;
     home.add_problems(warnings);
@@ -79,10 +87,12 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
     home.add_problems(parts.upgrades.problem());
     home.add_problems(backups::untested_problem(state, unix_ms()));
     home.add_problems(thermidor_heat::heater_watch::problems(&parts.heat, state, node.id()));
+
     let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };
     let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
     home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));
     home.add_problems(node.rolled_back_disk_warning().map(|problem| problem.about(here())));
+
     if let Some(spec) = state.spec() {
         home.own_secret_channels = spec.own_secret_channels(state, |name| open_named(node, state, name).ok());
     }
@@ -91,19 +101,19 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
 }
 
 /// A time in which this member had no leader.
-struct Solitude {
+struct LeaderlessPeriod {
     since: Instant,
-    /// When it had last led the home, if its machine has been off since.
+    /// When this member had last led the home, if its machine has been off since.
     off_since_ms: Option<UnixMs>,
-    /// The voters that it could not reach.
+    /// The voters that this member could not reach.
     missing: BTreeSet<String>,
     /// For how long the leader had led with a majority when this member reached it again.
     led_for: Duration,
-    is_told: bool,
-    tell_at: Instant,
+    has_notified: bool,
+    notify_at: Instant,
 }
 
-impl Solitude {
+impl LeaderlessPeriod {
     fn begin(off_since_ms: Option<UnixMs>) -> Self {
         let since = Instant::now();
         Self {
@@ -111,15 +121,15 @@ impl Solitude {
             off_since_ms,
             missing: BTreeSet::new(),
             led_for: Duration::ZERO,
-            is_told: false,
-            tell_at: since + ALONE_MAX,
+            has_notified: false,
+            notify_at: since + LEADERLESS_NOTICE_DELAY,
         }
     }
 
-    /// A past one goes on if its all-clear or its power cut is still to be reported.
+    /// Resumes the past period if its all-clear or its power cut is still to be reported, or else begins a new one.
     fn begin_or_resume(past: &mut Option<(Self, Instant)>) -> Self {
-        let unreported = past.take_if(|(alone, _)| alone.is_told || alone.off_since_ms.is_some());
-        unreported.map_or_else(|| Self::begin(None), |(alone, _)| alone)
+        let unreported = past.take_if(|(period, _)| period.has_notified || period.off_since_ms.is_some());
+        unreported.map_or_else(|| Self::begin(None), |(period, _)| period)
     }
 }
 
@@ -130,16 +140,16 @@ pub struct HomeMonitor {
     seen_problems: watch::Sender<Vec<Problem>>,
     last_lead: LastLead,
     /// The present period without a leader.
-    leaderless: Option<Solitude>,
+    leaderless: Option<LeaderlessPeriod>,
     /// The last period without a leader and its end, until it is recorded.
-    past: Option<(Solitude, Instant)>,
+    past: Option<(LeaderlessPeriod, Instant)>,
     next_heartbeat: Instant,
 }
 
 impl HomeMonitor {
     pub fn new(parts: HomeWatch, paths: &Paths, seen_problems: watch::Sender<Vec<Problem>>) -> Self {
         let (last_lead, off_since_ms) = LastLead::open(paths);
-        let leaderless = off_since_ms.map(|at| Solitude::begin(Some(at)));
+        let leaderless = off_since_ms.map(|at| LeaderlessPeriod::begin(Some(at)));
         Self { parts, seen_problems, last_lead, leaderless, past: None, next_heartbeat: Instant::now() }
     }
 
@@ -148,12 +158,12 @@ impl HomeMonitor {
         *self.parts.leaderless.lock() = None;
         if let Some(period) = self.leaderless.take() {
             let led_for = Duration::from_millis(view.leading_ms);
-            self.past = Some((Solitude { led_for, ..period }, Instant::now()));
+            self.past = Some((LeaderlessPeriod { led_for, ..period }, Instant::now()));
         }
 
         let node = &self.parts.node;
-        if let Some((period, ended)) = self.past.take_if(|(_, ended)| ended.elapsed() >= SETTLED)
-            && let Some(fact) = after_solitude(state, node.id(), &period, ended)
+        if let Some((period, ended)) = self.past.take_if(|(_, ended)| ended.elapsed() >= SETTLE_DELAY)
+            && let Some(fact) = event_after_period(state, node.id(), &period, ended)
             && let Err(e) = record(node, Command::Record { fact: Box::new(fact) }).await
         {
             warn!("can't record the end of an outage yet: {e}");
@@ -182,9 +192,9 @@ impl HomeMonitor {
 
         if verdict.level != Level::Down && self.next_heartbeat <= Instant::now() {
             // The next heartbeat is due a little early, so that it is not a tick late.
-            self.next_heartbeat = Instant::now() + BEAT_EVERY - LOOK_EVERY / 2;
-            if let Err(why) = notifier::beat(&self.parts.sealed, &state).await {
-                warn!("can't send the heartbeat: {why:#}");
+            self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL - CHECK_INTERVAL / 2;
+            if let Err(error) = notifier::beat(&self.parts.sealed, &state).await {
+                warn!("can't send the heartbeat: {error:#}");
             }
         }
     }
@@ -198,7 +208,7 @@ impl Worker for HomeMonitor {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(LOOK_EVERY)
+        Some(CHECK_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -206,7 +216,7 @@ impl Worker for HomeMonitor {
         let state = node.state().borrow();
         let leadership = node.leadership().borrow().clone();
         if leadership.leader.is_some() {
-            self.last_lead.note(leadership.is_me);
+            self.last_lead.record(leadership.is_me);
         }
 
         // A follower that is in contact with its leader has nothing to check. A leader may have lost its majority.
@@ -218,9 +228,10 @@ impl Worker for HomeMonitor {
         }
 
         let Some(view) = leader.ask_view().await else {
-            let period = self.leaderless.get_or_insert_with(|| Solitude::begin_or_resume(&mut self.past));
+            let period =
+                self.leaderless.get_or_insert_with(|| LeaderlessPeriod::begin_or_resume(&mut self.past));
             *self.parts.leaderless.lock() = Some(period.since);
-            be_alone(&self.parts, &state, period).await;
+            handle_leaderless(&self.parts, &state, period).await;
             return Ok(());
         };
 
@@ -232,57 +243,61 @@ impl Worker for HomeMonitor {
     }
 }
 
-async fn be_alone(parts: &HomeWatch, state: &State, alone: &mut Solitude) {
+/// Records the missing voters, and notifies the household once this member has had no leader for too long.
+async fn handle_leaderless(parts: &HomeWatch, state: &State, period: &mut LeaderlessPeriod) {
     let node = &parts.node;
-    alone.missing.extend(node.unreachable_voters().into_iter().map(|voter| state.name_of(voter)));
+    period.missing.extend(node.unreachable_voters().into_iter().map(|voter| state.name_of(voter)));
+
     let is_off =
         state.members.get(&node.id()).is_some_and(|member| member.off.is_some_and(|off| off.power_off));
-    if alone.is_told || is_off || node.refusal().is_some() || Instant::now() < alone.tell_at {
+    if period.has_notified || is_off || node.refusal().is_some() || Instant::now() < period.notify_at {
         return;
     }
+
     let verdict = Verdict::in_status(&status(parts, state, None), unix_ms());
     let shown = verdict.problems.iter().filter(|it| !it.is_moot());
     let details: Vec<String> = shown.flat_map(Problem::sentences).collect();
     let text = format!("{} reports: {} {}", state.name_of(node.id()), verdict.text, details.join(" "));
     match notifier::notify_directly(&parts.sealed, state, Some(ProblemCode::NoQuorum), &text).await {
-        Ok(()) => alone.is_told = true,
-        Err(why) => warn!("can't send the message that the home has no majority: {why:#}"),
+        Ok(()) => period.has_notified = true,
+        Err(error) => warn!("can't send the message that the home has no majority: {error:#}"),
     }
-    alone.tell_at = Instant::now() + BEAT_EVERY;
+    period.notify_at = Instant::now() + HEARTBEAT_INTERVAL;
 }
 
-/// The event about a time without a leader that has ended `SETTLED` ago. No lease is renewed without a majority, so
-/// it was an outage if the others had no leader either, and all services were resumed or started anew at its end.
-/// Otherwise only this member was away.
-fn after_solitude(state: &State, me: NodeId, alone: &Solitude, ended: Instant) -> Option<Fact> {
-    let ended_ms = unix_ms().saturating_sub((ended.elapsed() + SETTLED).as_millis() as u64);
+/// Returns the event about a leaderless period that has ended `SETTLE_DELAY` ago. No lease is renewed without a
+/// majority, so the period was an outage if the others had no leader either, and all services were resumed or started
+/// anew at its end. Otherwise only this member was away.
+fn event_after_period(state: &State, me: NodeId, period: &LeaderlessPeriod, ended: Instant) -> Option<Fact> {
+    let ended_ms = unix_ms().saturating_sub((ended.elapsed() + SETTLE_DELAY).as_millis() as u64);
     let restarted_ms = state.services.values().filter(|it| it.active.is_some()).map(|it| it.since_ms).min();
-    let off = alone.off_since_ms.zip(restarted_ms).and_then(|times| power_cut(state, me, times));
-    let away = off.unwrap_or(ended - alone.since);
-    let leaderless = away.saturating_sub(alone.led_for);
+    let off = period.off_since_ms.zip(restarted_ms).and_then(|times| power_cut(state, me, times));
+    let away = off.unwrap_or(ended - period.since);
+    let leaderless = away.saturating_sub(period.led_for);
+
     let was_outage = off.is_some() || (leaderless >= OUTAGE_MIN && have_all_returned(state, ended_ms));
     let lasted_ms = away.as_millis() as u64;
     if !was_outage {
-        return alone
-            .is_told
+        return period
+            .has_notified
             .then(|| OutageEvent::RadiatorIsBack { radiator: state.name_of(me), lasted_ms }.into());
     }
 
     let cause = if off.is_some() {
         OutageCause::PowerCut
-    } else if alone.missing.is_empty() {
+    } else if period.missing.is_empty() {
         OutageCause::NoLeader
     } else {
-        OutageCause::Unreached { from: state.name_of(me), voters: alone.missing.iter().cloned().collect() }
+        OutageCause::Unreached { from: state.name_of(me), voters: period.missing.iter().cloned().collect() }
     };
     let mut active = state.services.values().filter(|it| it.active.is_some());
     let were_only_paused = off.is_none() && active.all(|it| it.since_ms < ended_ms);
     let fact = Fact::from(OutageEvent::Ended { lasted_ms, cause, were_only_paused });
 
-    // Each member that was without a leader gets here, and the first one records it.
-    let says_as_much = |other: &Event| other.at_ms >= ended_ms && other.fact.weight() >= fact.weight();
+    // Each member that was without a leader gets here, and the first one records the outage.
+    let covers_this_outage = |other: &Event| other.at_ms >= ended_ms && other.fact.weight() >= fact.weight();
     let last = state.last_event(|other| matches!(other, Fact::Outage(OutageEvent::Ended { .. })));
-    if last.is_some_and(says_as_much) { None } else { Some(fact) }
+    if last.is_some_and(covers_this_outage) { None } else { Some(fact) }
 }
 
 /// Whether there are active services, and each has been started anew or gone on after a pause since then.
@@ -292,16 +307,17 @@ fn have_all_returned(state: &State, since_ms: UnixMs) -> bool {
         let pause = state.last_event(
             |fact| matches!(fact, Fact::Radiator(RadiatorEvent::Paused { radiator, .. }) if *radiator == active),
         );
-        Some(service.since_ms.max(pause.map_or(0, |told| told.at_ms)))
+        Some(service.since_ms.max(pause.map_or(0, |event| event.at_ms)))
     });
     returned_ms.min().is_some_and(|at| at >= since_ms)
 }
 
-/// For how long the whole home was off, from when this member last led it and when the first service was started anew.
-/// `None` if the others went on: they then take services over at once, and soon miss this member.
+/// Returns for how long the whole home was off, from when this member last led it until the first service was started
+/// anew. Returns `None` if the others went on: they then take services over at once, and soon miss this member.
 fn power_cut(state: &State, me: NodeId, (led_ms, restarted_ms): (UnixMs, UnixMs)) -> Option<Duration> {
     let here = ProblemSubject::Radiator { name: state.name_of(me) };
     let missed = state.problems.get(&ProblemId::new(ProblemCode::RadiatorUnreachable, here));
+
     let off = Duration::from_millis(restarted_ms.saturating_sub(led_ms));
     let has_gone_on = missed.is_some_and(|it| it.is_reported() && it.due_ms <= restarted_ms);
     (off >= POWER_CUT_MIN && !has_gone_on).then_some(off)
@@ -331,26 +347,31 @@ mod tests {
     fn an_outage_is_told_only_if_the_others_had_no_leader_either() {
         let mut state = thermidor_model::testing::serving_home(3, 1);
         record(&mut state, unix_ms(), pause_of("salon"));
-        for (since_ms, led_s, words) in
+        for (since_ms, led_s, text) in
             [(0, 2, Some("were paused for")), (unix_ms(), 2, Some("were down for")), (unix_ms(), 33, None)]
         {
             state.services.values_mut().for_each(|it| it.since_ms = since_ms);
             let ended = Instant::now();
             let since = ended - Duration::from_secs(35);
-            let alone = Solitude { since, led_for: Duration::from_secs(led_s), ..Solitude::begin(None) };
-            match (after_solitude(&state, 1, &alone, ended), words) {
-                (Some(fact), Some(words)) => assert!(Wording::of(&fact).text.contains(words), "{fact:?}"),
-                (event, _) => assert!(event.is_none() && words.is_none(), "{event:?}"),
+            let period = LeaderlessPeriod {
+                since,
+                led_for: Duration::from_secs(led_s),
+                ..LeaderlessPeriod::begin(None)
+            };
+            match (event_after_period(&state, 1, &period, ended), text) {
+                (Some(fact), Some(text)) => assert!(Wording::of(&fact).text.contains(text), "{fact:?}"),
+                (event, _) => assert!(event.is_none() && text.is_none(), "{event:?}"),
             }
         }
     }
 
     #[test]
     fn a_standstill_that_was_told_keeps_its_all_clear_if_the_leader_is_lost_again() {
-        let mut past = Some((Solitude { is_told: true, ..Solitude::begin(None) }, Instant::now()));
-        let again = Solitude::begin_or_resume(&mut past);
+        let mut past =
+            Some((LeaderlessPeriod { has_notified: true, ..LeaderlessPeriod::begin(None) }, Instant::now()));
+        let again = LeaderlessPeriod::begin_or_resume(&mut past);
         assert!(past.is_none());
-        let event = after_solitude(&State::default(), 1, &again, Instant::now());
+        let event = event_after_period(&State::default(), 1, &again, Instant::now());
         assert!(matches!(event, Some(Fact::Outage(OutageEvent::RadiatorIsBack { .. }))), "{event:?}");
     }
 }

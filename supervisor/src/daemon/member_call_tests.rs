@@ -6,7 +6,7 @@ use std::sync::Arc;
 use thermidor_radiator::member_call::{Body, MemberCall};
 
 #[track_caller]
-fn assert_kept<B: Body>(bytes: &'static str) {
+fn assert_round_trip<B: Body>(bytes: &'static str) {
     assert_eq!(B::from_bytes(bytes.into()).unwrap().to_bytes().unwrap(), bytes);
 }
 
@@ -14,7 +14,7 @@ fn assert_kept<B: Body>(bytes: &'static str) {
 fn the_steps_of_an_upgrade_travel_as_in_released_versions() {
     assert_eq!(UpgradeCall::NAME, "upgrade");
     assert!(handlers(&Arc::default()).contains_key(UpgradeCall::NAME));
-    assert_kept::<UpgradeCall>("\"inspect\"\n");
-    assert_kept::<UpgradeCall>("{\"receive\":{\"file\":\"/a\",\"offset\":0}}\n!<arch>\n");
-    assert_kept::<<UpgradeCall as MemberCall>::Answer>(r#"{"later":1}"#);
+    assert_round_trip::<UpgradeCall>("\"inspect\"\n");
+    assert_round_trip::<UpgradeCall>("{\"receive\":{\"file\":\"/a\",\"offset\":0}}\n!<arch>\n");
+    assert_round_trip::<<UpgradeCall as MemberCall>::Answer>(r#"{"later":1}"#);
 }

@@ -14,10 +14,11 @@ use thermidor_radiator::command_support::{COMMAND_TIMEOUT, member};
 use thermidor_radiator::leader::Leader;
 use thermidor_raft::Node;
 
-/// How long the caller waits until the secrets are sealed again; that continues without the caller.
-const SEALED_MAX: Duration = Duration::from_secs(20);
+/// How long the command waits until the secrets are sealed again. The sealing continues without it.
+const SEALING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Refuses everything if a later step would be refused. After an interruption it can be run again.
+/// Removes a stolen radiator and replaces the keys. It does nothing if a later step would be refused, and can be run
+/// again after an interruption.
 pub(super) async fn leave_stolen(
     leader: &Leader,
     node: &Node,
@@ -28,15 +29,18 @@ pub(super) async fn leave_stolen(
     if identity.own.role == Role::Witness {
         return Err(CommandError::advised("a witness holds no keys", ": ", "run this on a radiator"));
     }
-    let thief_has = stolen_member(state, radiator)?;
-    if thief_has == Some(node.id()) {
+
+    let stolen = stolen_member(state, radiator)?;
+    if stolen == Some(node.id()) {
         return Err(CommandError::advised(
             format!("this is {radiator}"),
             ": ",
             "run this on a radiator that you still have",
         ));
     }
-    check_steps(state, thief_has)?;
+    check_steps(state, stolen)?;
+
+    // The report lists what the thief can read and the home does not replace by itself.
     let is_replaced_by_home = |name: &str| {
         [DKIM_SECRETS, ACME_SECRETS, OWN_SECRETS, SITE_SECRETS].iter().any(|prefix| name.starts_with(prefix))
     };
@@ -44,8 +48,9 @@ pub(super) async fn leave_stolen(
     let services = state.spec().into_iter().flat_map(|spec| &spec.services);
     let variables_of =
         services.filter(|(_, it)| it.has_variables()).map(|(name, _)| name.to_string()).collect();
-    if let Some(thief) = thief_has {
-        leader.request_removal(thief).await?;
+
+    if let Some(id) = stolen {
+        leader.request_removal(id).await?;
     }
     let changed = node.change_keys(within(COMMAND_TIMEOUT)).await;
     let number = changed.map_err(|e| {
@@ -55,14 +60,15 @@ pub(super) async fn leave_stolen(
             format!("run `thermidor leave {radiator} --stolen` again"),
         )
     })?;
-    let mut applied = node.state();
-    let sealed = applied.wait_for(|s| s.keys.number >= number && !s.keys.is_rotating_keys());
-    let sealed_anew = tokio::time::timeout(SEALED_MAX, sealed).await.is_ok_and(|s| s.is_ok());
+
+    let mut states = node.state();
+    let sealed = states.wait_for(|s| s.keys.number >= number && !s.keys.is_rotating_keys());
+    let sealed_anew = tokio::time::timeout(SEALING_TIMEOUT, sealed).await.is_ok_and(|s| s.is_ok());
     let waits_for = members_without_keys(&node.state().borrow());
     Ok(RemovedStolenRadiator { version: VERSION, secrets, variables_of, waits_for, sealed_anew })
 }
 
-/// The member that was stolen; `None`: it has left already, and only the keys are still to be replaced.
+/// Returns the stolen member, or `None` if it has left already and only the keys are still to be replaced.
 fn stolen_member(state: &State, radiator: &RadiatorName) -> Result<Option<NodeId>, CommandError> {
     match state.node(radiator) {
         None if state.has_left(radiator) => Ok(None),
@@ -70,18 +76,19 @@ fn stolen_member(state: &State, radiator: &RadiatorName) -> Result<Option<NodeId
     }
 }
 
-/// Checks that both steps would be accepted.
-fn check_steps(state: &State, thief_has: Option<NodeId>) -> Result<(), CommandError> {
+/// Checks that both the removal and the change of keys would be accepted.
+fn check_steps(state: &State, stolen: Option<NodeId>) -> Result<(), CommandError> {
     let mut after = state.clone();
     let change = Command::ChangeKeys {
         number_was: state.keys.number,
         authority_pem: state.authority_pem.clone(),
         home_key_hash: String::new(),
     };
-    let leave = thief_has.map(|node| Command::Leave { node });
+    let leave = stolen.map(|node| Command::Leave { node });
+
     for command in leave.into_iter().chain([change]) {
-        if let Outcome::Refused(why) = after.apply(&Proposal { at_ms: 0, command }) {
-            return Err(why.into());
+        if let Outcome::Refused(refusal) = after.apply(&Proposal { at_ms: 0, command }) {
+            return Err(refusal.into());
         }
     }
     Ok(())
@@ -98,6 +105,7 @@ mod tests {
         let [bureau, cave, nobody] = ["bureau", "cave", "nobody"].map(|n| RadiatorName::new(n).unwrap());
         assert!(stolen_member(&state, &nobody).unwrap_err().to_string().contains("thermidor radiator ls"));
         assert_eq!(stolen_member(&state, &bureau).unwrap(), Some(2));
+
         let unknown = check_steps(&state, Some(2)).unwrap_err();
         assert!(unknown.to_string().contains("switch it on"), "{unknown}");
         for node in [1, 3] {
@@ -105,6 +113,7 @@ mod tests {
             state.apply(&Proposal { at_ms: 0, command: pin });
         }
         check_steps(&state, Some(2)).unwrap();
+
         // A plain `leave` was run first.
         state.apply(&Proposal { at_ms: 0, command: Command::Leave { node: 2 } });
         flood(&mut state);

@@ -15,8 +15,8 @@ use thermidor_services::recipe::publications::{PortKind, publications};
 use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
-/// How soon to look again whether the guard has added the address.
-const ADDRESS_AGAIN: Duration = Duration::from_secs(1);
+/// How often to check whether the guard has added the floating address.
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the holder of the floating address has to keep.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,13 +34,13 @@ pub struct RouterForwarder {
     duty: Option<ForwardDuty>,
     /// The keeper, and the address that it forwards to.
     keeper: Option<(Ipv4Addr, ForwardKeeper)>,
-    /// The time until the next round, unless the duty changes.
-    delay: Duration,
+    /// The time until the next round, unless the duty changes. `None` if only such a change begins one.
+    delay: Option<Duration>,
 }
 
 impl RouterForwarder {
     pub fn new(node: Node, shared: SharedObserved) -> Self {
-        Self { states: node.state(), node, shared, duty: None, keeper: None, delay: Duration::MAX }
+        Self { states: node.state(), node, shared, duty: None, keeper: None, delay: None }
     }
 }
 
@@ -68,9 +68,9 @@ impl Worker for RouterForwarder {
         let (problem, delay) = match &self.duty {
             Some(ForwardDuty { to, forwards }) => {
                 let (_, keeper) = self.keeper.get_or_insert_with(|| (*to, ForwardKeeper::new(*to)));
-                keep(keeper, *to, forwards).await
+                keep_forwards(keeper, *to, forwards).await
             }
-            None => (None, Duration::MAX),
+            None => (None, None),
         };
         self.delay = delay;
         self.shared.lock().set_problems(ProblemCode::RouterForwards, Vec::from_iter(problem));
@@ -80,40 +80,43 @@ impl Worker for RouterForwarder {
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         tokio::select! {
             changed = self.states.wait_for(|state| duty(state, self.node.id()) != self.duty) => drop(changed?),
-            () = tokio::time::sleep(self.delay) => {}
+            () = tokio::time::sleep(self.delay.unwrap_or(Duration::MAX)) => {}
         }
         Ok(())
     }
 }
 
-/// One round; returns what is wrong, and the time until the next.
-async fn keep(
+/// Renews the wanted forwards. Returns what is wrong, and the time until the next round if one is needed.
+async fn keep_forwards(
     keeper: &mut ForwardKeeper,
     to: Ipv4Addr,
     wanted: &BTreeSet<Forward>,
-) -> (Option<Problem>, Duration) {
+) -> (Option<Problem>, Option<Duration>) {
     if wanted.is_empty() && keeper.is_idle() {
-        return (None, Duration::MAX);
+        return (None, None);
     }
+
     // An address that stays away is reported by the guard.
     if UdpSocket::bind((to, 0)).is_err_and(|e| e.kind() == std::io::ErrorKind::AddrNotAvailable) {
-        return (None, ADDRESS_AGAIN);
+        return (None, Some(ADDRESS_POLL_INTERVAL));
     }
+
     let outcome = keeper.keep(wanted, Instant::now()).await;
-    (problem(to, wanted, outcome), keeper.pause(Instant::now()))
+    (problem(to, wanted, outcome), Some(keeper.pause(Instant::now())))
 }
 
-/// Works only while the former floating address is still here.
+/// Removes the forwards to a former floating address. That works only while this machine still has the address.
 async fn remove_all(mut keeper: ForwardKeeper, to: Ipv4Addr) {
     if keeper.is_idle() {
         return;
     }
-    let why = match keeper.keep(&BTreeSet::new(), Instant::now()).await {
+
+    let reason = match keeper.keep(&BTreeSet::new(), Instant::now()).await {
         Ok(outcome) if outcome.remaining.is_empty() => return,
         Ok(outcome) => with_reasons(&outcome.remaining),
-        Err(why) => why.to_string(),
+        Err(reason) => reason.to_string(),
     };
-    warn!("the router's forwards to the former address {to} stay until their leases end: {why}");
+    warn!("the router's forwards to the former address {to} stay until their leases end: {reason}");
 }
 
 fn floating_ipv4(state: &State) -> Option<Ipv4Addr> {
@@ -124,19 +127,27 @@ fn floating_ipv4(state: &State) -> Option<Ipv4Addr> {
 }
 
 fn duty(state: &State, node: NodeId) -> Option<ForwardDuty> {
-    let to = floating_ipv4(state).filter(|_| state.address.holder == Some(node))?;
+    let to = floating_ipv4(state)?;
+    if state.address.holder != Some(node) {
+        return None;
+    }
     Some(ForwardDuty { to, forwards: wanted_forwards(state.spec()?) })
 }
 
-/// The ports of mail and vault, and those of the web server if it has a site for the internet.
+/// Returns the ports of mail and vault, and those of the web server if it has a site for the internet.
 fn wanted_forwards(spec: &HomeSpec) -> BTreeSet<Forward> {
+    if !spec.router_forwards {
+        return BTreeSet::new();
+    }
+
     let mut by_outer_port = BTreeMap::new();
-    for service in spec.services.values().filter(|_| spec.router_forwards) {
+    for service in spec.services.values() {
         let is_web = match &service.recipe {
             Some(RecipeSpec::Mail(_) | RecipeSpec::Vault(_)) => false,
             Some(RecipeSpec::Web(_)) if spec.has_public_site() => true,
             _ => continue,
         };
+
         for port in publications(service).into_iter().filter(|port| port.kind != PortKind::Inner) {
             // Browsers and certificate authorities come to 80 and 443, wherever the web server is published.
             let outer = if is_web { port.target } else { port.published };
@@ -153,37 +164,47 @@ fn problem(
     outcome: Result<ForwardOutcome, DnsError>,
 ) -> Option<Problem> {
     let advised = |text, hint: &str| Some(Problem::new(ProblemCode::RouterForwards, text).advise(". ", hint));
-    let stay = "Most routers end a forward within an hour; to be sure, remove it in the router's settings";
-    let friend = "let a friend with a public address pass connections on, with `gateway:` in home.yaml";
-    let by_hand = format!("or forward the ports to {to} by hand and remove `router: forward` from home.yaml");
+    let removal_hint =
+        "Most routers end a forward within an hour; to be sure, remove it in the router's settings";
+    let gateway_hint = "let a friend with a public address pass connections on, with `gateway:` in home.yaml";
+    let manual_hint =
+        format!("or forward the ports to {to} by hand and remove `router: forward` from home.yaml");
+
     let outcome = match outcome {
         Ok(outcome) => outcome,
-        Err(why) if wanted.is_empty() => {
-            return advised(format!("can't ask the router to remove its forwards to {to} ({why})"), stay);
+        Err(reason) if wanted.is_empty() => {
+            return advised(
+                format!("can't ask the router to remove its forwards to {to} ({reason})"),
+                removal_hint,
+            );
         }
-        Err(why) => {
-            let text = format!("can't ask the router to forward {} ({why})", ports(wanted));
-            return advised(text, &format!("Switch on NAT-PMP or UPnP in the router's settings, {by_hand}"));
+        Err(reason) => {
+            let text = format!("can't ask the router to forward {} ({reason})", ports(wanted));
+            return advised(
+                text,
+                &format!("Switch on NAT-PMP or UPnP in the router's settings, {manual_hint}"),
+            );
         }
     };
+
     match outcome.outer {
         Some(outer) if is_private(outer) && !wanted.is_empty() => advised(
             format!(
                 "the router's outer address {outer} is behind another NAT, so its forwards don't reach the internet"
             ),
-            &format!("Ask the provider for a public IPv4 address, or {friend}"),
+            &format!("Ask the provider for a public IPv4 address, or {gateway_hint}"),
         ),
         None if !wanted.is_empty() => advised(
             "the router has no public address, so its forwards don't reach the internet".into(),
-            &format!("If its line is up, it is behind another NAT: {friend}"),
+            &format!("If its line is up, it is behind another NAT: {gateway_hint}"),
         ),
         _ if !outcome.refused.is_empty() => advised(
             format!("the router refuses to forward {}", with_reasons(&outcome.refused)),
-            &format!("Allow that in the router's settings for NAT-PMP or UPnP, {by_hand}"),
+            &format!("Allow that in the router's settings for NAT-PMP or UPnP, {manual_hint}"),
         ),
         _ if !outcome.remaining.is_empty() => advised(
             format!("the router refuses to stop forwarding {}", with_reasons(&outcome.remaining)),
-            stay,
+            removal_hint,
         ),
         _ => None,
     }
@@ -194,15 +215,16 @@ fn ports(forwards: &BTreeSet<Forward>) -> String {
     format!("{} {}", if list.len() == 1 { "port" } else { "ports" }, list.join(", "))
 }
 
-/// `ports 25, 443 (a reason) and port 80 (another)`.
+/// Formats forwards as in `ports 25, 443 (a reason) and port 80 (another)`.
 fn with_reasons(forwards: &BTreeMap<Forward, DnsError>) -> String {
     let mut by_reason: BTreeMap<String, BTreeSet<Forward>> = BTreeMap::new();
-    for (forward, why) in forwards {
-        by_reason.entry(why.to_string()).or_default().insert(*forward);
+    for (forward, reason) in forwards {
+        by_reason.entry(reason.to_string()).or_default().insert(*forward);
     }
+
     by_reason
         .iter()
-        .map(|(why, forwards)| format!("{} ({why})", ports(forwards)))
+        .map(|(reason, forwards)| format!("{} ({reason})", ports(forwards)))
         .collect::<Vec<_>>()
         .join(" and ")
 }
@@ -238,12 +260,15 @@ mod tests {
     #[test]
     fn a_router_that_tells_a_private_address_is_reported_although_it_forwards() {
         let wanted = [Forward { outer: 25, inner: 25, udp: false }].into();
-        let said = |outer: [u8; 4]| {
+        let message = |outer: [u8; 4]| {
             let outcome = ForwardOutcome { outer: Some(outer.into()), ..ForwardOutcome::default() };
             problem([10, 0, 0, 50].into(), &wanted, Ok(outcome)).map(|problem| problem.to_string())
         };
-        assert_eq!(said([192, 0, 2, 1]), None);
-        let said = said([100, 64, 0, 2]).unwrap();
-        assert!(said.contains("100.64.0.2 is behind another NAT") && said.contains("`gateway:`"), "{said}");
+        assert_eq!(message([192, 0, 2, 1]), None);
+        let message = message([100, 64, 0, 2]).unwrap();
+        assert!(
+            message.contains("100.64.0.2 is behind another NAT") && message.contains("`gateway:`"),
+            "{message}"
+        );
     }
 }

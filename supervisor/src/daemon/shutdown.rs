@@ -1,4 +1,4 @@
-//! The end of the daemon. Alone it leaves the services running; with its machine it hands them over first.
+//! The end of the daemon. If only the daemon stops, services go on. If the machine stops, they are handed over first.
 
 use std::time::{Duration, Instant};
 use thermidor_heat::thermostat::ThermostatStop;
@@ -13,16 +13,17 @@ use thermidor_raft::Node;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
 
-const HANDOVER_MAX: Duration = Duration::from_secs(90);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// How long it waits for a leader that knows of the shutdown.
-const UNHEARD_MAX: Duration = Duration::from_secs(3);
+/// How long the handover waits for a leader that knows of the shutdown.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long it waits for the tie-breaker to be disarmed.
-const DISARM_MAX: Duration = Duration::from_secs(3);
+/// How long the daemon waits for the tie-breaker to be disarmed.
+const DISARM_TIMEOUT: Duration = Duration::from_secs(3);
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// What a signal has asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
     Daemon,
@@ -38,6 +39,7 @@ pub async fn stop_signal() -> std::io::Result<Stop> {
         _ = terminate.recv() => systemd::is_shutting_down().await,
         _ = tokio::signal::ctrl_c() => false,
     };
+
     if is_shutdown {
         info!("this machine is shutting down");
         return Ok(Stop::Machine);
@@ -49,16 +51,17 @@ pub async fn stop_signal() -> std::io::Result<Stop> {
 /// Returns once this radiator may lose its power, or waiting is of no use.
 pub async fn hand_over(node: &Node, leader: &Leader, shared: &SharedObserved, thermostat: &ThermostatStop) {
     // From now on nothing moves here. Nothing leaves yet, because the heater's plug may need one of the services.
-    shared.lock().shutdown_began = Some(Instant::now() + HANDOVER_MAX);
+    shared.lock().shutdown_began = Some(Instant::now() + HANDOVER_TIMEOUT);
     shared.report_now.notify_one();
     shared.leases_changed.notify_one();
     thermostat.end_heat().await;
-    let limit = stretched(HANDOVER_MAX);
-    systemd::notify(&format!("EXTEND_TIMEOUT_USEC={}", (limit + 2 * HANDOVER_MAX).as_micros()));
+
+    let timeout = stretched(HANDOVER_TIMEOUT);
+    systemd::notify(&format!("EXTEND_TIMEOUT_USEC={}", (timeout + 2 * HANDOVER_TIMEOUT).as_micros()));
 
     // The leader may be back in a moment, and may also be lost during the handover.
     wait_for_pauses(shared).await;
-    wait_for_handover(node, leader, shared, limit).await;
+    wait_for_handover(node, leader, shared, timeout).await;
     wait_for_pauses(shared).await;
 }
 
@@ -69,38 +72,41 @@ async fn wait_for_pauses(shared: &SharedObserved) {
         if began.elapsed() > stretched_less(2 * LAST_WAIT) {
             return warn!("the shutdown no longer waits for the paused services");
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved, limit: Duration) {
+async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved, timeout: Duration) {
     let began = Instant::now();
     shared.lock().shutdown_began = Some(began);
-    let mut heard = began;
-    let mut told = String::new();
-    while began.elapsed() < limit {
-        tokio::time::sleep(stretched(LOOK_EVERY)).await;
+
+    let mut last_response = began;
+    let mut last_awaited = String::new();
+    while began.elapsed() < timeout {
+        tokio::time::sleep(stretched(POLL_INTERVAL)).await;
         let Some(observed) = leader.ask_observed().await.filter(|it| it.shutdown_ms(node.id()).is_some())
         else {
-            if heard.elapsed() > stretched(UNHEARD_MAX) {
+            if last_response.elapsed() > stretched(LEADER_TIMEOUT) {
                 return warn!("nothing more is handed over: the home has no leader");
             }
             continue;
         };
-        heard = Instant::now();
+
+        last_response = Instant::now();
         let Some(awaited) = awaited_at_shutdown(&node.state().borrow(), &observed, node.id()) else {
             return info!(ms = began.elapsed().as_millis(), "this radiator is ready to shut down");
         };
-        if awaited != told {
+        if awaited != last_awaited {
             info!("the shutdown waits for {awaited}");
-            told = awaited;
+            last_awaited = awaited;
         }
     }
-    warn!("the shutdown no longer waits for {told}");
+    warn!("the shutdown no longer waits for {last_awaited}");
 }
 
 /// Returns once the home is back to one voter, which leads, or that takes too long. Otherwise the partner would take
-/// this radiator for lost, and the services would depend on the place. Does nothing without a tie-breaker.
+/// this radiator for lost, and the services would depend on the tie-breaker's place. Does nothing without a
+/// tie-breaker.
 pub async fn disarm(node: &Node, shared: &SharedObserved) {
     shared.lock().is_ending = true;
     if node.state().borrow().tie_round.is_none() {
@@ -112,17 +118,17 @@ pub async fn disarm(node: &Node, shared: &SharedObserved) {
     let mut leadership = node.leadership();
     let disarmed = async {
         states.wait_for(|state| state.tie_round.is_none()).await?;
-        // It extends the leases only once it knows that it leads.
+        // This member extends the leases only once it knows that it leads.
         leadership.wait_for(|it| it.is_me || !it.voters.iter().eq([&node.id()])).await.map(drop)
     };
-    if !matches!(tokio::time::timeout(stretched_less(DISARM_MAX), disarmed).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout(stretched_less(DISARM_TIMEOUT), disarmed).await, Ok(Ok(()))) {
         warn!("the tie-breaker may still be armed, so the other radiator has to claim it");
     }
 }
 
-/// A leader that is asked to stop passes the leadership on first. An election takes most of a lease, so on a busy
-/// machine an upgrade or a reboot of the leader could end services on every radiator. Returns once another voter leads,
-/// or that has taken as long as an election. Does nothing unless this member leads.
+/// Passes the leadership on before a leader stops. An election takes most of a lease, so on a busy machine an upgrade
+/// or a reboot of the leader could end services on every radiator. Returns once another voter leads, or that has taken
+/// as long as an election. Does nothing unless this member leads.
 pub async fn step_down(node: &Node) {
     let Some(heir) = node.best_heir() else { return };
     let deadline = within(Duration::from_millis(2 * node.state().borrow().timing.election_max_ms));

@@ -1,4 +1,4 @@
-//! Gives the home its time zone, and this member's processes that of the home.
+//! Chooses the home's time zone, and makes this member's processes use it.
 
 use anyhow::Context as _;
 use futures::future::join_all;
@@ -18,13 +18,13 @@ use thermidor_raft::{Node, StateWatch};
 use thermidor_worker::{Stopped, Worker};
 use tracing::warn;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// How long the choice of a zone waits for every radiator.
-const ALL_ANSWERS_TIMEOUT: Duration = Duration::from_secs(600);
+const ALL_RESPONSES_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How often a radiator looks whether somebody has set its machine to another zone.
+/// How often a radiator checks whether somebody has set its machine to another zone.
 const MACHINE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,12 +40,12 @@ pub fn of_machine() -> HomeTimeZone {
     HomeTimeZone { name, rule }
 }
 
-/// The zone of this name in the machine's database.
-fn named(name: &str) -> Option<HomeTimeZone> {
+/// Looks up the zone of this name in the machine's database.
+fn zone_named(name: &str) -> Option<HomeTimeZone> {
     Some(HomeTimeZone { name: Some(name.to_owned()), rule: time_zone::rule_of(name)? })
 }
 
-/// Makes the home's zone that of the daemon and of the processes that start from now on.
+/// Makes the daemon, and the processes that start from now on, use the home's zone.
 pub fn take_over(state: &State, paths: &Paths) {
     let Some(HomeTimeZone { name, rule }) = &state.time_zone else { return };
 
@@ -126,7 +126,7 @@ impl Worker for ZoneChooser {
         let state = self.states.borrow_and_update();
         self.was_undecided = is_undecided(&state);
         if self.was_undecided {
-            let has_waited_long = self.began.elapsed() >= ALL_ANSWERS_TIMEOUT;
+            let has_waited_long = self.began.elapsed() >= ALL_RESPONSES_TIMEOUT;
             let proposed = propose_zone(&self.node, &state, has_waited_long).await;
             return proposed.context("the home's time zone is not settled yet");
         }
@@ -150,16 +150,16 @@ fn is_undecided(state: &State) -> bool {
 
 async fn propose_zone(node: &Node, state: &State, has_waited_long: bool) -> anyhow::Result<()> {
     if let Some(name) = state.awaited_time_zone() {
-        let zone = named(name).with_context(|| format!("this machine does not know {name}"))?;
+        let zone = zone_named(name).with_context(|| format!("this machine does not know {name}"))?;
         return record(node, Command::SetTimeZone { zone, moved: Vec::new() }).await;
     }
 
     let radiators = state.members.iter().filter(|(_, member)| member.role == Role::Radiator);
-    let answers = radiators.map(|(id, member)| async move {
-        let answer = call(node, *id, &ShowMachineZone, slowness::stretched(ANSWER_TIMEOUT)).await;
-        (member.name.clone(), answer.ok())
+    let responses = radiators.map(|(id, member)| async move {
+        let response = call(node, *id, &ShowMachineZone, slowness::stretched(RESPONSE_TIMEOUT)).await;
+        (member.name.clone(), response.ok())
     });
-    let machines = BTreeMap::from_iter(join_all(answers).await);
+    let machines = BTreeMap::from_iter(join_all(responses).await);
     let zone = state.time_zone_to_adopt(&machines, has_waited_long).context("a radiator has not answered")?;
 
     let others =
@@ -168,7 +168,8 @@ async fn propose_zone(node: &Node, state: &State, has_waited_long: bool) -> anyh
     record(node, Command::SetTimeZone { zone, moved }).await
 }
 
-/// Whoever has set a machine's zone may expect the schedules to follow it.
+/// Returns an event if this machine's zone differs from the home's and that was not reported yet. Whoever has set the
+/// machine's zone may expect the schedules to follow it.
 fn unreported_difference(state: &State, name: &RadiatorName, machine: &HomeTimeZone) -> Option<HeatEvent> {
     let home = state.time_zone.as_ref()?;
     let is_declared = state.spec().is_some_and(|spec| spec.time_zone.is_some());
@@ -196,7 +197,8 @@ mod tests {
 
     #[test]
     fn a_machine_that_somebody_has_set_to_another_zone_is_reported_once() {
-        let [utc, paris] = ["UTC", "Europe/Paris"].map(|name| named(name).unwrap());
+        let utc = zone_named("UTC").unwrap();
+        let paris = zone_named("Europe/Paris").unwrap();
         let mut state = home_of(1);
         let salon = "salon".parse().unwrap();
         state.time_zone = Some(paris.clone());

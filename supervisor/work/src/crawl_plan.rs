@@ -1,4 +1,4 @@
-//! Which sites YaCy has crawled, and which is due. Pure: time comes in as an argument.
+//! Which sites YaCy has crawled, and which is due. The code is pure: time comes in as an argument.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,27 +7,27 @@ use thermidor_model::spec::CrawledSite;
 use thermidor_services::yacy_admin::{CrawlerStatus, UnmarkedCrawl, UnwantedPages};
 use thermidor_services::yacy_scope::CrawlScope;
 
-/// A crawl has ended when the queue has been empty for so long: pages that are being parsed are in no queue, ms.
+/// A crawl has ended when the queue has been empty for so long. Pages that are being parsed are in no queue.
 const QUIET_MS: u64 = 15_000;
-/// A busy YaCy may take so long to show a page that it has loaded, ms.
+/// A busy YaCy may take so long to show a page that it has loaded.
 const INDEXING_MS: u64 = 60_000;
-/// For so long after a start, a rejection is looked for without waiting for the queue, which all sites share, ms.
+/// For so long after a start, a rejection is looked for without waiting for the queue, which all sites share.
 const STARTING_MS: u64 = 300_000;
 
-/// A crawl whose first page has failed is tried again after this, ms.
-const FAILED_AGAIN_MS: u64 = 3_600_000;
-/// Any other that has indexed nothing may have loaded the whole site, so it waits longer, ms.
-const EMPTY_AGAIN_MS: u64 = 24 * FAILED_AGAIN_MS;
+/// A crawl whose first page has failed is tried again after this delay.
+const FAILED_RETRY_DELAY_MS: u64 = 3_600_000;
+/// Any other crawl that has indexed nothing may have loaded the whole site, so it waits longer.
+const EMPTY_RETRY_DELAY_MS: u64 = 24 * FAILED_RETRY_DELAY_MS;
 
-/// It is kept in YaCy's volume, so it moves and is restored with the index.
+/// The crawls of one YaCy. The record is kept in YaCy's volume, so it moves and is restored with the index.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CrawlRecord {
-    /// The pause is the thermostat's, not a person's.
+    /// Whether the pause is the thermostat's, not a person's.
     pub is_paused_for_heat: bool,
     /// The line of YaCy's settings that names its network.
     network: String,
-    /// By URL.
+    /// The last crawl of each site, by URL.
     crawls: BTreeMap<String, Crawl>,
     /// The URL on which YaCy's viewer has just failed.
     #[serde(skip)]
@@ -39,18 +39,18 @@ pub struct CrawlRecord {
 pub struct Crawl {
     pub started_ms: UnixMs,
     depth: u32,
-    /// How many it has indexed; `None`: it has not ended.
+    /// How many documents the crawl has indexed, or `None` if it has not ended.
     documents: Option<u64>,
-    /// `None` in the record of an earlier version, whose filter and count were wrong.
+    /// This is `None` in the record of an earlier version, whose filter and count were wrong.
     pub scope: Option<CrawlScope>,
-    /// Of all the site's crawls.
+    /// The scopes of all the site's crawls.
     pub scopes: BTreeSet<CrawlScope>,
     handles: Vec<String>,
-    /// Where the redirects of its address have ended.
+    /// Where the redirects of the site's address have ended.
     pub first_page: Option<CrawlScope>,
-    /// It was lost or deleted.
+    /// Whether the crawl was lost or deleted.
     is_void: bool,
-    /// Why its first page was not loaded.
+    /// Why the first page was not loaded.
     pub failure: Option<String>,
     /// YaCy's reason for not indexing a page that it has loaded.
     pub rejection: Option<String>,
@@ -59,7 +59,7 @@ pub struct Crawl {
     /// The start of the last crawl that has indexed something.
     succeeded_ms: Option<UnixMs>,
     removed_ms: Option<UnixMs>,
-    /// When it was last started or found under way, if since YaCy's start.
+    /// When the crawl was last started or found under way, if that was since YaCy's start.
     #[serde(skip)]
     busy_ms: Option<UnixMs>,
     /// When the index was last asked for the crawl's result.
@@ -70,7 +70,7 @@ pub struct Crawl {
 /// What the index has of a site.
 #[derive(Default)]
 pub struct CrawlYield {
-    /// Since its crawl's start.
+    /// How many documents were indexed since the crawl's start.
     pub documents: u64,
     pub has_pages: bool,
     pub failure: Option<String>,
@@ -79,22 +79,22 @@ pub struct CrawlYield {
 /// What is to be done about a site that home.yaml no longer has.
 pub struct SiteRemoval {
     pub url: String,
-    /// Of the crawls to end.
+    /// The handles of the crawls to end.
     pub handles: Vec<String>,
     pub pages: UnwantedPages,
 }
 
 impl Crawl {
-    fn counts(&self) -> bool {
+    fn is_valid(&self) -> bool {
         self.scope.is_some() && !self.is_void
     }
 
     fn is_running(&self) -> bool {
-        self.counts() && self.documents.is_none()
+        self.is_valid() && self.documents.is_none()
     }
 
     fn is_empty(&self) -> bool {
-        self.counts() && self.documents == Some(0)
+        self.is_valid() && self.documents == Some(0)
     }
 
     fn is_quiet_for(&self, ms: u64, now: UnixMs) -> bool {
@@ -112,15 +112,16 @@ impl Crawl {
     }
 
     fn is_due(&self, site: &CrawledSite, now: UnixMs) -> bool {
-        let again_ms = if self.failure.is_some() { FAILED_AGAIN_MS } else { EMPTY_AGAIN_MS };
-        let every_ms = if self.is_empty() { again_ms.min(site.every_ms) } else { site.every_ms };
+        let retry_delay_ms =
+            if self.failure.is_some() { FAILED_RETRY_DELAY_MS } else { EMPTY_RETRY_DELAY_MS };
+        let every_ms = if self.is_empty() { retry_delay_ms.min(site.every_ms) } else { site.every_ms };
         let is_old = self.depth != site.depth || self.started_ms.abs_diff(now) >= every_ms;
-        !self.counts() || (is_old && !self.is_running())
+        !self.is_valid() || (is_old && !self.is_running())
     }
 }
 
 impl CrawlRecord {
-    /// Each network has an index of its own, while a pause holds for all.
+    /// Forgets the crawls if the network has changed. Each network has an index of its own, but a pause holds for all.
     pub fn in_network(mut self, network: &str) -> Self {
         if std::mem::replace(&mut self.network, network.to_owned()) != network {
             self.crawls.clear();
@@ -128,9 +129,9 @@ impl CrawlRecord {
         self
     }
 
-    /// Notes which crawls were lost with a queue. Returns those to ask the index about: the young, those that have just
-    /// ended, and now and then the empty, whose pages may come late.
-    pub fn look<'a>(
+    /// Records which crawls were lost with a queue. Returns the crawls to query the index about: young ones, those that
+    /// have just ended, and now and then the empty ones, whose pages may come late.
+    pub fn crawls_to_review<'a>(
         &mut self,
         sites: &'a [CrawledSite],
         status: &CrawlerStatus,
@@ -146,59 +147,67 @@ impl CrawlRecord {
                 }
                 crawl.is_void = crawl.busy_ms.is_none();
             }
+
             let is_young = crawl.started_ms.abs_diff(now) < STARTING_MS;
-            if (crawl.is_empty() && crawl.is_review_due(now))
-                || (crawl.is_running() && (is_young || crawl.has_ended(now)))
-            {
+            let may_have_late_pages = crawl.is_empty() && crawl.is_review_due(now);
+            if may_have_late_pages || (crawl.is_running() && (is_young || crawl.has_ended(now))) {
                 open.push((site, crawl.clone()));
             }
         }
         open
     }
 
-    pub fn note_rejection(&mut self, site: &CrawledSite, why: String) {
+    pub fn record_rejection(&mut self, site: &CrawledSite, reason: String) {
         if let Some(crawl) = self.crawls.get_mut(&site.url) {
-            crawl.rejection = Some(why);
+            crawl.rejection = Some(reason);
         }
     }
 
-    /// Returns the pages that two crawls in a row have missed. A single one may have met a site under repair.
-    pub fn note_end(
+    /// Records the end of a crawl. Returns the pages that two crawls in a row have missed, since a single crawl may
+    /// have met a site under repair.
+    pub fn record_end(
         &mut self,
         sites: &[CrawledSite],
         site: &CrawledSite,
-        found: CrawlYield,
+        crawl_yield: CrawlYield,
         now: UnixMs,
     ) -> Option<UnwantedPages> {
         let crawl = self.crawls.get_mut(&site.url)?;
         crawl.reviewed_ms = Some(now);
-        crawl.failure = crawl.failure.take().or(found.failure).filter(|_| found.documents == 0);
-        if found.documents > 0 || crawl.failure.is_some() || crawl.is_quiet_for(INDEXING_MS, now) {
-            (crawl.documents, crawl.has_pages) = (Some(found.documents), found.has_pages);
+        let failure = crawl.failure.take().or(crawl_yield.failure);
+        crawl.failure = if crawl_yield.documents == 0 { failure } else { None };
+        if crawl_yield.documents > 0 || crawl.failure.is_some() || crawl.is_quiet_for(INDEXING_MS, now) {
+            crawl.documents = Some(crawl_yield.documents);
+            crawl.has_pages = crawl_yield.has_pages;
         }
-        if found.documents == 0 {
+
+        if crawl_yield.documents == 0 {
             return None;
         }
         let before = crawl.succeeded_ms.replace(crawl.started_ms)?;
         let within = crawl.scopes.clone();
-        Some(UnwantedPages { loaded_before_ms: Some(before), ..self.only_of(&site.url, within, sites) })
+        Some(UnwantedPages {
+            loaded_before_ms: Some(before),
+            ..self.exclusive_pages(&site.url, within, sites)
+        })
     }
 
-    /// The handles that the site's last crawl has left in YaCy.
+    /// Returns the handles that the site's last crawl has left in YaCy.
     pub fn handles(&self, site: &CrawledSite) -> Vec<String> {
         self.crawls.get(&site.url).map(|crawl| crawl.handles.clone()).unwrap_or_default()
     }
 
-    /// The second failure in a row counts as the site's, or it would be loaded without end and hold up all others.
-    pub fn note_unviewed(&mut self, site: &CrawledSite, why: String, now: UnixMs) {
+    /// Records that YaCy's viewer has failed on a site. The second failure in a row counts as the site's, or the site
+    /// would be loaded without end and hold up all others.
+    pub fn record_viewer_failure(&mut self, site: &CrawledSite, reason: String, now: UnixMs) {
         if self.unviewed.replace(site.url.clone()).is_some_and(|url| url == site.url) {
             let scope = CrawlScope::below(&site.url);
             let handles = self.handles(site);
-            self.note_start(site, &site.url, scope, handles, Some(why), now);
+            self.record_start(site, &site.url, scope, handles, Some(reason), now);
         }
     }
 
-    pub fn note_start(
+    pub fn record_start(
         &mut self,
         site: &CrawledSite,
         first_page: &str,
@@ -209,16 +218,26 @@ impl CrawlRecord {
     ) {
         self.unviewed = None;
         let crawl = self.crawls.entry(site.url.clone()).or_default();
-        (crawl.is_void, crawl.rejection, crawl.reviewed_ms) = (false, None, None);
-        crawl.first_page = Some(CrawlScope::below(first_page));
+        crawl.is_void = false;
+        crawl.rejection = None;
+        crawl.reviewed_ms = None;
         crawl.has_pages |= crawl.scope.is_none() && crawl.documents.is_some_and(|count| count > 0);
+
+        crawl.first_page = Some(CrawlScope::below(first_page));
         crawl.scopes.insert(scope.clone());
-        (crawl.started_ms, crawl.busy_ms, crawl.depth) = (now, Some(now), site.depth);
-        (crawl.scope, crawl.handles) = (Some(scope), handles);
-        (crawl.documents, crawl.failure) = (refusal.is_some().then_some(0), refusal);
+        crawl.scope = Some(scope);
+        crawl.depth = site.depth;
+        crawl.handles = handles;
+        crawl.started_ms = now;
+        crawl.busy_ms = Some(now);
+
+        // A crawl that YaCy has refused has ended already.
+        crawl.documents = refusal.is_some().then_some(0);
+        crawl.failure = refusal;
     }
 
-    /// A new crawl would end another one of its host, which after a redirect may be a subdomain.
+    /// Returns the next site to crawl. A site waits while its host is crawled, which after a redirect may be a
+    /// subdomain, because a new crawl would end the running one.
     pub fn due<'a>(&self, sites: &'a [CrawledSite], now: UnixMs) -> Option<&'a CrawledSite> {
         sites.iter().find(|site| {
             let first = CrawlScope::below(&site.url);
@@ -232,8 +251,13 @@ impl CrawlRecord {
         self.crawls.get(&site.url).map(|crawl| &crawl.scopes).filter(|scopes| !scopes.is_empty())
     }
 
-    /// Spares what the other sites cover, or may turn out to.
-    fn only_of(&self, url: &str, within: BTreeSet<CrawlScope>, sites: &[CrawledSite]) -> UnwantedPages {
+    /// Returns the pages of a site, except what the other sites cover or may turn out to cover.
+    fn exclusive_pages(
+        &self,
+        url: &str,
+        within: BTreeSet<CrawlScope>,
+        sites: &[CrawledSite],
+    ) -> UnwantedPages {
         let mut except = BTreeSet::<CrawlScope>::new();
         for site in sites.iter().filter(|site| site.url != url) {
             let known = self.known_scopes(site).cloned();
@@ -252,29 +276,32 @@ impl CrawlRecord {
             if waits || sites.iter().any(|site| site.url == *url) {
                 continue;
             }
+
             let is_unmarked = crawl.scope.is_none();
             let within =
                 if is_unmarked { BTreeSet::from([CrawlScope::below(url)]) } else { crawl.scopes.clone() };
             let is_unnamed = is_unmarked && crawl.documents.is_none() && !crawl.is_void;
             let mut handles = if is_unnamed { status.handles(url) } else { crawl.handles.clone() };
             handles.retain(|handle| sites.iter().all(|site| !self.handles(site).contains(handle)));
+
             let unmarked =
                 is_unmarked.then_some(UnmarkedCrawl { started_ms: crawl.started_ms, depth: crawl.depth });
-            let pages = UnwantedPages { unmarked, ..self.only_of(url, within, sites) };
+            let pages = UnwantedPages { unmarked, ..self.exclusive_pages(url, within, sites) };
             all.push(SiteRemoval { url: url.clone(), handles, pages });
         }
         all
     }
 
-    pub fn note_removal(&mut self, url: &str, now: UnixMs) {
+    pub fn record_removal(&mut self, url: &str, now: UnixMs) {
         let Some(crawl) = self.crawls.get_mut(url) else { return };
-        (crawl.is_void, crawl.has_pages) = (true, false);
+        crawl.is_void = true;
+        crawl.has_pages = false;
         if crawl.removed_ms.replace(now).is_some() {
             self.crawls.remove(url);
         }
     }
 
-    /// The crawls that have indexed nothing, by URL.
+    /// Returns the crawls that have indexed nothing, by URL.
     pub fn empty(&self) -> impl Iterator<Item = (&String, &Crawl)> {
         self.crawls.iter().filter(|(_, crawl)| crawl.is_empty())
     }
@@ -301,7 +328,7 @@ mod tests {
 
     fn start(record: &mut CrawlRecord, site: &CrawledSite, now: UnixMs) {
         let scope = CrawlScope::below(&site.url);
-        record.note_start(site, &site.url, scope, vec![site.url.clone()], None, now);
+        record.record_start(site, &site.url, scope, vec![site.url.clone()], None, now);
     }
 
     fn pages(documents: u64) -> CrawlYield {
@@ -314,12 +341,16 @@ mod tests {
         let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
         for (queue, now, has_ended) in [(3, 30_000, false), (0, 40_000, false), (0, 50_000, true)] {
-            assert_eq!(record.look(&sites, &with_queue(queue), now)[0].1.has_ended(now), has_ended);
+            assert_eq!(
+                record.crawls_to_review(&sites, &with_queue(queue), now)[0].1.has_ended(now),
+                has_ended
+            );
             assert_eq!(record.due(&sites, now), None);
         }
-        record.note_end(&sites, &sites[0], pages(5), 50_000);
+        record.record_end(&sites, &sites[0], pages(5), 50_000);
         assert_eq!(record.due(&sites, 60_000), Some(&sites[1]));
-        record.note_start(
+
+        record.record_start(
             &sites[1],
             &sites[1].url,
             CrawlScope::below(&sites[1].url),
@@ -329,7 +360,7 @@ mod tests {
         );
         assert_eq!(record.empty().next().unwrap().1.failure.as_deref(), Some("503"));
         assert_eq!(
-            [70_000, 2 * FAILED_AGAIN_MS, WEEK_MS].map(|now| record.due(&sites, now)),
+            [70_000, 2 * FAILED_RETRY_DELAY_MS, WEEK_MS].map(|now| record.due(&sites, now)),
             [None, Some(&sites[1]), Some(&sites[0])]
         );
     }
@@ -339,10 +370,10 @@ mod tests {
         let sites = sites();
         let mut record = CrawlRecord::default();
         for next in &sites {
-            record.note_unviewed(&sites[0], "500".into(), 0);
+            record.record_viewer_failure(&sites[0], "500".into(), 0);
             assert_eq!(record.due(&sites, 0), Some(next));
         }
-        assert_eq!(record.due(&sites, FAILED_AGAIN_MS), Some(&sites[0]));
+        assert_eq!(record.due(&sites, FAILED_RETRY_DELAY_MS), Some(&sites[0]));
     }
 
     #[test]
@@ -350,13 +381,21 @@ mod tests {
         let sites = [site("https://a.org/")];
         let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
-        for (now, documents, empty) in [(QUIET_MS, 0, 0), (INDEXING_MS, 0, 1), (2 * FAILED_AGAIN_MS, 9, 0)] {
-            assert_eq!((record.look(&sites, &with_queue(0), now).len(), record.due(&sites, now)), (1, None));
-            assert_eq!(record.note_end(&sites, &sites[0], pages(documents), now), None);
+        for (now, documents, empty) in
+            [(QUIET_MS, 0, 0), (INDEXING_MS, 0, 1), (2 * FAILED_RETRY_DELAY_MS, 9, 0)]
+        {
+            assert_eq!(
+                (record.crawls_to_review(&sites, &with_queue(0), now).len(), record.due(&sites, now)),
+                (1, None)
+            );
+            assert_eq!(record.record_end(&sites, &sites[0], pages(documents), now), None);
             assert_eq!(record.empty().count(), empty);
         }
         start(&mut record, &sites[0], WEEK_MS);
-        assert_eq!(record.note_end(&sites, &sites[0], pages(8), WEEK_MS).unwrap().loaded_before_ms, Some(0));
+        assert_eq!(
+            record.record_end(&sites, &sites[0], pages(8), WEEK_MS).unwrap().loaded_before_ms,
+            Some(0)
+        );
     }
 
     #[test]
@@ -365,9 +404,9 @@ mod tests {
         let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
         let mut reviews = 0;
-        for now in (INDEXING_MS..EMPTY_AGAIN_MS).step_by(10_000) {
-            for (site, _) in record.look(&sites, &with_queue(0), now) {
-                record.note_end(&sites, site, pages(0), now);
+        for now in (INDEXING_MS..EMPTY_RETRY_DELAY_MS).step_by(10_000) {
+            for (site, _) in record.crawls_to_review(&sites, &with_queue(0), now) {
+                record.record_end(&sites, site, pages(0), now);
                 reviews += 1;
             }
         }
@@ -379,11 +418,11 @@ mod tests {
         let sites = [site("https://a.org/")];
         let mut record = CrawlRecord::default();
         start(&mut record, &sites[0], 0);
-        record.note_rejection(&sites[0], "denied".into());
-        record.note_end(&sites, &sites[0], pages(0), INDEXING_MS);
+        record.record_rejection(&sites[0], "denied".into());
+        record.record_end(&sites, &sites[0], pages(0), INDEXING_MS);
         assert_eq!(record.empty().next().unwrap().1.rejection.as_deref(), Some("denied"));
         assert_eq!(
-            [FAILED_AGAIN_MS, EMPTY_AGAIN_MS].map(|now| record.due(&sites, now)),
+            [FAILED_RETRY_DELAY_MS, EMPTY_RETRY_DELAY_MS].map(|now| record.due(&sites, now)),
             [None, Some(&sites[0])]
         );
     }
@@ -391,20 +430,22 @@ mod tests {
     #[test]
     fn a_removed_site_leaves_what_another_covers() {
         let whole = site("https://a.org/");
-        let left = [site("https://a.org/docs")];
+        let remaining = [site("https://a.org/docs")];
         let mut record = CrawlRecord::default();
         let status = with_queue(9);
         start(&mut record, &whole, 0);
-        let first = record.removals(&left, &status, 0).remove(0);
+        let first = record.removals(&remaining, &status, 0).remove(0);
         assert_eq!(first.handles, ["https://a.org/"]);
         assert_eq!(first.pages.except, first.pages.within, "/docs may be a page");
-        record.note_removal(&whole.url, 0);
-        assert!(record.removals(&left, &status, WEEK_MS).is_empty());
+
+        record.record_removal(&whole.url, 0);
+        assert!(record.removals(&remaining, &status, WEEK_MS).is_empty());
         assert!(record.due(std::slice::from_ref(&whole), 0).is_some(), "if it comes back");
-        start(&mut record, &left[0], 0);
-        let last = record.removals(&left, &status, WEEK_MS).remove(0);
-        assert_eq!(last.pages.except, BTreeSet::from([CrawlScope::below(&left[0].url)]));
-        record.note_removal(&whole.url, WEEK_MS);
+
+        start(&mut record, &remaining[0], 0);
+        let last = record.removals(&remaining, &status, WEEK_MS).remove(0);
+        assert_eq!(last.pages.except, BTreeSet::from([CrawlScope::below(&remaining[0].url)]));
+        record.record_removal(&whole.url, WEEK_MS);
         assert_eq!(record.crawls.len(), 1);
     }
 
@@ -440,7 +481,7 @@ mod tests {
         for (queue, due) in [(7, None), (0, Some(&sites[0]))] {
             let mut restarted: CrawlRecord =
                 serde_json::from_str(&serde_json::to_string(&record).unwrap()).unwrap();
-            assert!(restarted.look(&sites, &with_queue(queue), STARTING_MS).is_empty());
+            assert!(restarted.crawls_to_review(&sites, &with_queue(queue), STARTING_MS).is_empty());
             assert_eq!(restarted.due(&sites, STARTING_MS), due);
         }
     }

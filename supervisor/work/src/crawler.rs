@@ -1,4 +1,4 @@
-//! Steers each YaCy that runs here: starts the crawls of its sites, pauses it in a warm room, and reports how far it is.
+//! Steers each YaCy that runs here: starts the crawls of its sites, pauses it in a warm room, and reports its progress.
 
 use crate::WorkParts;
 use crate::crawl_plan::{CrawlRecord, CrawlYield};
@@ -15,13 +15,13 @@ use thermidor_services::yacy_admin::{CrawlEntrance, CrawlerStatus, YacyAdmin, Ya
 use thermidor_services::yacy_scope::CrawlScope;
 use thermidor_worker::Worker;
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// While nothing is to be changed.
-const ASK_EVERY: Duration = Duration::from_secs(10);
-const TOOL_MAX: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a YaCy is steered while its permission to crawl stays the same.
+const STEER_INTERVAL: Duration = Duration::from_secs(10);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// YaCy pauses its crawler with less free space, bytes.
-const FREE_MIN: u64 = 4 << 30;
+/// YaCy pauses its crawler with fewer free bytes than this.
+const FREE_BYTES_MIN: u64 = 4 << 30;
 
 /// A YaCy that answers its probe.
 struct RunningYacy<'a> {
@@ -32,15 +32,16 @@ struct RunningYacy<'a> {
     may_crawl: bool,
 }
 
-/// What is known of one, for as long as its process lives.
+/// What is known of a YaCy, for as long as its process lives.
 #[derive(Default)]
 struct Steering {
     pid: u32,
     login: Option<YacyAdmin>,
     record: Option<CrawlRecord>,
+    /// The record as it is stored in YaCy's volume.
     saved: String,
-    /// When it was last asked, and whether it was to crawl then.
-    asked: Option<(Instant, bool)>,
+    /// When this YaCy was last steered, and whether it was to crawl then.
+    last_steered: Option<(Instant, bool)>,
     report: Option<CrawlerReport>,
     failure: Option<String>,
 }
@@ -62,13 +63,13 @@ impl CrawlerController {
             .entry(yacy.name.clone())
             .or_insert_with(|| Steering { pid: yacy.pid, ..Steering::default() });
         let is_due = steering
-            .asked
-            .is_none_or(|(at, may_crawl)| at.elapsed() >= ASK_EVERY || may_crawl != yacy.may_crawl);
+            .last_steered
+            .is_none_or(|(at, may_crawl)| at.elapsed() >= STEER_INTERVAL || may_crawl != yacy.may_crawl);
         if !is_due {
             return;
         }
 
-        steering.asked = Some((Instant::now(), yacy.may_crawl));
+        steering.last_steered = Some((Instant::now(), yacy.may_crawl));
         let steered = steering.steer(&self.parts, yacy).await;
         let had_failed = steering.report.is_none();
         if steered.is_err() {
@@ -76,7 +77,7 @@ impl CrawlerController {
         }
 
         // The first failure is not shown, because a person may just have changed the password.
-        steering.failure = if had_failed { steered.err().map(|why| format!("{why:#}")) } else { None };
+        steering.failure = if had_failed { steered.err().map(|reason| format!("{reason:#}")) } else { None };
     }
 
     fn publish(&self) {
@@ -102,7 +103,7 @@ impl Worker for CrawlerController {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(LOOK_EVERY)
+        Some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -133,7 +134,7 @@ fn running<'a>(parts: &WorkParts, state: &'a State) -> Vec<RunningYacy<'a>> {
     state.spec().into_iter().flat_map(|home| &home.services).filter_map(of).collect()
 }
 
-/// Deletes the sites that were removed, and notes what the crawls of the others have found.
+/// Deletes the sites that were removed, and records what the crawls of the others have found.
 async fn review_sites(
     admin: &YacyAdmin,
     record: &mut CrawlRecord,
@@ -146,28 +147,33 @@ async fn review_sites(
             admin.end_crawl(handle).await?;
         }
         admin.delete(&removal.pages).await?;
-        record.note_removal(&removal.url, unix_ms());
+        record.record_removal(&removal.url, unix_ms());
     }
-    for (site, crawl) in record.look(sites, status, now) {
+
+    for (site, crawl) in record.crawls_to_review(sites, status, now) {
         let documents = admin.indexed_by(site, crawl.started_ms).await?;
         if documents == 0
             && crawl.failure.is_none()
             && crawl.rejection.is_none()
             && let Some(scope) = &crawl.scope
-            && let Some(why) = admin.rejection_in(scope).await?
+            && let Some(reason) = admin.rejection_in(scope).await?
         {
-            record.note_rejection(site, why);
+            record.record_rejection(site, reason);
         }
+
         if !crawl.has_ended(now) {
             continue;
         }
-        if let Some(page) = crawl.first_page.as_ref().filter(|_| documents == 0) {
+
+        if documents == 0
+            && let Some(page) = &crawl.first_page
+        {
             admin.delete_viewed(page, crawl.started_ms).await?;
         }
         let has_pages = documents > 0 || admin.documents_in(&crawl.scopes).await? > 0;
-        let found =
+        let crawl_yield =
             CrawlYield { documents, has_pages, failure: admin.failure_of(site, crawl.started_ms).await? };
-        if let Some(stale) = record.note_end(sites, site, found, now) {
+        if let Some(stale) = record.record_end(sites, site, crawl_yield, now) {
             admin.delete(&stale).await?;
         }
     }
@@ -181,31 +187,31 @@ async fn start_site(
     before: &CrawlerStatus,
 ) -> Result<(), YacyError> {
     let now = unix_ms();
-    let CrawlEntrance { url, scope } = admin.entrance_of(site).await.inspect_err(|why| {
-        record.note_unviewed(site, format!("YaCy can't show its first page: {why}"), now);
+    let CrawlEntrance { url, scope } = admin.entrance_of(site).await.inspect_err(|reason| {
+        record.record_viewer_failure(site, format!("YaCy can't show its first page: {reason}"), now);
     })?;
+
     let own = record.handles(site);
     for handle in &own {
         admin.end_crawl(handle).await?;
     }
+
     let Some(scope) = scope else {
         // A login's query differs each time, and may hold a token.
         let target = url.split(['?', ';']).next().unwrap_or_default();
-        let why = format!("it redirects to {target:.200}, which is another site or a login");
-        record.note_start(site, &url, CrawlScope::below(&site.url), Vec::new(), Some(why), now);
+        let reason = format!("it redirects to {target:.200}, which is another site or a login");
+        record.record_start(site, &url, CrawlScope::below(&site.url), Vec::new(), Some(reason), now);
         return Ok(());
     };
     let refusal = admin.start_crawl(site, &url, &scope).await?;
-    // YaCy does not name the handle. It is a new one, or that of the same order before, whose answer may have been lost.
+
+    // YaCy does not name the handle. It is a new one, or that of an equal earlier order whose response was lost.
     let earlier = before.handles(&url);
-    let (ours, others): (Vec<String>, Vec<String>) = admin
-        .crawler()
-        .await?
-        .handles(&url)
-        .into_iter()
-        .partition(|it| own.contains(it) || !earlier.contains(it));
+    let present = admin.crawler().await?.handles(&url);
+    let (ours, others): (Vec<String>, Vec<String>) =
+        present.into_iter().partition(|it| own.contains(it) || !earlier.contains(it));
     let handles = if ours.is_empty() && refusal.is_none() { others } else { ours };
-    record.note_start(site, &url, scope, handles, refusal, now);
+    record.record_start(site, &url, scope, handles, refusal, now);
     Ok(())
 }
 
@@ -219,7 +225,8 @@ impl Steering {
             Some(record) => record,
             None => self.load(parts, yacy).await?,
         };
-        let steered = self.follow(parts, yacy, &admin, &mut record).await;
+
+        let steered = self.apply_settings(parts, yacy, &admin, &mut record).await;
         let saved = self.save(parts, yacy, &record).await;
         self.record = Some(record);
         self.report = Some(steered?);
@@ -227,7 +234,8 @@ impl Steering {
         saved
     }
 
-    async fn follow(
+    /// Pauses or resumes the crawler, starts the crawl that is due, and returns the report.
+    async fn apply_settings(
         &mut self,
         parts: &WorkParts,
         yacy: &RunningYacy<'_>,
@@ -236,7 +244,9 @@ impl Steering {
     ) -> anyhow::Result<CrawlerReport> {
         let status = admin.crawler().await?;
         let sites = &yacy.settings.sites;
-        let has_space = DiskSpace::of(format!("/proc/{}/root{DATA}", yacy.pid).as_ref())?.free >= FREE_MIN;
+        let has_space =
+            DiskSpace::of(format!("/proc/{}/root{DATA}", yacy.pid).as_ref())?.free >= FREE_BYTES_MIN;
+
         // A pause for lack of space ends with that lack, like the thermostat's.
         let is_to_pause = !yacy.may_crawl || !has_space;
         let mut is_paused = status.is_paused;
@@ -249,43 +259,49 @@ impl Steering {
             is_paused = is_to_pause;
         }
         record.is_paused_for_heat &= is_paused;
+
         review_sites(admin, record, sites, &status).await?;
-        let due = record.due(sites, unix_ms()).filter(|_| !is_paused);
+        let due = if is_paused { None } else { record.due(sites, unix_ms()) };
         if let Some(site) = due {
             start_site(admin, record, site, &status).await?;
         }
-        let why = match () {
-            () if !has_space => CrawlerPause::LittleSpace,
-            () if record.is_paused_for_heat => CrawlerPause::NoHeatWanted,
-            () => CrawlerPause::InYacy,
+
+        let reason = if !has_space {
+            CrawlerPause::LittleSpace
+        } else if record.is_paused_for_heat {
+            CrawlerPause::NoHeatWanted
+        } else {
+            CrawlerPause::InYacy
         };
         let is_public = yacy.settings.declared_network().is_none_or(|network| network == "freeworld");
         Ok(CrawlerReport {
             documents: admin.documents().await?,
             queue: status.queue + u64::from(due.is_some()),
-            paused: is_paused.then_some(why),
+            paused: is_paused.then_some(reason),
             is_senior: if is_public { admin.is_senior().await? } else { None },
         })
     }
 
-    async fn in_record(
+    /// Runs a shell script in YaCy's settings folder, where `$file` is the record and `$1` is `text`.
+    async fn run_script(
         parts: &WorkParts,
         yacy: &RunningYacy<'_>,
         script: &str,
         text: &str,
     ) -> anyhow::Result<String> {
         let script = format!("cd {DATA}/SETTINGS && file=thermidor-crawls && {script}");
-        let words = ["sh", "-c", &script, "sh", text].map(String::from);
-        Ok(parts.engine.run_tool(yacy.name, words.to_vec(), TOOL_MAX).await?)
+        let arguments = ["sh", "-c", &script, "sh", text].map(String::from);
+        Ok(parts.engine.run_tool(yacy.name, arguments.to_vec(), SCRIPT_TIMEOUT).await?)
     }
 
     async fn load(&mut self, parts: &WorkParts, yacy: &RunningYacy<'_>) -> anyhow::Result<CrawlRecord> {
         let script =
             r#"echo "$(grep ^network.unit.definition= yacy.conf)" && { [ ! -e "$file" ] || cat "$file"; }"#;
-        let said = Self::in_record(parts, yacy, script, "").await?;
-        let (network, saved) = said.split_once('\n').unwrap_or((&said, ""));
+        let output = Self::run_script(parts, yacy, script, "").await?;
+        let (network, saved) = output.split_once('\n').unwrap_or((&output, ""));
         self.saved = saved.to_owned();
-        // Without it every site is crawled again.
+
+        // Without a readable record, every site is crawled again.
         Ok(serde_json::from_str::<CrawlRecord>(saved).unwrap_or_default().in_network(network.trim()))
     }
 
@@ -297,7 +313,7 @@ impl Steering {
     ) -> anyhow::Result<()> {
         let text = serde_json::to_string(record)?;
         if text != self.saved {
-            Self::in_record(
+            Self::run_script(
                 parts,
                 yacy,
                 r#"printf %s "$1" >"$file.new" && sync "$file.new" && mv "$file.new" "$file" && sync ."#,
@@ -313,29 +329,30 @@ impl Steering {
         let problem = |text: String, hint: String| {
             Problem::new(ProblemCode::Crawler, format!("{name}: {text}")).about(name).advise(". ", hint)
         };
+
         let logs = format!("`thermidor logs {name}` may show why");
-        let mut all = Vec::from_iter(
-            self.failure
-                .iter()
-                .map(|why| problem(format!("its crawler can't be steered: {why}"), logs.clone())),
-        );
+        let mut problems = Vec::new();
+        if let Some(reason) = &self.failure {
+            problems.push(problem(format!("its crawler can't be steered: {reason}"), logs));
+        }
         if self.report.is_some_and(|report| report.paused == Some(CrawlerPause::LittleSpace)) {
             let text = "it does not crawl, because its volume has less than 4 GiB free";
-            all.push(problem(text.into(), "raise its `size:` with `thermidor edit`".into()));
+            problems.push(problem(text.into(), "raise its `size:` with `thermidor edit`".into()));
         }
+
         for (url, crawl) in self.record.iter().flat_map(CrawlRecord::empty) {
             let text = if crawl.has_pages {
                 format!("its last crawl of {url} has failed, so it has only older pages")
             } else {
                 format!("it has indexed nothing of {url}")
             };
-            all.push(match (&crawl.failure, &crawl.rejection) {
-                (Some(why), _) => problem(
-                    format!("{text}: {why}"),
+            problems.push(match (&crawl.failure, &crawl.rejection) {
+                (Some(reason), _) => problem(
+                    format!("{text}: {reason}"),
                     "check that address; it is tried again every hour".into(),
                 ),
-                (None, Some(why)) => problem(
-                    format!("{text}: {why}"),
+                (None, Some(reason)) => problem(
+                    format!("{text}: {reason}"),
                     "check whether its pages say `noindex`; it is tried again within a day".into(),
                 ),
                 (None, None) => {
@@ -343,6 +360,6 @@ impl Steering {
                 }
             });
         }
-        all
+        problems
     }
 }

@@ -19,13 +19,16 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 use tracing::{Instrument as _, debug};
 
-const OPENING_MAX: Duration = Duration::from_secs(30);
+/// How long a friend may take to get its first reply, and the delay before listening is tried again.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// No radiator uses more between two reports.
+/// No radiator uses more than this between two reports.
 const REPORTED_MAX: Computing = Computing { wh: 100.0, core_s: 60_000.0 };
 
-fn door(state: &State) -> Option<ServiceName> {
-    state.spec()?.jobs_service().and(vault_of(state)).map(|(name, ..)| name.clone())
+/// Returns the vault through which friends ask for work, if the home has both a vault and jobs.
+fn vault_for_work(state: &State) -> Option<ServiceName> {
+    state.spec()?.jobs_service()?;
+    vault_of(state).map(|(name, ..)| name.clone())
 }
 
 /// Listens on a socket in the vault's folder, and passes each request of a friend on to the home's server of jobs.
@@ -52,7 +55,7 @@ impl FriendsListener {
 
     fn reopen(&mut self) -> std::io::Result<()> {
         self.socket = None;
-        self.vault = door(&self.states.borrow_and_update());
+        self.vault = vault_for_work(&self.states.borrow_and_update());
         let Some(vault) = &self.vault else { return Ok(()) };
 
         let folder = run_folder(&self.parts.paths, vault);
@@ -70,8 +73,8 @@ impl FriendsListener {
 
         let parts = self.parts.clone();
         let connection = async move {
-            if let Err(why) = pass_on(&parts, stream).await {
-                debug!("a friend's request has failed: {why:#}");
+            if let Err(error) = relay(&parts, stream).await {
+                debug!("a friend's request has failed: {error:#}");
             }
         };
         connections.spawn(connection.in_current_span());
@@ -105,18 +108,19 @@ impl Worker for FriendsListener {
 
         tokio::select! {
             accepted = connection => self.accepted = Some(accepted),
-            () = tokio::time::sleep(OPENING_MAX), if has_failed => {}
-            changed = self.states.wait_for(|state| door(state) != self.vault) => drop(changed?),
+            () = tokio::time::sleep(OPENING_TIMEOUT), if has_failed => {}
+            changed = self.states.wait_for(|state| vault_for_work(state) != self.vault) => drop(changed?),
         }
         Ok(())
     }
 }
 
-async fn pass_on(parts: &WorkParts, stream: UnixStream) -> anyhow::Result<()> {
-    let mut caller = BufReader::new(stream);
+/// Relays a friend's request to the home's server, and books the energy that the friend reports.
+async fn relay(parts: &WorkParts, stream: UnixStream) -> anyhow::Result<()> {
+    let mut client = BufReader::new(stream);
     let opened = async {
-        let friend: HomeName = read_line(&mut caller).await?.trim().parse()?;
-        let mut request: JobsRequest = serde_json::from_str(&read_line(&mut caller).await?)?;
+        let friend: HomeName = read_line(&mut client).await?.trim().parse()?;
+        let mut request: JobsRequest = serde_json::from_str(&read_line(&mut client).await?)?;
         let received = match &mut request {
             JobsRequest::Spent { energy, .. } => {
                 energy.wh = energy.wh.clamp(0.0, REPORTED_MAX.wh);
@@ -126,6 +130,7 @@ async fn pass_on(parts: &WorkParts, stream: UnixStream) -> anyhow::Result<()> {
             JobsRequest::Offer { .. } | JobsRequest::Image { .. } | JobsRequest::Work { .. } => None,
             _ => bail!("{friend} may only work on jobs"),
         };
+
         let mut server = send_home(&parts.node, Some(&friend), &request).await?;
         let reply = read_line(&mut server).await?;
         if let (Some(energy), JobsReply::<serde::de::IgnoredAny>::Ok(_)) =
@@ -134,10 +139,11 @@ async fn pass_on(parts: &WorkParts, stream: UnixStream) -> anyhow::Result<()> {
         {
             account.received += energy;
         }
-        caller.write_all(reply.as_bytes()).await?;
+        client.write_all(reply.as_bytes()).await?;
         Ok(server)
     };
-    let mut server = tokio::time::timeout(OPENING_MAX, opened).await.context("it is too slow")??;
-    copy_bidirectional(&mut caller, &mut server).await?;
+
+    let mut server = tokio::time::timeout(OPENING_TIMEOUT, opened).await.context("it is too slow")??;
+    copy_bidirectional(&mut client, &mut server).await?;
     Ok(())
 }

@@ -12,55 +12,58 @@ use thermidor_api::jobs::{JobOffer, JobsRequest, each_entry};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_util::io::ReaderStream;
 
-const SILENCE_MAX: Duration = Duration::from_secs(120);
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Bytes a second. A slower line would keep the lane from other jobs for days.
+/// The lowest rate in bytes a second. A slower connection would keep the lane from other jobs for days.
 const RATE_MIN: u64 = 20_000;
 
-/// What a file takes besides its content.
-const BLOCK: u64 = 4096;
+/// How many bytes a file takes besides its content.
+const FILE_OVERHEAD_BYTES: u64 = 4096;
 
-/// Returns what it takes on the disk, which is at most `most_bytes`.
+/// Fetches and imports a job's image. Returns how many bytes it takes on the disk, which is at most `bytes_max`.
 pub async fn fetch(
     parts: &WorkParts,
     lane: &str,
     folder: &Path,
     owner: &JobOwner,
     offer: &JobOffer,
-    most_bytes: u64,
+    bytes_max: u64,
 ) -> anyhow::Result<u64> {
-    let ((), line) = owner.open(&parts.node, &JobsRequest::Image { job: offer.job }).await?;
-    let mut line = line.take(offer.image_bytes);
-    let mut piece = vec![0; 1 << 18];
+    let ((), connection) = owner.open(&parts.node, &JobsRequest::Image { job: offer.job }).await?;
+    let mut connection = connection.take(offer.image_bytes);
+    let mut chunk = vec![0; 1 << 18];
     let mut received = tokio::fs::File::from_std(tempfile::tempfile_in(folder)?);
+
     let began = Instant::now();
-    while line.limit() > 0 {
-        let due = Duration::from_secs((offer.image_bytes - line.limit()) / RATE_MIN);
-        ensure!(began.elapsed() < due + SILENCE_MAX, "it arrives too slowly");
-        let count = tokio::time::timeout(SILENCE_MAX, line.read(&mut piece))
+    while connection.limit() > 0 {
+        let due = Duration::from_secs((offer.image_bytes - connection.limit()) / RATE_MIN);
+        ensure!(began.elapsed() < due + READ_TIMEOUT, "it arrives too slowly");
+        let count = tokio::time::timeout(READ_TIMEOUT, connection.read(&mut chunk))
             .await
             .context("it does not arrive")??;
         ensure!(count > 0, "the connection was closed");
-        received.write_all(&piece[..count]).await?;
+        received.write_all(&chunk[..count]).await?;
     }
     received.flush().await?;
     let mut received = received.into_std().await;
+
     let mut checked = tempfile::tempfile_in(folder)?;
     let rewritten = tokio::task::spawn_blocking(move || -> anyhow::Result<(File, u64)> {
         received.rewind()?;
-        let bytes = rewrite(BufReader::new(received), BufWriter::new(&checked), most_bytes)?;
+        let bytes = rewrite(BufReader::new(received), BufWriter::new(&checked), bytes_max)?;
         checked.rewind()?;
         Ok((checked, bytes))
     });
     let (checked, bytes) = rewritten.await??;
+
     let files = ReaderStream::with_capacity(tokio::fs::File::from_std(checked), 1 << 18);
     parts.engine.import_sandbox_image(lane, files).await?;
     Ok(bytes)
 }
 
 /// Joins the archives, and keeps only files, folders and links, without owners' rights or attributes. So nothing is
-/// compressed or sparse, and what the engine unpacks is within `most_bytes`.
-fn rewrite(from: impl Read, to: impl Write, most_bytes: u64) -> io::Result<u64> {
+/// compressed or sparse, and what the engine unpacks is within `bytes_max`.
+fn rewrite(from: impl Read, to: impl Write, bytes_max: u64) -> io::Result<u64> {
     let mut out = tar::Builder::new(to);
     let mut bytes = 0_u64;
     let mut last = PathBuf::new();
@@ -74,18 +77,21 @@ fn rewrite(from: impl Read, to: impl Write, most_bytes: u64) -> io::Result<u64> 
         header.set_gid(0);
         header
     };
+
     // The engine recognises compression by the first bytes.
     out.append_data(&mut header(EntryType::Directory, 0o755, 0), "work", io::empty())?;
     each_entry(from, |entry| {
         let kind = entry.header().entry_type();
         let path = entry.path()?.into_owned();
         let size = if kind == EntryType::Regular { entry.size() } else { 0 };
+
         let known = path.components().zip(last.components()).take_while(|(this, that)| this == that).count();
         let new_names = (path.components().count() - known).max(1) as u64;
-        bytes = bytes.saturating_add(size).saturating_add(BLOCK * new_names);
-        if bytes > most_bytes {
+        bytes = bytes.saturating_add(size).saturating_add(FILE_OVERHEAD_BYTES * new_names);
+        if bytes > bytes_max {
             return Err(io::Error::other("it does not fit on the disk"));
         }
+
         let mut header = header(kind, entry.header().mode()?, size);
         header.set_mtime(entry.header().mtime()?);
         match kind {
@@ -100,7 +106,8 @@ fn rewrite(from: impl Read, to: impl Write, most_bytes: u64) -> io::Result<u64> 
         last = path;
         Ok(())
     })?;
-    out.into_inner()?.flush().map(|()| bytes)
+    out.into_inner()?.flush()?;
+    Ok(bytes)
 }
 
 #[cfg(test)]

@@ -23,23 +23,25 @@ use thermidor_services::docker::total_memory;
 use thermidor_worker::{Stopped, Worker};
 use tracing::{debug, info, warn};
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-const ASK_FRIENDS_EVERY: Duration = Duration::from_secs(20);
-const AFTER_FAILURE: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const FRIENDS_POLL_INTERVAL: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// How long a friend is skipped after its job has failed twice, and how long it may be out of reach before that is a problem.
-const FRIEND_PATIENCE: Duration = Duration::from_secs(1800);
+/// How long a friend is skipped after its job has failed twice, and how long it may be unreachable before that is a
+/// problem.
+const FRIEND_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// An image stays for so long without work, because a room is soon cold again.
-const IMAGE_KEPT: Duration = Duration::from_secs(6 * 3600);
+const IMAGE_TTL: Duration = Duration::from_secs(6 * 3600);
 
-pub type LaneTroubles = Arc<parking_lot::Mutex<BTreeMap<&'static str, Vec<Problem>>>>;
+/// The present problems of each lane, by its name.
+pub type LaneProblems = Arc<parking_lot::Mutex<BTreeMap<&'static str, Vec<Problem>>>>;
 
 pub fn name(lane: Lane) -> &'static str {
     LANES[lane as usize]
 }
 
-/// What a job may have on this radiator, bytes.
+/// How many bytes a job may use on this radiator.
 #[derive(Debug, Clone, Copy)]
 pub struct Room {
     pub memory: u64,
@@ -47,8 +49,8 @@ pub struct Room {
 }
 
 impl Room {
-    /// For how many tasks at once. An offer may be a stranger's, so nothing in it is believed.
-    pub fn tasks_of(self, offer: &JobOffer) -> u64 {
+    /// Returns how many tasks fit at once. An offer may be a stranger's, so nothing in it is trusted.
+    pub fn tasks_that_fit(self, offer: &JobOffer) -> u64 {
         let disk = self.disk.saturating_sub(offer.image_bytes.saturating_mul(2));
         (self.memory / offer.memory_bytes.saturating_add(OWN_MEMORY)).min(disk / offer.disk_bytes.max(1))
     }
@@ -58,14 +60,14 @@ impl Room {
 pub struct LaneRunner {
     parts: WorkParts,
     states: StateWatch,
-    troubles: LaneTroubles,
+    lane_problems: LaneProblems,
     next_round: NextRound,
     lane: Lane,
     folder: PathBuf,
     image: Option<PresentImage>,
-    /// Until when it is skipped, and why.
+    /// The friends whose job has failed: until when each is skipped, and why.
     failed: BTreeMap<HomeName, (Instant, String)>,
-    /// Since when, and why.
+    /// The friends that can't be reached: since when, and why.
     unreached: BTreeMap<HomeName, (Instant, String)>,
 }
 
@@ -98,12 +100,12 @@ impl Worker for LaneRunner {
     }
 
     fn interval(&self) -> Option<Duration> {
-        let interval = if self.lane == Lane::Friends { ASK_FRIENDS_EVERY } else { LOOK_EVERY };
+        let interval = if self.lane == Lane::Friends { FRIENDS_POLL_INTERVAL } else { POLL_INTERVAL };
         (self.next_round == NextRound::AfterInterval).then_some(interval)
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: AFTER_FAILURE, max: AFTER_FAILURE })
+        Some(Backoff { first: RETRY_DELAY, max: RETRY_DELAY })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -143,12 +145,12 @@ pub fn is_on(parts: &WorkParts, state: &State) -> bool {
 }
 
 impl LaneRunner {
-    pub fn new(parts: WorkParts, lane: Lane, troubles: LaneTroubles) -> Self {
+    pub fn new(parts: WorkParts, lane: Lane, lane_problems: LaneProblems) -> Self {
         Self {
             states: parts.node.state(),
             folder: parts.paths.data.join("jobs").join(name(lane)),
             parts,
-            troubles,
+            lane_problems,
             next_round: NextRound::AtOnce,
             lane,
             image: None,
@@ -169,7 +171,7 @@ impl LaneRunner {
             problems.extend(lending::unfit_friends(state));
         }
         problems.extend(
-            self.troubles_with_friends(state).into_iter().map(|text| Problem::new(ProblemCode::Jobs, text)),
+            self.problems_with_friends(state).into_iter().map(|text| Problem::new(ProblemCode::Jobs, text)),
         );
         if let Some(error) = error {
             let problem = thermidor_api::CommandError::from(error).context(self.failure_text()).problem();
@@ -181,7 +183,7 @@ impl LaneRunner {
         }
 
         // The lock is held to the end, so that no lane publishes an outdated list after another lane's newer one.
-        let mut by_lane = self.troubles.lock();
+        let mut by_lane = self.lane_problems.lock();
         if by_lane.insert(name(self.lane), problems.clone()).unwrap_or_default() != problems {
             problems.iter().for_each(|problem| warn!("{problem}"));
             let of_all_lanes = by_lane.values().flatten().cloned().collect();
@@ -189,44 +191,47 @@ impl LaneRunner {
         }
     }
 
-    fn troubles_with_friends(&mut self, state: &State) -> Vec<String> {
+    fn problems_with_friends(&mut self, state: &State) -> Vec<String> {
         let is_lent =
             |friend: &HomeName| state.spec().is_some_and(|it| it.heating.lending.contains_key(friend));
         self.failed.retain(|friend, _| is_lent(friend));
         self.unreached.retain(|friend, _| is_lent(friend));
-        let lasting = self.unreached.values().filter(|(since, _)| since.elapsed() > FRIEND_PATIENCE);
+        let lasting = self.unreached.values().filter(|(since, _)| since.elapsed() > FRIEND_TIMEOUT);
         self.failed.values().chain(lasting).map(|(_, text)| text.clone()).collect()
     }
 
-    /// Returns whether it has run tasks.
+    /// Works on the next job that is offered, and returns whether any task has run.
     async fn run_next_job(&mut self, state: &State, is_declared: bool) -> anyhow::Result<bool> {
-        if self.image.as_ref().is_none_or(|it| !is_declared || it.used.elapsed() > IMAGE_KEPT) {
+        if self.image.as_ref().is_none_or(|it| !is_declared || it.used.elapsed() > IMAGE_TTL) {
             self.clear().await?;
         }
+
         if is_declared && self.lane == Lane::Friends {
-            if let Some(why) = memory_cgroup::why_unavailable() {
-                anyhow::bail!("their tasks need a memory limit, but {why}");
+            if let Some(error) = memory_cgroup::why_unavailable() {
+                anyhow::bail!("their tasks need a memory limit, but {error}");
             }
             lending::ensure_gvisor(&self.parts.engine).await?;
         }
+
         let is_paused = self.parts.heat.lock().lanes[self.lane as usize].is_paused();
         if !is_declared || is_paused || !is_on(&self.parts, state) {
             self.unreached.clear();
             self.failed.retain(|_, (until, _)| *until > Instant::now());
             return Ok(false);
         }
+
         let Some((owner, offer, room)) = self.next_job(state).await? else { return Ok(false) };
         let friend = owner.0.clone();
         let ran = self.run_job(owner, offer, room).await;
         match (ran, friend) {
-            (Err(why), _) if why.downcast_ref::<Refused>().is_some() => Ok(false),
-            (Err(why), Some(friend)) => {
-                // The causes may be the friend's own words, which belong in no notification.
-                warn!("the job of {friend} has failed here: {why:#}");
-                let pause = if self.failed.contains_key(&friend) { FRIEND_PATIENCE } else { AFTER_FAILURE };
+            (Err(error), _) if error.downcast_ref::<Refused>().is_some() => Ok(false),
+            (Err(error), Some(friend)) => {
+                // The causes may be the friend's own text, which belongs in no notification.
+                warn!("the job of {friend} has failed here: {error:#}");
+                let delay = if self.failed.contains_key(&friend) { FRIEND_TIMEOUT } else { RETRY_DELAY };
                 self.failed.insert(
                     friend.clone(),
-                    (Instant::now() + pause, format!("can't run the job of {friend}: {why}")),
+                    (Instant::now() + delay, format!("can't run the job of {friend}: {error}")),
                 );
                 Ok(false)
             }
@@ -237,7 +242,8 @@ impl LaneRunner {
         }
     }
 
-    /// After a failure the image is taken anew, because it may have been pruned.
+    /// Fetches a job's image unless it is here, and runs the job. After a failure the image is fetched anew, because it
+    /// may have been pruned.
     async fn run_job(&mut self, owner: JobOwner, mut offer: JobOffer, room: Room) -> anyhow::Result<bool> {
         let job = (owner.clone(), offer.id.clone());
         let bytes = match self.image.take().filter(|present| present.job == job) {
@@ -245,13 +251,14 @@ impl LaneRunner {
             None => {
                 self.clear().await?;
                 durable_file::make_dir(&self.folder)?;
-                let most_bytes = room.disk.saturating_sub(offer.disk_bytes);
+                let bytes_max = room.disk.saturating_sub(offer.disk_bytes);
                 let fetched =
-                    image::fetch(&self.parts, name(self.lane), &self.folder, &owner, &offer, most_bytes);
+                    image::fetch(&self.parts, name(self.lane), &self.folder, &owner, &offer, bytes_max);
                 fetched.await.context("its image can't be taken")?
             }
         };
         offer.image_bytes = offer.image_bytes.max(bytes / 2);
+
         info!(owner = ?owner.0, "working on job {}", offer.job);
         let parts = self.parts.clone();
         let folder = self.folder.clone();
@@ -272,46 +279,55 @@ impl LaneRunner {
         Ok(())
     }
 
-    async fn next_job(&mut self, state: &State) -> anyhow::Result<Option<(JobOwner, JobOffer, Room)>> {
+    /// Returns whom to ask for work, in order, and the room that the jobs of each may use.
+    async fn owners_in_turn(&self, state: &State) -> anyhow::Result<Vec<(JobOwner, Room)>> {
         // The disk stays below the mark at which the home warns.
         let space = DiskSpace::of(&self.parts.paths.data)?;
         let disk = space.free.saturating_sub((space.free + space.used) / 8);
         let here = Room { memory: total_memory() / 3, disk };
-        let mut owners = vec![(JobOwner(None), here)];
-        if self.lane == Lane::Friends {
-            let friends = lending::friends_in_turn(&self.parts, state).await.into_iter();
-            let room = |it: LendingTerms| Room {
-                memory: it.memory_bytes.min(here.memory),
-                disk: it.disk_bytes.min(disk),
-            };
-            let is_skipped =
-                |friend: &HomeName| self.failed.get(friend).is_some_and(|it| it.0 > Instant::now());
-            owners = friends
-                .filter(|(friend, _)| !is_skipped(friend))
-                .map(|(friend, terms)| (JobOwner(Some(friend)), room(terms)))
-                .collect();
+        if self.lane != Lane::Friends {
+            return Ok(vec![(JobOwner(None), here)]);
         }
-        for (owner, room) in owners {
+
+        let friends = lending::friends_in_turn(&self.parts, state).await.into_iter();
+        let room = |it: LendingTerms| Room {
+            memory: it.memory_bytes.min(here.memory),
+            disk: it.disk_bytes.min(disk),
+        };
+        let is_skipped = |friend: &HomeName| self.failed.get(friend).is_some_and(|it| it.0 > Instant::now());
+        Ok(friends
+            .filter(|(friend, _)| !is_skipped(friend))
+            .map(|(friend, terms)| (JobOwner(Some(friend)), room(terms)))
+            .collect())
+    }
+
+    /// Returns the first offer that fits on this radiator.
+    async fn next_job(&mut self, state: &State) -> anyhow::Result<Option<(JobOwner, JobOffer, Room)>> {
+        for (owner, room) in self.owners_in_turn(state).await? {
             let anyway = self.lane == Lane::Anyway;
             let architecture = std::env::consts::ARCH.to_owned();
             let memory_bytes = room.memory.saturating_sub(OWN_MEMORY);
-            let ask = JobsRequest::Offer { anyway, architecture, memory_bytes, disk_bytes: room.disk };
-            let answer = owner.ask::<Option<JobOffer>>(&self.parts.node, &ask).await;
+            let request = JobsRequest::Offer { anyway, architecture, memory_bytes, disk_bytes: room.disk };
+            let response = owner.request::<Option<JobOffer>>(&self.parts.node, &request).await;
+
             if let Some(friend) = &owner.0 {
                 let since = self.unreached.remove(friend).map_or_else(Instant::now, |(since, _)| since);
-                if let Some(why) = answer.as_ref().err().and_then(|why| why.downcast_ref::<Unreached>()) {
+                if let Some(error) =
+                    response.as_ref().err().and_then(|error| error.downcast_ref::<Unreached>())
+                {
                     self.unreached
-                        .insert(friend.clone(), (since, format!("can't ask {friend} for jobs: {why}")));
+                        .insert(friend.clone(), (since, format!("can't ask {friend} for jobs: {error}")));
                 }
-                if !matches!(answer, Ok(Some(_))) {
+                if !matches!(response, Ok(Some(_))) {
                     self.failed.remove(friend);
                 }
             }
-            match answer {
-                Ok(Some(offer)) if room.tasks_of(&offer) > 0 => return Ok(Some((owner, offer, room))),
+
+            match response {
+                Ok(Some(offer)) if room.tasks_that_fit(&offer) > 0 => return Ok(Some((owner, offer, room))),
                 Ok(_) => {}
-                // That the service is away is a problem of its own, and a friend need not have one.
-                Err(why) => debug!(owner = ?owner.0, "can't ask for work: {why:#}"),
+                // An absent service of jobs is a problem of its own, and a friend need not have that service.
+                Err(error) => debug!(owner = ?owner.0, "can't ask for work: {error:#}"),
             }
         }
         Ok(None)

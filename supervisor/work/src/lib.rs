@@ -1,4 +1,17 @@
-//! Useful work: the tasks of jobs, at home and for friends, and YaCy's crawler.
+//! Finds useful work for the heat: the tasks of jobs, at home and for friends, and the crawls of YaCy.
+//!
+//! Each `lane` takes one job at a time from a server of jobs ([`access`]), and runs its tasks in sandboxes.
+//! `friends_door` lets friends work on this home's jobs. `crawler` steers YaCy, and [`yacy_stop`] shuts it down.
+//!
+//! ```no_run
+//! use thermidor_work::{WorkParts, spawn_workers};
+//! use thermidor_worker::Workers;
+//!
+//! # async fn daemon(parts: WorkParts) {
+//! let workers = Workers::default();
+//! spawn_workers(&workers, parts);
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -33,9 +46,9 @@ pub struct WorkParts {
 
 /// Starts a worker for each lane, one for the requests of friends, and one for the crawlers.
 pub fn spawn_workers(workers: &Workers, parts: WorkParts) {
-    let troubles = lane::LaneTroubles::default();
+    let problems = lane::LaneProblems::default();
     for lane in [Lane::Home, Lane::Friends, Lane::Anyway] {
-        workers.spawn(lane::LaneRunner::new(parts.clone(), lane, troubles.clone()));
+        workers.spawn(lane::LaneRunner::new(parts.clone(), lane, problems.clone()));
     }
     workers.spawn(friends_door::FriendsListener::new(parts.clone()));
     workers.spawn(crawler::CrawlerController::new(parts));

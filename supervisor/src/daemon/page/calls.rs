@@ -1,4 +1,4 @@
-//! The socket of the page's process: checks each call's token, and answers it.
+//! The socket of the page's process: checks each call's token, and handles the call.
 
 use super::{PageParts, deeds, mailboxes};
 use crate::daemon::home_watch;
@@ -36,27 +36,35 @@ use tokio_util::codec::{Framed, LinesCodec};
 use tracing::{Instrument as _, debug};
 
 const CALLS_MAX: usize = 300;
-const ASK_MAX: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All open pages share a status for so long, unless the state changes.
-const STATUS_KEPT: Duration = Duration::from_secs(1);
+const STATUS_TTL: Duration = Duration::from_secs(1);
 
 /// How often the login of a call that lasts is checked again.
-const CHECK_EVERY: Duration = Duration::from_millis(500);
+const LOGIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The LAN's prefixes and the certificate also change without the state.
-const FACTS_EVERY: Duration = Duration::from_secs(60);
+/// How often the site's facts are sent anyway. The LAN's prefixes and the certificate also change without the state.
+const FACTS_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Home's curves show a day, and the hour that it begins in.
+/// The curves on the home screen show a day, and the hour that it begins in.
 const CURVE_MS: u64 = 25 * 3_600_000;
 
-struct Answers {
+/// Handles the calls of the page's process.
+struct CallHandler {
     parts: PageParts,
-    status: Mutex<Option<(Instant, Arc<State>, HomeStatus)>>,
-    /// For the others, and for the family.
-    commands: [Arc<Semaphore>; 2],
-    /// A year of points takes a while to read, and consensus must not wait behind many of them.
+    status: Mutex<Option<CachedStatus>>,
+    /// The permits for commands that need the right to heat, which the family has.
+    family_commands: Arc<Semaphore>,
+    other_commands: Arc<Semaphore>,
+    /// A year of points takes a while to read, and consensus must not wait behind many such reads.
     one_curve: Mutex<()>,
+}
+
+struct CachedStatus {
+    made: Instant,
+    state: Arc<State>,
+    status: HomeStatus,
 }
 
 pub(super) fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
@@ -66,113 +74,125 @@ pub(super) fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
     fs::create_dir_all(&folder)?;
     fs::set_permissions(&folder, Permissions::from_mode(0o711))?;
     durable_file::remove_if_there(&socket)?;
+
     let listener = UnixListener::bind(&socket)?;
     fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
     chown(&socket, Some(NOBODY), None)?;
     Ok(listener)
 }
 
-pub(super) async fn answer_all(parts: &PageParts, listener: UnixListener) -> anyhow::Result<Infallible> {
-    let answers = Arc::new(Answers {
+pub(super) async fn serve_all(parts: &PageParts, listener: UnixListener) -> anyhow::Result<Infallible> {
+    let handler = Arc::new(CallHandler {
         parts: parts.clone(),
         status: Mutex::default(),
-        commands: [(); 2].map(|()| Arc::new(Semaphore::new(deeds::RUNNING_MAX))),
+        family_commands: Arc::new(Semaphore::new(deeds::RUNNING_MAX)),
+        other_commands: Arc::new(Semaphore::new(deeds::RUNNING_MAX)),
         one_curve: Mutex::default(),
     });
+
     let mut calls = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept(), if calls.len() < CALLS_MAX => {
                 let (stream, _) = accepted.context("the socket for its process")?;
-                calls.spawn(answers.clone().converse(stream).in_current_span());
+                calls.spawn(handler.clone().serve(stream).in_current_span());
             }
-            Some(ended) = calls.join_next() => if let Ok(Err(why)) = ended {
-                debug!("a call of the page has ended early: {why:#}");
+            Some(ended) = calls.join_next() => if let Ok(Err(error)) = ended {
+                debug!("a call of the page has ended early: {error:#}");
             },
         }
     }
 }
 
-impl Answers {
-    async fn converse(self: Arc<Self>, stream: UnixStream) -> anyhow::Result<()> {
-        let mut line = Framed::new(stream, LinesCodec::new_with_max_length(CALL_MAX));
-        let text = timeout(ASK_MAX, line.next()).await?.context("it has sent nothing")??;
-        let PageCall { token, is_secure, ask } = serde_json::from_str(&text)?;
+impl CallHandler {
+    async fn serve(self: Arc<Self>, stream: UnixStream) -> anyhow::Result<()> {
+        let mut connection = Framed::new(stream, LinesCodec::new_with_max_length(CALL_MAX));
+        let text = timeout(REQUEST_TIMEOUT, connection.next()).await?.context("it has sent nothing")??;
+        let PageCall { token, is_secure, ask: request } = serde_json::from_str(&text)?;
+
         let token = token.unwrap_or_default();
-        let needs = ask.needs();
+        let needs = request.needs();
         let viewer = match self.viewer(&token, is_secure, needs) {
             Ok(viewer) => viewer,
-            Err(refused) => return send_reply(&mut line, Reply::Refused(refused)).await,
+            Err(refused) => return send_reply(&mut connection, Reply::Refused(refused)).await,
         };
-        match ask {
-            PageRequest::Changes(_) => self.send_changes(line).await,
+
+        match request {
+            PageRequest::Changes(_) => self.send_changes(connection).await,
             PageRequest::Relay { request } => {
                 let revoked = async {
                     while self.viewer(&token, is_secure, needs).is_ok() {
-                        sleep(CHECK_EVERY).await;
+                        sleep(LOGIN_CHECK_INTERVAL).await;
                     }
                 };
                 tokio::select! {
-                    ended = (self.parts.respond)(line, *request) => ended,
+                    ended = (self.parts.respond)(connection, *request) => ended,
                     () = revoked => Ok(()),
                 }
             }
-            ask => {
-                let answer = self.answer(ask, viewer, &token).await;
-                send_reply(&mut line, answer.map_or_else(Reply::Refused, Reply::Ok)).await
+            request => {
+                let response = self.handle(request, viewer, &token).await;
+                send_reply(&mut connection, response.map_or_else(Reply::Refused, Reply::Ok)).await
             }
         }
     }
 
-    /// Who asks, if they have that right.
+    /// Returns who makes the call, if they have the needed right.
     fn viewer(&self, token: &str, is_secure: bool, needs: Right) -> Result<Viewer, CommandError> {
         if needs == Right::Visit {
             return Ok(Viewer { person: String::new(), role: PageRole::Read, is_secure });
         }
-        // The home would no longer tell this machine of a revoked login.
-        let login = self.parts.logins.login(token).filter(|_| self.parts.watch.node.refusal().is_none());
-        let login = login.ok_or_else(no_login)?;
+
+        let login = self.parts.logins.login(token).ok_or_else(no_login)?;
+        // A home that refuses this machine would no longer inform it of a revoked login.
+        if self.parts.watch.node.refusal().is_some() {
+            return Err(no_login());
+        }
+
         let viewer =
             Viewer { person: login.person, role: login.role, is_secure: is_secure && login.over_tls };
-        viewer.ensure(needs).map(|()| viewer)
+        viewer.ensure(needs)?;
+        Ok(viewer)
     }
 
-    async fn send_changes(&self, mut line: ApiConnection) -> anyhow::Result<()> {
+    async fn send_changes(&self, mut connection: ApiConnection) -> anyhow::Result<()> {
         let PageParts { watch, logins, .. } = &self.parts;
-        let mut applied = watch.node.state();
+        let mut states = watch.node.state();
         loop {
-            applied.borrow_and_update();
+            states.borrow_and_update();
             let facts = serde_json::to_string(&logins.site.facts(&watch.node, logins)?)?;
-            send_reply(&mut line, Reply::Line(facts)).await?;
+            send_reply(&mut connection, Reply::Line(facts)).await?;
             tokio::select! {
-                changed = applied.changed() => changed?,
-                () = sleep(FACTS_EVERY) => {}
-                _ = line.next() => return Ok(()),
+                changed = states.changed() => changed?,
+                () = sleep(FACTS_INTERVAL) => {}
+                _ = connection.next() => return Ok(()),
             }
         }
     }
 
     async fn status(&self) -> (Arc<State>, HomeStatus) {
         let watch = &self.parts.watch;
-        let mut kept = self.status.lock().await;
+        let mut cached = self.status.lock().await;
         let state = watch.node.state().borrow();
-        if let Some((_, _, status)) =
-            kept.as_ref().filter(|(at, of, _)| at.elapsed() < STATUS_KEPT && Arc::ptr_eq(of, &state))
+        if let Some(cached) = &*cached
+            && cached.made.elapsed() < STATUS_TTL
+            && Arc::ptr_eq(&cached.state, &state)
         {
-            return (state, status.clone());
+            return (state, cached.status.clone());
         }
-        // Asking would take seconds.
+
+        // Without a leader, a request for its view would take seconds.
         let is_alone = watch.leaderless.lock().is_some() && watch.node.leadership().borrow().leader.is_none();
         let view = if is_alone { None } else { watch.leader.ask_view().await };
         let state = watch.node.state().borrow();
         let status = home_watch::status(watch, &state, view.as_ref());
-        *kept = Some((Instant::now(), state.clone(), status.clone()));
+        *cached = Some(CachedStatus { made: Instant::now(), state: state.clone(), status: status.clone() });
         (state, status)
     }
 
-    async fn answer(
+    async fn handle(
         &self,
-        ask: PageRequest,
+        request: PageRequest,
         viewer: Viewer,
         token: &str,
     ) -> Result<EncodedAnswer, CommandError> {
@@ -180,7 +200,7 @@ impl Answers {
         let node = &watch.node;
         let history = (paths.data.as_path(), &watch.heat);
         let state = node.state().borrow();
-        match ask {
+        match request {
             PageRequest::Sign { message, reply } => reply.with(logins.site.sign(&message)?.into()),
             PageRequest::Glance(reply) => {
                 let (state, status) = self.status().await;
@@ -210,7 +230,8 @@ impl Answers {
                     );
                     return Err(Problem::new(ProblemCode::Usage, text).into());
                 }
-                let _turn = self.one_curve.lock().await;
+
+                let _lock = self.one_curve.lock().await;
                 reply.with(curve(node, history, radiator, from_ms..until_ms, step_ms).await?)
             }
             PageRequest::LastDay(reply) => {
@@ -238,13 +259,14 @@ impl Answers {
                 let text = if text.is_empty() { Ok(text) } else { thermidor_yaml::text_for_page(&text) };
                 reply.with(YamlDraft {
                     revision,
-                    text: text.map_err(|why| CommandError::new(why.to_string()))?,
+                    text: text.map_err(|error| CommandError::new(error.to_string()))?,
                 })
             }
             PageRequest::Act { deed, reply } => {
-                let turns = &self.commands[usize::from(deed.needs() == Right::Heat)];
-                let turn = turns.clone().try_acquire_owned().map_err(|_| deeds::too_many())?;
-                reply.with(deeds::run(node, paths, viewer, deed, turn).await?)
+                let permits =
+                    if deed.needs() == Right::Heat { &self.family_commands } else { &self.other_commands };
+                let permit = permits.clone().try_acquire_owned().map_err(|_| deeds::too_many())?;
+                reply.with(deeds::run(node, paths, viewer, deed, permit).await?)
             }
             PageRequest::Changes(_) | PageRequest::Relay { .. } => {
                 Err(CommandError::new("this call has several answers"))

@@ -23,33 +23,34 @@ use tokio::net::unix::pipe;
 use tokio::sync::OwnedSemaphorePermit;
 use tracing::info;
 
-/// Of the family's commands, and as many of the others, which may take hours.
+/// How many of the family's commands may run at once. The others, which may take hours, have as many again.
 pub(super) const RUNNING_MAX: usize = 12;
 
-/// A command that takes longer goes on without its caller.
-const WAIT_MAX: Duration = Duration::from_secs(25);
+/// A command that takes longer goes on, but the page no longer waits for it.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// A command that is refused ends sooner.
-const REFUSES_WITHIN: Duration = Duration::from_secs(2);
+/// A command that is refused ends within this time.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 const OUTPUT_MAX: usize = 64 << 10;
 
 /// How long a target holds in a room that has no schedule.
-const UNSCHEDULED: &str = "4h";
+const UNSCHEDULED_TARGET_DURATION: &str = "4h";
 
 pub(super) fn too_many() -> CommandError {
     Refusal::from(PageRefusal::Busy { running: RUNNING_MAX }).into()
 }
 
-/// The deed with its end, if this viewer may do it.
-fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, CommandError> {
-    let refused = |why: PageRefusal| Err(Refusal::from(why).into());
+/// Checks that this viewer may do an action, and gives a new target the time at which it ends.
+fn authorize(state: &State, viewer: &Viewer, mut action: Deed) -> Result<Deed, CommandError> {
+    let refused = |error: PageRefusal| Err(Refusal::from(error).into());
     let (Deed::Target { radiator, .. }
     | Deed::FollowSchedule { radiator }
-    | Deed::SetSchedule { radiator, .. }) = &deed
+    | Deed::SetSchedule { radiator, .. }) = &action
     else {
-        return Ok(deed);
+        return Ok(action);
     };
+
     let found = state
         .spec()
         .and_then(|home| Some((home.page.clone().unwrap_or_default(), home.radiators.get(radiator)?)));
@@ -58,7 +59,8 @@ fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, Com
     if is_limited && room.heats != Heats::Room {
         return refused(PageRefusal::TankIsForAdmin(radiator.clone()));
     }
-    let targets_c = match &deed {
+
+    let targets_c = match &action {
         Deed::Target { celsius, .. } => vec![*celsius],
         Deed::SetSchedule { comfort, .. } if comfort.schedule.len() > SPANS_MAX => {
             return refused(PageRefusal::TooManyPeriods { most: SPANS_MAX });
@@ -66,22 +68,24 @@ fn permitted(state: &State, viewer: &Viewer, mut deed: Deed) -> Result<Deed, Com
         Deed::SetSchedule { comfort, .. } => new_targets_c(comfort, room.comfort.as_ref()),
         _ => Vec::new(),
     };
+
     let (lowest, highest) = page.family_range_c;
     if is_limited
         && let Some(celsius) = targets_c.into_iter().find(|celsius| !(lowest..=highest).contains(celsius))
     {
         return refused(PageRefusal::OutOfFamilyRange { celsius, lowest, highest });
     }
-    if let Deed::Target { until, .. } = &mut deed {
+
+    if let Deed::Target { until, .. } = &mut action {
         let has_steps = room.comfort.as_ref().is_some_and(|comfort| comfort.next_step_in(0).is_some());
         if until.as_deref().is_none_or(|until| until == "next") {
-            *until = Some(if has_steps { "next" } else { UNSCHEDULED }.to_owned());
+            *until = Some(if has_steps { "next" } else { UNSCHEDULED_TARGET_DURATION }.to_owned());
         }
     }
-    Ok(deed)
+    Ok(action)
 }
 
-/// What an admin has set outside the family's range may stay as it is.
+/// Returns the targets that have changed. What an admin has set outside the family's range may stay as it is.
 fn new_targets_c(new: &ComfortSpec, old: Option<&ComfortSpec>) -> Vec<f64> {
     let spans = new.schedule.iter().filter(|span| old.is_none_or(|old| !old.schedule.contains(span)));
     let usual = old.is_none_or(|old| old.target_c != new.target_c).then_some(new.target_c);
@@ -89,87 +93,95 @@ fn new_targets_c(new: &ComfortSpec, old: Option<&ComfortSpec>) -> Vec<f64> {
 }
 
 /// A new schedule is applied with all of home.yaml, whose warnings are for an admin.
-fn may_read_output(viewer: &Viewer, deed: &Deed) -> bool {
-    viewer.has(Right::Manage) || !matches!(deed, Deed::SetSchedule { .. })
+fn may_read_output(viewer: &Viewer, action: &Deed) -> bool {
+    viewer.has(Right::Manage) || !matches!(action, Deed::SetSchedule { .. })
 }
 
+/// Runs an action's command, and returns its output once it has ended or the page has waited long enough.
 pub(super) async fn run(
     node: &Node,
     paths: &Paths,
     viewer: Viewer,
-    deed: Deed,
-    turn: OwnedSemaphorePermit,
+    action: Deed,
+    permit: OwnedSemaphorePermit,
 ) -> Result<DeedReport, CommandError> {
-    let deed = permitted(&node.state().borrow(), &viewer, deed)?;
-    let command = deed.command();
+    let action = authorize(&node.state().borrow(), &viewer, action)?;
+    let command = action.command();
     let output = Arc::new(Mutex::new(Vec::new()));
-    let is_shown = may_read_output(&viewer, &deed);
+    let is_shown = may_read_output(&viewer, &action);
+
     let running = thermidor_worker::spawn({
         let node = node.clone();
         let paths = paths.clone();
         let output = output.clone();
         async move {
-            let mut running = std::pin::pin!(execute(&paths, &deed, &output));
+            let mut running = std::pin::pin!(execute(&paths, &action, &output));
             // A command that fails late, or never ends, may have changed something too.
-            let soon = tokio::time::timeout(REFUSES_WITHIN, &mut running).await.ok();
-            if deed.is_change() && matches!(soon, None | Some(Ok(Ok(())))) {
-                let needs_admin = deed.needs() == Right::Manage;
+            let early_result = tokio::time::timeout(REFUSAL_TIMEOUT, &mut running).await.ok();
+            if action.is_change() && matches!(early_result, None | Some(Ok(Ok(())))) {
+                let needs_admin = action.needs() == Right::Manage;
                 record(
                     &node,
-                    PageEvent::Ran { person: viewer.person, arguments: deed.arguments(), needs_admin },
+                    PageEvent::Ran { person: viewer.person, arguments: action.arguments(), needs_admin },
                 );
             }
-            let ended = match soon {
+
+            let ended = match early_result {
                 Some(ended) => ended,
                 None => running.await,
             };
-            drop(turn);
-            ended.unwrap_or_else(|why| Err(CommandError::new(format!("can't run the command: {why:#}"))))
+            drop(permit);
+            ended.unwrap_or_else(|error| Err(CommandError::new(format!("can't run the command: {error:#}"))))
         }
     });
-    let ended = tokio::time::timeout(WAIT_MAX, running).await.ok();
+
+    let ended = tokio::time::timeout(COMMAND_TIMEOUT, running).await.ok();
     let ended =
-        ended.transpose().map_err(|why| CommandError::new(format!("can't run the command: {why}")))?;
+        ended.transpose().map_err(|error| CommandError::new(format!("can't run the command: {error}")))?;
+
     let output =
         if is_shown { String::from_utf8_lossy(&output.lock()).trim_end().to_owned() } else { String::new() };
     Ok(DeedReport { command, output, has_ended: ended.is_some(), error: ended.and_then(Result::err) })
 }
 
-/// Lets the events say who has done something. The answer does not wait for that.
+/// Records an event that says who has done something. The response does not wait for that.
 pub(super) fn record(node: &Node, event: PageEvent) {
     info!("{}", Wording::of(&event.clone().into()));
     let node = node.clone();
     thermidor_worker::spawn(async move { record_event(&node, event).await });
 }
 
-/// The command reads its deed from standard input, which is a socket, and writes its result back there.
+/// The command reads its action from standard input, which is a socket, and writes its result back there.
 async fn execute(
     paths: &Paths,
-    deed: &Deed,
+    action: &Deed,
     output: &Mutex<Vec<u8>>,
 ) -> anyhow::Result<Result<(), CommandError>> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
-    let (printed, prints) = std::io::pipe()?;
+    let (output_reader, output_writer) = std::io::pipe()?;
     let mut child = own_command(paths, "page-deed")
         .stdin(OwnedFd::from(theirs))
-        .stdout(prints.try_clone()?)
-        .stderr(prints)
+        .stdout(output_writer.try_clone()?)
+        .stderr(output_writer)
         .spawn()?;
+
     ours.set_nonblocking(true)?;
     let mut channel = UnixStream::from_std(ours)?;
-    let mut printed = pipe::Receiver::from_owned_fd(printed.into())?;
-    channel.write_all(&serde_json::to_vec(deed)?).await?;
+    let mut output_reader = pipe::Receiver::from_owned_fd(output_reader.into())?;
+    channel.write_all(&serde_json::to_vec(action)?).await?;
     channel.shutdown().await?;
+
     let mut result = Vec::new();
     let collect = async {
-        let mut piece = vec![0; 4096];
-        while let length @ 1.. = printed.read(&mut piece).await? {
+        let mut chunk = vec![0; 4096];
+        while let length @ 1.. = output_reader.read(&mut chunk).await? {
             let mut output = output.lock();
             let room = OUTPUT_MAX - output.len();
-            output.extend(&piece[..length.min(room)]);
+            output.extend(&chunk[..length.min(room)]);
         }
         Ok(())
     };
+
     let (_, (), status) = tokio::try_join!(channel.read_to_end(&mut result), collect, child.wait())?;
     serde_json::from_slice(&result).with_context(|| format!("it has ended without a result ({status})"))
 }
@@ -189,9 +201,12 @@ mod tests {
         radiators.get_mut("salon").unwrap().comfort =
             Some(ComfortSpec { target_c: 20.0, schedule: vec![night] });
         radiators.get_mut("bureau").unwrap().heats = Heats::Water { tank_l: 200.0 };
-        let deed = Deed::Target { radiator: radiator.parse().unwrap(), celsius, until: None };
+
+        let action = Deed::Target { radiator: radiator.parse().unwrap(), celsius, until: None };
         let viewer = Viewer { person: "marie".into(), role, is_secure };
-        permitted(&state, &viewer, deed).map(|deed| deed.command()).map_err(|refused| refused.to_string())
+        authorize(&state, &viewer, action)
+            .map(|action| action.command())
+            .map_err(|refused| refused.to_string())
     }
 
     #[test]
@@ -220,15 +235,17 @@ mod tests {
         let radiators = &mut state.declared.as_mut().unwrap().spec.radiators;
         radiators.get_mut("salon").unwrap().comfort = Some(comfort(20.0, 1320, 12.0));
         radiators.get_mut("bureau").unwrap().heats = Heats::Water { tank_l: 200.0 };
+
         let viewer = Viewer { person: "marie".into(), role: PageRole::Family, is_secure: false };
         let may = |room: &str, comfort| {
-            permitted(
+            authorize(
                 &state,
                 &viewer,
                 Deed::SetSchedule { radiator: room.parse().unwrap(), comfort, revision: String::new() },
             )
             .is_ok()
         };
+
         assert!(may("salon", comfort(21.0, 1320, 12.0)) && may("salon", comfort(20.0, 600, 16.0)));
         assert!(!may("salon", comfort(25.0, 1320, 12.0)) && !may("salon", comfort(20.0, 600, 12.0)));
         assert!(!may("bureau", comfort(21.0, 1320, 20.0)));
@@ -237,8 +254,9 @@ mod tests {
     #[test]
     fn the_family_reads_no_warnings_about_home_yaml() {
         let comfort = ComfortSpec { target_c: 20.0, schedule: Vec::new() };
-        let deed = Deed::SetSchedule { radiator: "salon".parse().unwrap(), comfort, revision: String::new() };
-        let may = |role| may_read_output(&Viewer { person: "marie".into(), role, is_secure: true }, &deed);
+        let action =
+            Deed::SetSchedule { radiator: "salon".parse().unwrap(), comfort, revision: String::new() };
+        let may = |role| may_read_output(&Viewer { person: "marie".into(), role, is_secure: true }, &action);
         assert!(may(PageRole::Admin) && !may(PageRole::Family));
     }
 }

@@ -1,5 +1,5 @@
-//! Makes, recognises and ends the page's links and logins. They are in the home's state. Without a majority this radiator
-//! keeps some of its own, in memory, which can only look.
+//! Makes, recognises and ends the page's links and logins. They are in the home's state. Without a majority this
+//! radiator keeps some of its own in memory, which only have the right to read.
 
 use super::clients::may_be_app;
 use super::site::Site;
@@ -27,33 +27,34 @@ use tokio::sync::{Semaphore, watch};
 use tracing::debug;
 
 /// How long a change may take to arrive in this member's copy of the state.
-const ARRIVES_MAX: Duration = Duration::from_secs(3);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Cheap to clone.
+/// The page's logins and links: the home's, and this radiator's own. Cheap to clone.
 #[derive(Clone)]
 pub struct Logins {
     node: Node,
     leader: Leader,
     pub(super) local: watch::Sender<PageRecords>,
     pub(super) site: Arc<Site>,
-    noting_use: Arc<Semaphore>,
+    /// Lets only one task at a time record that a login was used.
+    recording_use: Arc<Semaphore>,
 }
 
-fn encoded(secret: [u8; 32]) -> String {
+fn encode(secret: [u8; 32]) -> String {
     use base64::Engine as _;
     base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(secret)
 }
 
 fn new_secret() -> String {
-    encoded(rand::random())
+    encode(rand::random())
 }
 
 fn new_device_token() -> String {
     format!("{DEVICE_TOKEN_START}{}", new_secret())
 }
 
-fn refused(why: PageRefusal) -> CommandError {
-    Refusal::from(why).into()
+fn refused(error: PageRefusal) -> CommandError {
+    Refusal::from(error).into()
 }
 
 impl Logins {
@@ -63,13 +64,14 @@ impl Logins {
             leader,
             local: Default::default(),
             site: Arc::default(),
-            noting_use: Arc::new(Semaphore::new(1)),
+            recording_use: Arc::new(Semaphore::new(1)),
         }
     }
 
     pub(super) fn port(&self, state: &State) -> Option<u16> {
         let is_declared = state.spec().is_some_and(|spec| spec.page.is_some());
-        state.page_port().or((!is_declared && self.local.borrow().was_opened).then_some(PAGE_PORT))
+        let is_open_locally = !is_declared && self.local.borrow().was_opened;
+        state.page_port().or(is_open_locally.then_some(PAGE_PORT))
     }
 
     pub(super) fn login(&self, token: &str) -> Option<PageLogin> {
@@ -82,15 +84,16 @@ impl Logins {
         if login.is_exposed(token) {
             return None;
         }
+
         if login.is_unseen_today(now)
-            && let Ok(turn) = self.noting_use.clone().try_acquire_owned()
+            && let Ok(permit) = self.recording_use.clone().try_acquire_owned()
         {
             let logins = self.clone();
             thermidor_worker::spawn(async move {
-                if let Err(why) = logins.propose(PageChange::Seen { hash }).await {
-                    debug!("can't note the use of a login: {why}");
+                if let Err(error) = logins.propose(PageChange::Seen { hash }).await {
+                    debug!("can't note the use of a login: {error}");
                 }
-                drop(turn);
+                drop(permit);
             });
         }
         Some(login.clone())
@@ -105,7 +108,7 @@ impl Logins {
         link.ok_or_else(|| refused(PageRefusal::NoLink))
     }
 
-    /// Returns the device's token.
+    /// Turns a link into a login, and returns the device's token.
     pub(super) async fn use_link(
         &self,
         secret: &str,
@@ -114,25 +117,31 @@ impl Logins {
     ) -> Result<String, CommandError> {
         // A stranger must not write to the home's log.
         self.link(secret)?;
+
         let link_hash = secret_hash(secret);
         let token = new_device_token();
         let is_local = self.local.borrow().links.contains_key(&link_hash);
         let change = PageChange::UseLink { link_hash, hash: secret_hash(&token), device, over_tls };
-        if is_local { self.change_here(&change) } else { self.propose(change).await }.map(|()| token)
+        if is_local {
+            self.change_locally(&change)?;
+        } else {
+            self.propose(change).await?;
+        }
+        Ok(token)
     }
 
     fn may_be_app(&self, client: IpAddr) -> bool {
         may_be_app(&self.node.state().borrow(), self.node.address().ip(), client)
     }
 
-    /// It is the same on all radiators, since the floating address moves.
+    /// Returns the path of the spare cookie. It is the same on all radiators, since the floating address moves.
     pub(super) fn spare_path(&self, client: IpAddr) -> Option<String> {
         if self.may_be_app(client) {
             return None;
         }
         let secret = home_keys::derive(&self.node, "path of the page's spare cookie");
         // A radiator that still waits for the home's new keys serves the page all the same.
-        secret.inspect_err(|why| debug!("logins get no spare copy: {why:#}")).ok().map(encoded)
+        secret.inspect_err(|error| debug!("logins get no spare copy: {error:#}")).ok().map(encode)
     }
 
     /// Replaces a token that apps may know. Returns the new one.
@@ -162,11 +171,17 @@ impl Logins {
         self.ensure_possible()?;
         let is_local = self.leader.ask_view().await.is_none();
         let role = if is_local { PageRole::Read } else { role };
+
         let secret = new_secret();
         let expires_ms = unix_ms() + 1000 * ttl_s.min(INVITATION_S);
         let change =
             PageChange::AddLink { hash: secret_hash(&secret), link: PageLink { person, role, expires_ms } };
-        if is_local { self.change_here(&change) } else { self.open_with(change).await }?;
+        if is_local {
+            self.change_locally(&change)?;
+        } else {
+            self.open_with(change).await?;
+        }
+
         let mut site = self.site.facts(&self.node, self)?;
         if is_local {
             site.addresses = vec![self.node.address().ip()];
@@ -207,13 +222,13 @@ impl Logins {
             Ok(None) => ensure_authority(&self.node, &state, &BTreeSet::new()).await,
             present => present.map(drop),
         };
-        made.map_err(|why| CommandError::new(format!("the page has no certificate: {why:#}")))
+        made.map_err(|error| CommandError::new(format!("the page has no certificate: {error:#}")))
     }
 
     pub fn list(&self) -> LoginList {
         let state = self.node.state().borrow();
         let local = self.local.borrow().clone();
-        listed([&state.page, &local].map(|records| (records, hashes_of(records, |_, _| true))))
+        login_list([&state.page, &local].map(|records| (records, hashes_of(records, |_, _| true))))
     }
 
     pub async fn revoke(&self, who: &str) -> Result<LoginList, CommandError> {
@@ -221,35 +236,37 @@ impl Logins {
         let local = self.local.borrow().clone();
         let is_meant = |person: &str, id: &str| person == who || id == who;
         let meant = [&state.page, &local].map(|records| (records, hashes_of(records, is_meant)));
-        let ended = listed(meant.clone());
+
+        let ended = login_list(meant.clone());
         if ended.logins.is_empty() && ended.links.is_empty() {
             let known = state.page.logins.values().map(|login| login.person.as_str());
             let unknown = unknown_name("login", who, known).with_hint("`thermidor page ls` lists them");
             return Err(unknown.into());
         }
+
         let [(_, of_home), (_, of_radiator)] = meant;
-        self.end(of_home, of_radiator).await.map(|()| ended)
+        self.end(of_home, of_radiator).await?;
+        Ok(ended)
     }
 
     pub(super) async fn log_out(&self, token: &str) -> Result<(), CommandError> {
         let hash = secret_hash(token);
         let is_local = self.local.borrow().logins.contains_key(&hash);
-        let (of_radiator, of_home) = [hash].into_iter().partition(|_| is_local);
-        self.end(of_home, of_radiator).await
+        if is_local { self.end(Vec::new(), vec![hash]).await } else { self.end(vec![hash], Vec::new()).await }
     }
 
     async fn end(&self, of_home: Vec<String>, of_radiator: Vec<String>) -> Result<(), CommandError> {
         if !of_radiator.is_empty() {
-            self.change_here(&PageChange::Revoke { hashes: of_radiator })?;
+            self.change_locally(&PageChange::Revoke { hashes: of_radiator })?;
         }
         if of_home.is_empty() { Ok(()) } else { self.propose(PageChange::Revoke { hashes: of_home }).await }
     }
 
-    fn change_here(&self, change: &PageChange) -> Result<(), CommandError> {
+    fn change_locally(&self, change: &PageChange) -> Result<(), CommandError> {
         let mut changed = Ok(None);
         let made = self.node.state().borrow().page.logins_made;
         self.local.send_modify(|records| {
-            // Far from the numbers of the home's own logins.
+            // The numbers of local logins stay far from those of the home's logins.
             records.logins_made = records.logins_made.max(made + 1000);
             changed = records.change(unix_ms(), change);
         });
@@ -258,16 +275,17 @@ impl Logins {
 
     /// Returns once this radiator knows of the change, because the next request may come at once.
     async fn propose(&self, change: PageChange) -> Result<(), CommandError> {
-        let mut applied = self.node.state();
-        let before = applied.borrow_and_update();
+        let mut states = self.node.state();
+        let before = states.borrow_and_update();
         propose_command(&self.node, Command::Page { change: change.clone() }).await?;
-        let has_arrived = applied.wait_for(|state| match &change {
+
+        let has_arrived = states.wait_for(|state| match &change {
             PageChange::UseLink { hash, .. } | PageChange::Exchange { hash, .. } => {
                 state.page.logins.contains_key(hash)
             }
             _ => state.page != before.page,
         });
-        if tokio::time::timeout(ARRIVES_MAX, has_arrived).await.is_err() {
+        if tokio::time::timeout(ARRIVAL_TIMEOUT, has_arrived).await.is_err() {
             debug!("this radiator does not show a change of the page's logins yet");
         }
         Ok(())
@@ -313,7 +331,7 @@ impl Worker for TheftWatcher {
     }
 }
 
-/// Of the logins and links for whose person and id (a login's number) `is_meant` holds.
+/// Returns the hashes of the logins and links for whose person and id (a login's number) `is_meant` holds.
 fn hashes_of(records: &PageRecords, is_meant: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let logins = records
         .logins
@@ -324,7 +342,7 @@ fn hashes_of(records: &PageRecords, is_meant: impl Fn(&str, &str) -> bool) -> Ve
     logins.chain(links).cloned().collect()
 }
 
-fn listed(all: [(&PageRecords, Vec<String>); 2]) -> LoginList {
+fn login_list(all: [(&PageRecords, Vec<String>); 2]) -> LoginList {
     let mut list = LoginList::default();
     for (records, hashes) in all {
         list.logins.extend(hashes.iter().filter_map(|hash| records.login(hash, unix_ms())).cloned());

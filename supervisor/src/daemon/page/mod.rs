@@ -1,5 +1,5 @@
-//! The daemon's side of the web page. It holds the port, starts the page's process at the first connection, and answers
-//! that process. While nobody looks there is no process, and nothing here has a timer.
+//! The daemon's side of the web page. It holds the port, starts the page's process at the first connection, and serves
+//! that process. While nobody visits the page there is no process, and nothing here has a timer.
 
 mod calls;
 mod clients;
@@ -33,16 +33,16 @@ use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::process::Command;
 use tokio::sync::watch;
 
-/// The pause after a failure.
-const AGAIN: Duration = Duration::from_secs(1);
+/// The delay after a failure. A process that ends within this time has failed to start.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 const OTHER_PORT: &str = "give the page another one, as in `page: { port: 8472 }`";
 const SEE_LOG: &str = "`journalctl -u thermidor` shows why";
 
-/// Answers a request as the command line's socket does.
+/// Handles a request as the command line's socket does.
 pub type Respond = dyn Fn(ApiConnection, Request) -> BoxFuture<'static, anyhow::Result<()>> + Send + Sync;
 
-/// Cheap to clone.
+/// The parts of the daemon that the page needs. Cheap to clone.
 #[derive(Clone)]
 pub struct PageParts {
     pub paths: Paths,
@@ -54,12 +54,25 @@ pub struct PageParts {
     pub respond: Arc<Respond>,
 }
 
-/// The port, and a service that publishes it. That one had it before there was a page, and keeps it.
-fn wanted(state: &State, logins: &Logins) -> Option<(u16, Option<String>)> {
-    let port = logins.port(state)?;
+/// The port on which the home wants the page.
+#[derive(PartialEq, Eq)]
+enum PagePort {
+    Closed,
+    Free(u16),
+    /// A service publishes the port. It had the port before there was a page, and keeps it.
+    Taken {
+        port: u16,
+        service: String,
+    },
+}
+
+fn wanted_port(state: &State, logins: &Logins) -> PagePort {
+    let Some(port) = logins.port(state) else { return PagePort::Closed };
     let mut services = state.spec().into_iter().flat_map(|spec| &spec.services);
-    let user = services.find(|(_, it)| published(it).iter().any(|(_, at)| at.published == port && !at.udp));
-    Some((port, user.map(|(name, _)| name.to_string())))
+    match services.find(|(_, it)| published(it).iter().any(|(_, at)| at.published == port && !at.udp)) {
+        Some((name, _)) => PagePort::Taken { port, service: name.to_string() },
+        None => PagePort::Free(port),
+    }
 }
 
 pub fn spawn_workers(workers: &Workers, parts: PageParts) {
@@ -74,7 +87,7 @@ struct PageServer {
     parts: PageParts,
     states: StateWatch,
     local_logins: watch::Receiver<PageRecords>,
-    wanted: Option<(u16, Option<String>)>,
+    wanted: PagePort,
     /// Whether the home's `.local` name leads to a page. It is sent in each round.
     has_page: watch::Sender<bool>,
 }
@@ -83,7 +96,7 @@ impl PageServer {
     fn new(parts: PageParts, has_page: watch::Sender<bool>) -> Self {
         let states = parts.watch.node.state();
         let local_logins = parts.logins.local.subscribe();
-        Self { parts, states, local_logins, wanted: None, has_page }
+        Self { parts, states, local_logins, wanted: PagePort::Closed, has_page }
     }
 }
 
@@ -97,27 +110,28 @@ impl Worker for PageServer {
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
-        self.wanted = wanted(&self.states.borrow_and_update(), &self.parts.logins);
-        report(&self.parts, None);
-        if let Some((port, Some(user))) = &self.wanted {
-            report(&self.parts, Some(cannot_serve(format!("{user} has port {port}"), OTHER_PORT)));
+        self.wanted = wanted_port(&self.states.borrow_and_update(), &self.parts.logins);
+        set_problem(&self.parts, None);
+        if let PagePort::Taken { port, service } = &self.wanted {
+            set_problem(&self.parts, Some(cannot_serve(format!("{service} has port {port}"), OTHER_PORT)));
         }
-        self.has_page.send_replace(matches!(self.wanted, Some((_, None))));
+        self.has_page.send_replace(matches!(self.wanted, PagePort::Free(_)));
         Ok(())
     }
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         let serving = async {
             match self.wanted {
-                Some((port, None)) => keep_serving(&self.parts, port).await,
+                PagePort::Free(port) => keep_serving(&self.parts, port).await,
                 _ => std::future::pending().await,
             }
         };
-        let port_changed = self.states.wait_for(|state| wanted(state, &self.parts.logins) != self.wanted);
+        let port_changed =
+            self.states.wait_for(|state| wanted_port(state, &self.parts.logins) != self.wanted);
 
         tokio::select! {
             changed = port_changed => drop(changed?),
-            _ = self.local_logins.changed(), if self.wanted.is_none() => {}
+            _ = self.local_logins.changed(), if self.wanted == PagePort::Closed => {}
             () = thermidor_host::time_zone::changed() => {}
             () = serving => {}
         }
@@ -125,19 +139,19 @@ impl Worker for PageServer {
     }
 }
 
-fn report(parts: &PageParts, problem: Option<Problem>) {
+fn set_problem(parts: &PageParts, problem: Option<Problem>) {
     parts.shared.lock().set_problems(ProblemCode::Page, Vec::from_iter(problem));
 }
 
-fn cannot_serve(why: impl std::fmt::Display, hint: &str) -> Problem {
-    Problem::new(ProblemCode::Page, format!("can't serve the web page: {why}")).advise("; ", hint)
+fn cannot_serve(error: impl std::fmt::Display, hint: &str) -> Problem {
+    Problem::new(ProblemCode::Page, format!("can't serve the web page: {error}")).advise("; ", hint)
 }
 
 async fn keep_serving(parts: &PageParts, port: u16) {
     loop {
         let Err(problem) = serve(parts, port).await;
-        report(parts, Some(*problem));
-        tokio::time::sleep(AGAIN).await;
+        set_problem(parts, Some(*problem));
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
@@ -145,16 +159,16 @@ async fn serve(parts: &PageParts, port: u16) -> Result<Infallible, Box<Problem>>
     let address = SocketAddr::new(listening_ip(parts.watch.node.identity().own.advertise_ip), port);
     let listener = tokio::net::TcpListener::bind(address).await.and_then(|bound| bound.into_std());
     let listener =
-        listener.map_err(|why| cannot_serve(format!("can't open port {port}: {why}"), OTHER_PORT))?;
+        listener.map_err(|error| cannot_serve(format!("can't open port {port}: {error}"), OTHER_PORT))?;
     let socket = calls::listen(&parts.paths)
-        .map_err(|why| cannot_serve(format!("the socket for its process: {why}"), SEE_LOG))?;
-    report(parts, None);
+        .map_err(|error| cannot_serve(format!("the socket for its process: {error}"), SEE_LOG))?;
+    set_problem(parts, None);
 
-    let Err(why) = tokio::select! {
+    let Err(error) = tokio::select! {
         failed = start_on_demand(parts, &listener) => failed,
-        failed = calls::answer_all(parts, socket) => failed,
+        failed = calls::serve_all(parts, socket) => failed,
     };
-    Err(cannot_serve(format!("{why:#}"), SEE_LOG).into())
+    Err(cannot_serve(format!("{error:#}"), SEE_LOG).into())
 }
 
 async fn start_on_demand(parts: &PageParts, listener: &TcpListener) -> anyhow::Result<Infallible> {
@@ -162,13 +176,15 @@ async fn start_on_demand(parts: &PageParts, listener: &TcpListener) -> anyhow::R
         watch_readable(listener.try_clone()?)?.readable().await?.retain_ready();
         let port = OwnedFd::from(listener.try_clone()?);
         let mut process = own_command(&parts.paths, "page-process").stdin(port).kill_on_drop(true).spawn()?;
-        // One that has run and then fails is simply started again for the next visitor.
-        if let Ok(ended) = tokio::time::timeout(AGAIN, process.wait()).await {
-            report(parts, Some(cannot_serve(format!("its process ends at once ({})", ended?), SEE_LOG)));
-            tokio::time::sleep(AGAIN).await;
+
+        // Only an immediate end is a problem. A process that fails later is started again for the next visitor.
+        if let Ok(ended) = tokio::time::timeout(RETRY_DELAY, process.wait()).await {
+            set_problem(parts, Some(cannot_serve(format!("its process ends at once ({})", ended?), SEE_LOG)));
+            tokio::time::sleep(RETRY_DELAY).await;
             continue;
         }
-        report(parts, None);
+
+        set_problem(parts, None);
         let ended = process.wait().await?;
         if !ended.success() {
             tracing::warn!("the page's process has failed: {ended}");
@@ -176,7 +192,8 @@ async fn start_on_demand(parts: &PageParts, listener: &TcpListener) -> anyhow::R
     }
 }
 
-/// This very program, also after an upgrade has replaced its file. It gets none of the variables that home.yaml could use.
+/// Returns a command that runs this very program, even after an upgrade has replaced its file. The process gets none
+/// of the variables that home.yaml could use.
 fn own_command(paths: &Paths, verb: &str) -> Command {
     let is_needed = |name: &str| name.starts_with("THERMIDOR_") || ["PATH", "TZ", "TZDIR"].contains(&name);
     let needed = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_needed));

@@ -15,14 +15,20 @@ use thermidor_raft::Node;
 use thermidor_services::recipe::web_authority::AUTHORITY_SECRET;
 use tracing::warn;
 
-/// A browser that was told to accept a certificate asks again for each new one.
-const RENEW_EVERY_MS: u64 = 30 * 86_400_000;
+/// Renewals are rare, because a browser that was told to accept a certificate asks again for each new one.
+const RENEWAL_INTERVAL_MS: u64 = 30 * 86_400_000;
 
 /// What a server signs in a handshake begins with 64 spaces and this (RFC 8446, 4.4.3).
 const HANDSHAKE_CONTEXT: &[u8] = b"TLS 1.3, server CertificateVerify\0";
 
-/// The authority, the names and the period for which a certificate was made.
-type CertifiedFor = (Option<Sealed>, Vec<String>, u64);
+/// What a certificate was made for.
+#[derive(PartialEq)]
+struct CertifiedFor {
+    authority: Option<Sealed>,
+    names: Vec<String>,
+    /// The number of the renewal interval.
+    period: u64,
+}
 
 #[derive(Default)]
 pub(super) struct Site {
@@ -35,7 +41,7 @@ impl Site {
         self.key
             .get_or_init(|| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256))
             .as_ref()
-            .map_err(|why| anyhow::anyhow!("can't make a key: {why}"))
+            .map_err(|error| anyhow::anyhow!("can't make a key: {error}"))
     }
 
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, CommandError> {
@@ -44,7 +50,7 @@ impl Site {
             anyhow::ensure!(context.starts_with(HANDSHAKE_CONTEXT), "that is no handshake of TLS 1.3");
             Ok(self.key()?.sign(message)?)
         };
-        signed().map_err(|why| CommandError::new(format!("{why:#}")))
+        signed().map_err(|error| CommandError::new(format!("{error:#}")))
     }
 
     pub fn facts(&self, node: &Node, logins: &Logins) -> Result<SiteFacts, CommandError> {
@@ -54,7 +60,8 @@ impl Site {
         let names = state.page_names().chain(state.machine_names()).collect();
         let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
         let prefixes = thermidor_network::lan_prefixes()
-            .map_err(|why| CommandError::new(format!("can't read this machine's addresses: {why}")))?;
+            .map_err(|error| CommandError::new(format!("can't read this machine's addresses: {error}")))?;
+
         Ok(SiteFacts {
             home: state.home.as_ref().map(ToString::to_string).unwrap_or_default(),
             port: logins.port(&state).unwrap_or(PAGE_PORT),
@@ -66,12 +73,18 @@ impl Site {
     }
 
     fn certificates(&self, node: &Node, state: &State, names: Vec<String>) -> Option<SiteCertificates> {
-        let wanted = (state.secrets.get(AUTHORITY_SECRET).cloned(), names, unix_ms() / RENEW_EVERY_MS);
+        let wanted = CertifiedFor {
+            authority: state.secrets.get(AUTHORITY_SECRET).cloned(),
+            names,
+            period: unix_ms() / RENEWAL_INTERVAL_MS,
+        };
+
         let mut certified = self.certified.lock();
         if certified.as_ref().is_none_or(|(made_for, _)| *made_for != wanted) {
-            let made = self.certify(node, state, wanted.1.clone());
-            *certified =
-                Some((wanted, made.inspect_err(|why| warn!("the page has no certificate: {why:#}")).ok()?));
+            let made = self.certify(node, state, wanted.names.clone());
+            let certificates =
+                made.inspect_err(|error| warn!("the page has no certificate: {error:#}")).ok()?;
+            *certified = Some((wanted, certificates));
         }
         certified.as_ref()?.1.clone()
     }

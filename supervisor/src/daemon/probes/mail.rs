@@ -1,9 +1,9 @@
-//! Decides which rounds of mail's probe deliver a message. A delivery writes about 2 MB on each replica, so the others only
-//! log in.
+//! Decides which rounds of mail's probe deliver a message. A delivery writes about 2 MB on each replica, so the other
+//! rounds only log in.
 //!
-//! A login notices a server that is down, a bad certificate, a full volume, an unwritable queue, and a dead filter or policy
-//! service. It misses a refusal of the message itself, and a fault between the queue and the mailboxes. The latter keeps people's
-//! mail in the queue, so a new message there brings the delivery forward.
+//! A login notices a server that is down, a bad certificate, a full volume, an unwritable queue, and a dead filter or
+//! policy service. It misses a refusal of the message itself, and a fault between the queue and the mailboxes. The
+//! latter keeps people's mail in the queue, so a new message there brings the delivery forward.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,13 +24,13 @@ const ROUND_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
 type QueueIds = BTreeSet<OsString>;
 
-/// The time between two rounds. It divides that between two deliveries, so that none is late.
+/// Returns the time between two rounds. It divides the time between two deliveries, so that no delivery is late.
 pub(super) fn round_interval(delivery_interval: Duration) -> Duration {
     let rounds = delivery_interval.as_secs().div_ceil(ROUND_INTERVAL_MAX.as_secs());
     delivery_interval / u32::try_from(rounds).unwrap_or(u32::MAX).max(1)
 }
 
-/// `None` if the queue can't be read.
+/// Returns the ids of the queued messages, or `None` if the queue can't be read.
 pub(super) async fn read_queue(paths: &Paths, spec: &ServiceSpec) -> Option<QueueIds> {
     let mount = spec.volumes.iter().find(|mount| mount.path.trim_end_matches('/') == DATA)?;
     let volume = paths.volume(mount.volume.as_str()).join("mnt");
@@ -47,7 +47,7 @@ struct Delivery {
     /// The container's epoch and start time.
     instance: (u64, Option<String>),
     began: Instant,
-    /// What was waiting then, such as mail for a server that is down.
+    /// The messages that were waiting then, such as mail for a server that is down.
     queued: QueueIds,
 }
 
@@ -70,6 +70,7 @@ impl Deliveries {
         let instance = (instance.epoch, instance.started_at.clone());
         let delivering =
             |instance, queued| MailRound { delivers: true, last: Delivery { instance, began: now, queued } };
+
         let Some(last) = last.filter(|last| last.instance == instance) else {
             return delivering(instance, QueueIds::new());
         };
@@ -115,6 +116,7 @@ mod tests {
             let queue = async { queued.map(|ids| ids.iter().map(OsString::from).collect()) };
             let round = self.deliveries.begin(&self.instance, self.interval, self.now, queue);
             let round = round.now_or_never().unwrap();
+
             let delivers = round.delivers;
             if succeeds {
                 self.deliveries.succeed(&mail(), round);

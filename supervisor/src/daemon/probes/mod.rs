@@ -26,34 +26,34 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::mpsc;
 use tracing::{debug, info};
 
-/// How often due probes are looked for.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often the scheduler checks for probes that are due.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time limit for each step of a mail probe.
-const LEG_MAX: Duration = Duration::from_secs(30);
+/// How long each step of a mail probe may take.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Time limit for a whole probe, whatever its steps do.
-const PROBE_MAX: Duration = Duration::from_secs(180);
+/// How long a whole probe may take, whatever its steps do.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long a service may take to answer after a start.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// YaCy may rebuild its index after a crash: half a day for a large one.
-const PATIENCE_YACY: Duration = Duration::from_secs(24 * 3600);
+/// YaCy may rebuild its index after a crash, which takes half a day for a large one.
+const YACY_STARTUP_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// How often YaCy is probed: it may accept clients and then hang, which only a probe shows.
-const YACY_EVERY: Duration = Duration::from_secs(30);
+const YACY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How often the web server is probed.
 const WEB_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How often a vault is probed: its friends connect every few minutes.
-const VAULT_EVERY: Duration = Duration::from_secs(30);
+const VAULT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How often Docker is asked for the result of its health check.
-const HEALTH_EVERY: Duration = Duration::from_secs(15);
+const HEALTH_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Probes in progress: one for each service.
+/// How many probes may be in progress. Each service has at most one.
 const PROBES_MAX: usize = 64;
 
 /// The result of a probe of one container.
@@ -83,7 +83,7 @@ impl ProbeScheduler {
         let probes = self.probes.clone();
         let result_sender = self.result_sender.clone();
         thermidor_worker::spawn(async move {
-            let limit = slowness::stretched_less(PROBE_MAX);
+            let limit = slowness::stretched_less(PROBE_TIMEOUT);
             let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &instance))
                 .await
                 .unwrap_or_else(|_| Probed::of(vec![], Some(format!("no answer in {} s", limit.as_secs()))));
@@ -101,13 +101,13 @@ impl Worker for ProbeScheduler {
     }
 
     fn interval(&self) -> Option<Duration> {
-        Some(LOOK_EVERY)
+        Some(POLL_INTERVAL)
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
         if let Some(FinishedProbe { service, instance, probed }) = self.finished.take() {
             self.under_way.remove(&service);
-            self.probes.note_probe(&service, &instance, probed);
+            self.probes.record_probe(&service, &instance, probed);
         }
 
         let state = self.probes.node.state().borrow();
@@ -125,18 +125,19 @@ impl Worker for ProbeScheduler {
     }
 }
 
-/// How often a service is probed; `None`: there is nothing to probe.
-fn rhythm(spec: &ServiceSpec) -> Option<ProbeSchedule> {
-    let every = match &spec.recipe {
+/// Returns how often a service is probed, or `None` if there is nothing to probe.
+fn schedule(spec: &ServiceSpec) -> Option<ProbeSchedule> {
+    let interval = match &spec.recipe {
         Some(RecipeSpec::Mail(settings)) => mail::round_interval(Duration::from_secs(settings.probe_every_s)),
         Some(RecipeSpec::Yacy(_)) => {
-            return Some(ProbeSchedule { every: YACY_EVERY, patience: PATIENCE_YACY });
+            return Some(ProbeSchedule { every: YACY_INTERVAL, patience: YACY_STARTUP_TIMEOUT });
         }
         Some(RecipeSpec::Web(_)) => WEB_INTERVAL,
-        Some(RecipeSpec::Vault(_) | RecipeSpec::Jobs) => VAULT_EVERY,
-        None => spec.is_probed().then_some(HEALTH_EVERY)?,
+        Some(RecipeSpec::Vault(_) | RecipeSpec::Jobs) => VAULT_INTERVAL,
+        None if spec.is_probed() => HEALTH_INTERVAL,
+        None => return None,
     };
-    Some(ProbeSchedule { every, patience: slowness::stretched_less(PATIENCE) })
+    Some(ProbeSchedule { every: interval, patience: slowness::stretched_less(STARTUP_TIMEOUT) })
 }
 
 /// Probes the services that are active on this radiator. Cheap to clone.
@@ -150,7 +151,7 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// The instances whose probe is due now. Forgets the health of instances that no longer run.
+    /// Returns the instances whose probe is due now, and forgets the health of instances that no longer run.
     fn due_probes(&self, state: &State) -> Vec<(ServiceName, docker::ContainerStatus)> {
         let now = Instant::now();
         let me = self.node.id();
@@ -160,20 +161,22 @@ impl Probes {
             .iter()
             .filter_map(|(name, seen)| {
                 let service = state.services.get(name)?;
-                let mine = service.active == Some(me) && service.epoch == seen.found.epoch;
-                let rhythm = rhythm(state.declared_service(name)?)?;
-                (mine && seen.found.running).then(|| (name.clone(), seen.found.clone(), rhythm))
+                let is_active_here = service.active == Some(me) && service.epoch == seen.found.epoch;
+                let schedule = schedule(state.declared_service(name)?)?;
+                (is_active_here && seen.found.running).then(|| (name.clone(), seen.found.clone(), schedule))
             })
             .collect();
+
         for (name, record) in found.services.iter_mut() {
             record.probe.take_if(|health| !running.iter().any(|(n, f, _)| n == name && health.is_about(f)));
         }
+
         let mut due = Vec::new();
-        for (name, instance, rhythm) in running {
+        for (name, instance, schedule) in running {
             let is_paused = found.services.of(&name).is_paused();
             let health =
-                found.services.edit(&name).probe.get_or_insert_with(|| Health::new(&instance, rhythm, now));
-            health.set_schedule(rhythm, now);
+                found.services.edit(&name).probe.get_or_insert_with(|| Health::new(&instance, schedule, now));
+            health.set_schedule(schedule, now);
             if health.is_due(now) && !is_paused {
                 due.push((name, instance));
             }
@@ -181,34 +184,38 @@ impl Probes {
         due
     }
 
-    fn note_probe(&self, service: &ServiceName, of: &docker::ContainerStatus, probed: Probed) {
+    fn record_probe(&self, service: &ServiceName, instance: &docker::ContainerStatus, probed: Probed) {
         let mut found = self.shared.lock();
         if found.services.of(service).is_paused() {
             return;
         }
-        // A different instance runs by now: the result says nothing about it.
-        let Some(health) = found.services.edit(service).probe.as_mut().filter(|h| h.is_about(of)) else {
+
+        // If a different instance runs by now, the result says nothing about it.
+        let Some(health) = found.services.edit(service).probe.as_mut().filter(|h| h.is_about(instance))
+        else {
             return;
         };
+
         let before = health.healthy();
         match (before, &probed.healthy) {
             (Some(true), Some(true)) => debug!(%service, "{probed}"),
             _ => info!(%service, "{probed}"),
         }
+
         health.record(probed, Instant::now());
         if health.healthy() != before {
             self.shared.report_now.notify_one();
         }
     }
 
-    /// Mail may take a new certificate while it is probed: then it is probed again.
+    /// Probes an instance. If mail has taken a new certificate during a failed probe, it is probed again.
     async fn probe_with_present_trust(&self, state: &State, instance: &docker::ContainerStatus) -> Probed {
         let service = &instance.service;
         let probed = self.probe(state, instance).await;
-        let now = self.node.state().borrow();
+        let current = self.node.state().borrow();
         let trusted = |state: &State| state.mail_settings(service).map(|mail| mail_authority(state, mail));
-        if probed.healthy == Some(false) && trusted(state) != trusted(&now) {
-            return self.probe(&now, instance).await;
+        if probed.healthy == Some(false) && trusted(state) != trusted(&current) {
+            return self.probe(&current, instance).await;
         }
         probed
     }
@@ -218,6 +225,7 @@ impl Probes {
         let Some(spec) = state.declared_service(service) else {
             return Probed::unknown("it is not declared");
         };
+
         let own = self.node.address().ip();
         match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => match self.mail_probe(state, service, spec, settings) {
@@ -269,8 +277,8 @@ impl Probes {
     ) -> anyhow::Result<MailProbe> {
         let own = self.node.address().ip();
         let client_address = |port: u16| {
-            let found = client_address(state, own, spec, &[port, port + PROXY_OFFSET]);
-            found.with_context(|| format!("its port {port} is not published, so no client can reach it"))
+            let address = client_address(state, own, spec, &[port, port + PROXY_OFFSET]);
+            address.with_context(|| format!("its port {port} is not published, so no client can reach it"))
         };
         Ok(MailProbe {
             smtp: client_address(25).ok(),
@@ -282,7 +290,7 @@ impl Probes {
             address: format!("{PROBE_ACCOUNT}@{}", settings.domain),
             password: probe_password(&self.node, service)?,
             own_mailbox: true,
-            limit: slowness::stretched_less(LEG_MAX),
+            limit: slowness::stretched_less(STEP_TIMEOUT),
         })
     }
 }
@@ -320,15 +328,15 @@ mod tests {
             retries: 0,
         };
         spec.healthcheck = Some(health("CMD-SHELL"));
-        assert!(rhythm(&spec).is_some());
+        assert!(schedule(&spec).is_some());
         spec.healthcheck = Some(health("NONE"));
-        assert!(rhythm(&spec).is_none());
+        assert!(schedule(&spec).is_none());
     }
 
     #[test]
     fn yacy_is_waited_for_longer_than_its_longest_rebuild_and_a_plain_image_is_not_asked() {
         let mut spec = thermidor_model::testing::service_on(thermidor_model::testing::box_volume());
-        assert_eq!(rhythm(&spec), None);
+        assert_eq!(schedule(&spec), None);
         let settings = thermidor_model::spec::YacySpec {
             network: "intranet".into(),
             heap_mib: 600,
@@ -336,6 +344,6 @@ mod tests {
             ..Default::default()
         };
         spec.recipe = Some(RecipeSpec::Yacy(settings));
-        assert!(rhythm(&spec).unwrap().patience > Duration::from_secs(12 * 3600));
+        assert!(schedule(&spec).unwrap().patience > Duration::from_secs(12 * 3600));
     }
 }

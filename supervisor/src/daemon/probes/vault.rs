@@ -14,8 +14,8 @@ use thermidor_radiator::ingress::routes::client_address;
 use thermidor_services::probe::{Leg, Probed};
 use thermidor_transport::{ConnectError, DialError, OwnCertificate, Pin, TransportKeyPair, dial_vault};
 
-/// How long the vault may take to answer: longer than connections are parked during a move.
-const CONNECT_MAX: Duration = Duration::from_secs(12);
+/// How long the vault may take to respond. That is longer than connections are parked during a move.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Probes {
     /// Connects to the vault as a friend does. Without a recovery kit there is no probe, because the vault does not
@@ -36,42 +36,46 @@ impl Probes {
             Ok(key) => key,
             Err(e) => return Probed::unknown(format!("{e:#}")),
         };
+
         let Some(address) = client_address(state, self.node.address().ip(), spec, &[VAULT_PORT]) else {
             return Probed::unknown(format!("its port {VAULT_PORT} is not published"));
         };
+
         let begun = Instant::now();
         let mut legs = Vec::new();
-        let looked = async {
-            knock(address, &key, state.generation, CONNECT_MAX).await?;
+        let check = async {
+            check_connection(address, &key, state.generation, CONNECT_TIMEOUT).await?;
             legs.push(Leg { name: "connect", took: begun.elapsed() });
             let status = vault_status_of(&self.paths, service).await.map_err(|e| e.to_string())?;
-            all_open(state, service, settings, &status)
+            check_spaces(state, service, settings, &status)
         };
-        let trouble = looked.await.err();
-        Probed::of(legs, trouble)
+        let error = check.await.err();
+        Probed::of(legs, error)
     }
 }
 
 /// Checks that the other side holds this home's key and behaves like a vault: it recognizes its own home and gives it
 /// no access.
-async fn knock(
+async fn check_connection(
     address: SocketAddr,
     key: &TransportKeyPair,
     generation: u64,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), String> {
     let own = OwnCertificate::new(key, generation).map_err(|e| e.to_string())?;
-    match dial_vault(&[address.to_string()], &own, Pin::Key(key.public()), patience).await {
+    match dial_vault(&[address.to_string()], &own, Pin::Key(key.public()), timeout).await {
         Ok(_) => Ok(()),
-        Err(DialError(failed)) if failed.iter().any(|(_, why)| matches!(why, ConnectError::Refused(_))) => {
+        Err(DialError(failed))
+            if failed.iter().any(|(_, error)| matches!(error, ConnectError::Refused(_))) =>
+        {
             Ok(())
         }
-        Err(why) => Err(format!("no friend can connect: {why}")),
+        Err(error) => Err(format!("no friend can connect: {error}")),
     }
 }
 
 /// Checks that the space of each friend is open.
-fn all_open(
+fn check_spaces(
     state: &State,
     service: &ServiceName,
     settings: &VaultSpec,
@@ -98,28 +102,32 @@ mod tests {
     use thermidor_model::name::HomeName;
     use thermidor_testing::{Friend as Lender, free_port};
 
-    const SOON: Duration = Duration::from_millis(500);
+    const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_vault_answers_its_own_home_and_one_that_is_silent_gone_or_unknown_is_reported() {
         let lender = Lender::new("alpes", &Kit::generate().unwrap(), 1).await;
         let address: SocketAddr = lender.address.parse().unwrap();
-        assert_eq!(knock(address, &lender.own, 1, CONNECT_MAX).await, Ok(()));
+        assert_eq!(check_connection(address, &lender.own, 1, CONNECT_TIMEOUT).await, Ok(()));
         let other = Kit::generate().unwrap().transport().unwrap();
-        let stranger = knock(address, &other, 1, CONNECT_MAX).await.unwrap_err();
+        let stranger = check_connection(address, &other, 1, CONNECT_TIMEOUT).await.unwrap_err();
         assert!(stranger.contains("answers with another key"), "{stranger}");
 
-        let nobody = knock(([127, 0, 0, 1], free_port()).into(), &lender.own, 1, CONNECT_MAX).await;
+        let nobody =
+            check_connection(([127, 0, 0, 1], free_port()).into(), &lender.own, 1, CONNECT_TIMEOUT).await;
         assert!(nobody.unwrap_err().contains("can't be reached"));
+
         // The kernel accepts the connections, but nothing reads from them.
         let frozen = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let silent = knock(frozen.local_addr().unwrap(), &lender.own, 1, SOON).await.unwrap_err();
+        let silent =
+            check_connection(frozen.local_addr().unwrap(), &lender.own, 1, SHORT_TIMEOUT).await.unwrap_err();
         assert!(silent.contains("has not answered"), "{silent}");
     }
 
     #[test]
     fn a_friend_whose_space_stays_shut_makes_a_vault_sick() {
-        let [alice, bob] = ["alice", "bob"].map(|name| HomeName::new(name).unwrap());
+        let alice = HomeName::new("alice").unwrap();
+        let bob = HomeName::new("bob").unwrap();
         let friend = |confirmed_ms| Friend {
             identity: FriendIdentity {
                 key: PublicKey([1; 32]),
@@ -133,17 +141,19 @@ mod tests {
             claims: None,
             kit_claims: vec![],
         };
+
         let mut state = State::default();
         state.friends.insert(alice.clone(), friend(Some(1)));
         state.friends.insert(bob.clone(), friend(None));
         let settings = VaultSpec { lend_bytes: 9, ..VaultSpec::default() };
         let service = ServiceName::new("vault").unwrap();
         let mut status = Status { version: Status::VERSION, friends: BTreeMap::new(), left: None };
-        let shut = all_open(&state, &service, &settings, &status).unwrap_err();
+
+        let shut = check_spaces(&state, &service, &settings, &status).unwrap_err();
         assert_eq!(shut, "the space of alice can't be opened: `thermidor logs vault` shows why");
         status.friends.insert(alice.clone(), FriendStatus::default());
-        assert_eq!(all_open(&state, &service, &settings, &status), Err(shut));
+        assert_eq!(check_spaces(&state, &service, &settings, &status), Err(shut));
         status.friends.insert(alice, FriendStatus { quota: 9, ..FriendStatus::default() });
-        assert_eq!(all_open(&state, &service, &settings, &status), Ok(()), "bob is no friend yet");
+        assert_eq!(check_spaces(&state, &service, &settings, &status), Ok(()), "bob is no friend yet");
     }
 }

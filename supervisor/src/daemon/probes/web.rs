@@ -11,8 +11,8 @@ use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::Engine;
 use thermidor_services::probe::{Leg, Probed, web};
 
-/// Time limit for one handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(15);
+/// How long one handshake may take.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How many lines of the log are searched for the reason of a failure.
 const LOG_LINES: usize = 1000;
@@ -27,11 +27,12 @@ pub(super) async fn probe(
     let began = Instant::now();
     let names: Vec<String> =
         state.spec().into_iter().flat_map(|home| home.web_names()).map(|(_, name)| name).collect();
-    let of_mail = state.spec().map(|home| home.mail_sites()).unwrap_or_default();
-    let role = |name: &str| of_mail.iter().find(|site| site.name == name).map(|site| site.role);
+    let mail_sites = state.spec().map(|home| home.mail_sites()).unwrap_or_default();
+    let role = |name: &str| mail_sites.iter().find(|site| site.name == name).map(|site| site.role);
+
     let mut faults: Vec<(String, String)> = Vec::new();
     for name in names {
-        match web::certificate(address, &name, slowness::stretched_less(HANDSHAKE_MAX)).await {
+        match web::certificate(address, &name, slowness::stretched_less(HANDSHAKE_TIMEOUT)).await {
             // Mail works without these names, and they may never get their records.
             Ok(None) if role(&name).is_some_and(|role| role != MailSiteRole::Host) => {}
             // The daemon obtains and renews these itself, and reports its own failures.
@@ -45,15 +46,18 @@ pub(super) async fn probe(
         }
     }
     let legs = vec![Leg { name: "certificates", took: began.elapsed() }];
-    let log = if faults.is_empty() { Vec::new() } else { log(engine, server).await };
-    // Mail is set up before its name is in the DNS.
+
+    let log = if faults.is_empty() { Vec::new() } else { read_log(engine, server).await };
+    // Mail is set up before its name is in the DNS, so that alone is no fault.
     faults.retain(|(name, fault)| {
-        let is_unknown = || web::last_failure(&log, name).is_some_and(|why| why.starts_with(web::NOT_IN_DNS));
+        let is_unknown =
+            || web::last_failure(&log, name).is_some_and(|reason| reason.starts_with(web::NOT_IN_DNS));
         let may_wait =
             role(name).is_some_and(|role| role != MailSiteRole::Host || fault == web::NO_CERTIFICATE);
         !(may_wait && is_unknown())
     });
-    let told = |(name, fault): &(String, String)| {
+
+    let describe = |(name, fault): &(String, String)| {
         let advice = if settings.is_signed_at_home(name) || settings.closed_names.contains(name) {
             format!("see `thermidor logs {server}`")
         } else {
@@ -61,12 +65,12 @@ pub(super) async fn probe(
         };
         format!("{name} {fault}: {}", web::last_failure(&log, name).unwrap_or(advice))
     };
-    let troubles: Vec<String> = faults.iter().map(told).collect();
-    Probed::of(legs, (!troubles.is_empty()).then(|| troubles.join("; ")))
+    let problems: Vec<String> = faults.iter().map(describe).collect();
+    Probed::of(legs, (!problems.is_empty()).then(|| problems.join("; ")))
 }
 
-/// As much of the log as can be read: the fault is told without its reason too.
-async fn log(engine: &Engine, server: &ServiceName) -> Vec<String> {
+/// Returns as much of the log as can be read. A fault is reported even without its reason.
+async fn read_log(engine: &Engine, server: &ServiceName) -> Vec<String> {
     match engine.logs(server, false, Some(LOG_LINES)).await {
         Ok(lines) => lines.collect::<Vec<_>>().await.into_iter().flatten().map(|line| line.text).collect(),
         Err(e) => {

@@ -1,4 +1,4 @@
-//! Answers `thermidor update`.
+//! Handles the requests of `thermidor update`.
 
 use super::Updates;
 use super::prepared::PreparedQuestion;
@@ -15,7 +15,7 @@ use thermidor_radiator::command_support::{current_state, propose_command};
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_services::docker::ImageSource;
 
-/// Its images may have health checks of their own.
+/// Whether home.yaml gives a service neither a health check nor a site. Its images may still have checks of their own.
 fn has_no_test(home: &HomeSpec, service: &ServiceName) -> bool {
     let Some(spec) = home.services.get(service).filter(|spec| spec.recipe.is_none()) else { return false };
     let mut parts = spec.app.iter().flat_map(|app| app.parts.values());
@@ -25,6 +25,7 @@ fn has_no_test(home: &HomeSpec, service: &ServiceName) -> bool {
 }
 
 impl Updates {
+    #[deprecated = "answer=>handle"]
     pub async fn answer(&self, state: &State, request: UpdateRequest) -> Result<EncodedAnswer, CommandError> {
         let node = &self.containers.node;
         let needs_images = !matches!(request, UpdateRequest::Order { .. } | UpdateRequest::Show { .. });
@@ -32,11 +33,12 @@ impl Updates {
             return Err(CommandError::new("a witness runs no services, so it can't look for their images")
                 .with_hint("run `thermidor update` on a radiator"));
         }
+
         match request {
             UpdateRequest::Check { service, skips_backup, reply } => {
                 reply.with(self.check(service, skips_backup).await?)
             }
-            UpdateRequest::Show { service, reply } => reply.with(line(state, &service)),
+            UpdateRequest::Show { service, reply } => reply.with(update_line(state, &service)),
             UpdateRequest::Begin { service, wish, reply } => {
                 let begun = self.order(&service, UpdateOrder::Begin { wish }).await?;
                 reply.with(begun.ok_or_else(|| no_update(&service))?)
@@ -59,7 +61,7 @@ impl Updates {
         order: UpdateOrder,
     ) -> Result<Option<UpdateLine>, CommandError> {
         propose_command(&self.containers.node, Command::Update { service: service.clone(), order }).await?;
-        Ok(line(&*current_state(&self.containers.node).await?, service))
+        Ok(update_line(&*current_state(&self.containers.node).await?, service))
     }
 
     async fn check(
@@ -76,10 +78,8 @@ impl Updates {
                 return Err(CommandError::from(state.unknown_service(named)));
             }
         }
-        let mut offers = Vec::new();
-        for service in services {
-            offers.push(self.offer(&state, service, named.is_some()));
-        }
+
+        let offers = services.into_iter().map(|service| self.offer(&state, service, named.is_some()));
         let mut offers = join_all(offers).await;
         for offer in offers.iter_mut().filter(|offer| !offer.changes.is_empty()) {
             offer.notes.extend(self.notes_on_going_back(&state, &offer.service, skips_backup));
@@ -99,7 +99,9 @@ impl Updates {
 
         let why_no_snapshot = self.without_snapshot(state, service);
         let mut notes = vec![state.undo_promise(service, why_no_snapshot.is_none(), skips_backup)];
-        notes.extend(why_no_snapshot.map(|why| format!("it does not go back by itself: {why}")));
+        if let Some(reason) = why_no_snapshot {
+            notes.push(format!("it does not go back by itself: {reason}"));
+        }
         notes.extend(state.outside_of_snapshots(service));
         if state.spec().is_some_and(|home| has_no_test(home, service)) {
             notes.push(
@@ -109,22 +111,25 @@ impl Updates {
         notes
     }
 
+    /// Looks for newer versions of a service's images. Built images are offered only for a named service.
     pub(super) async fn offer(&self, state: &State, service: &ServiceName, is_named: bool) -> UpdateOffer {
         let mut changes = BTreeMap::new();
         let mut notes = BTreeSet::new();
         let mut errors = Vec::new();
-        let images = images_of(&self.containers, service).unwrap_or_else(|why| {
-            errors.push(why.to_string());
+        let images = images_of(&self.containers, service).unwrap_or_else(|error| {
+            errors.push(error.to_string());
             BTreeMap::new()
         });
+
         // Parts with the same image change to the same version.
         let mut newer: BTreeMap<String, Option<String>> = BTreeMap::new();
         for (part, image) in images {
             let name = image.name();
-            if let Some(note) = left_out(&image, service, is_named) {
+            if let Some(note) = reason_to_skip(&image, service, is_named) {
                 notes.insert(note);
                 continue;
             }
+
             let new = match (newer.get(&image.reference()).cloned(), &image) {
                 (Some(known), _) => known,
                 (None, ImageSource::Build { .. }) => Some((unix_ms() / 1000).to_string()),
@@ -135,10 +140,14 @@ impl Updates {
                     })
                 }
             };
+
             newer.insert(image.reference(), new.clone());
             let old = state.agreed_version(service, &part, &name).map(str::to_owned);
-            changes.extend(new.map(|new| (part, VersionChange { image: name, old, new })));
+            if let Some(new) = new {
+                changes.insert(part, VersionChange { image: name, old, new });
+            }
         }
+
         if !changes.is_empty() {
             errors.extend(state.update_refusal(service).map(|refusal| refusal.to_string()));
         }
@@ -146,7 +155,7 @@ impl Updates {
     }
 }
 
-fn line(state: &State, service: &ServiceName) -> Option<UpdateLine> {
+fn update_line(state: &State, service: &ServiceName) -> Option<UpdateLine> {
     state.updates.get(service).map(|update| UpdateLine::of(service, update))
 }
 
@@ -154,8 +163,8 @@ fn no_update(service: &ServiceName) -> CommandError {
     CommandError::new(format!("the home has no record of an update of {service}"))
 }
 
-/// Why no newer version of an image is looked for.
-fn left_out(image: &ImageSource, service: &ServiceName, is_named: bool) -> Option<String> {
+/// Returns why no newer version of an image is looked for, or `None` if one is.
+fn reason_to_skip(image: &ImageSource, service: &ServiceName, is_named: bool) -> Option<String> {
     match image {
         ImageSource::Build { .. } if is_named => None,
         ImageSource::Build { .. } => {

@@ -1,4 +1,4 @@
-//! The images of an update: every radiator that stands by gets the new ones first, and those that lose are removed last.
+//! The images of an update. Every standby gets the new images first, and the unused ones are removed last.
 
 use super::prepared::PreparedQuestion;
 use super::{ImageProgress, Updates};
@@ -28,61 +28,65 @@ impl MemberCall for FetchImages {
     type Answer = ImageProgress;
 }
 
-const ASK_EVERY: Duration = Duration::from_millis(500);
-const ASK_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Updates {
-    /// Waits until this radiator and the standbys have the new images. One that is away gets them when it returns.
+    /// Waits until this radiator and the standbys have the new images. An absent standby gets them on its return.
     pub(super) async fn have_fetched(&self, service: &ServiceName, update: &Update) -> StageResult {
         let node = &self.containers.node;
-        let ask = |radiator: NodeId| async move {
-            (radiator, call(node, radiator, &FetchImages(update.number), ASK_MAX).await.ok())
+        let poll = |radiator: NodeId| async move {
+            (radiator, call(node, radiator, &FetchImages(update.number), REQUEST_TIMEOUT).await.ok())
         };
+
         loop {
             let state = node.state().borrow();
             let mut is_done = true;
-            for (radiator, progress) in join_all(state.members_with_data(service).into_iter().map(ask)).await
+            for (radiator, progress) in join_all(state.members_with_data(service).into_iter().map(poll)).await
             {
                 match progress {
                     Some(ImageProgress::Done) => {}
-                    Some(ImageProgress::Failed(why)) => {
-                        let cause = UpdateCause::NotFetched { radiator: state.name_of(radiator), error: why };
+                    Some(ImageProgress::Failed(error)) => {
+                        let cause = UpdateCause::NotFetched { radiator: state.name_of(radiator), error };
                         return StageResult::Failed(cause.into());
                     }
                     None if radiator != node.id() => debug!(%service, radiator, "a standby does not answer"),
                     Some(ImageProgress::Busy) | None => is_done = false,
                 }
             }
+
             if is_done {
                 return StageResult::Done;
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Why the active radiator could not start an app in these versions yet.
-    pub(super) async fn ask_active(&self, state: &State, question: PreparedQuestion) -> Option<String> {
-        let service = &question.service;
+    /// Returns why the active radiator could not start an app in these versions yet, or `None` if it could.
+    pub(super) async fn ask_active(&self, state: &State, query: PreparedQuestion) -> Option<String> {
+        let service = &query.service;
         let Some(active) = state.active_radiator(service) else {
             return Some(format!("{service} has no radiator yet; `thermidor explain {service}` says why"));
         };
-        let answer = call(&self.containers.node, active, &question, ASK_MAX).await;
-        answer.unwrap_or_else(|why| Some(format!("{} does not answer: {why}", state.name_of(active))))
+        let response = call(&self.containers.node, active, &query, REQUEST_TIMEOUT).await;
+        response.unwrap_or_else(|error| Some(format!("{} does not answer: {error}", state.name_of(active))))
     }
 
     /// Begins to get the images of an update, unless that has begun.
     pub fn fetch(&self, number: u64) -> ImageProgress {
         let state = self.containers.node.state().borrow();
-        // This radiator has yet to hear of it.
+        // This radiator's state may not have the update yet.
         let Some((service, update)) = state.updates.iter().find(|(_, update)| update.number == number) else {
             return ImageProgress::Busy;
         };
+
         let is_active = state.is_active_on(service, self.containers.node.id());
         let stands_by =
             self.containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
         if !is_active && !stands_by {
             return ImageProgress::Done;
         }
+
         let mut fetches = self.fetches.lock();
         fetches.retain(|number, _| state.updates.values().any(|update| update.number == *number));
         let begin = || {

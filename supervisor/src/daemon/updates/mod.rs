@@ -32,18 +32,27 @@ use thermidor_worker::{Stopped, Worker, Workers};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-/// Pause before a stage or a report is tried again. A failover, which ends the attempt, takes less than all of them.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The delay before a stage or a report is tried again. A failover, which ends the attempt, takes less time than all
+/// attempts together.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: u32 = 4;
 
-/// The engine gives each image an hour, and an app has several.
-const FETCHING_MAX_H: u64 = 3;
+/// The time limit for fetching, in hours. The engine gives each image an hour, and an app has several.
+const FETCH_TIMEOUT_H: u64 = 3;
 
-/// What the snapshots may take, beyond the grace period of the stop.
-const STOPPING_MAX_MIN: u64 = 10;
+/// How many minutes the snapshots may take, beyond the grace period of the stop.
+const STOP_TIMEOUT_MINUTES: u64 = 10;
 
-/// An update's number, its stage, the epoch in which that is done, whether it goes back by itself, and its limits.
-type StageKey = (u64, UpdateStage, u64, bool, (u64, u64));
+/// Identifies the work on a stage. Its task is replaced when any of this changes.
+#[derive(Clone, Copy, PartialEq)]
+struct StageKey {
+    number: u64,
+    stage: UpdateStage,
+    epoch: u64,
+    rolls_back: bool,
+    wait_s: u64,
+    timeout_s: u64,
+}
 
 /// Starts the workers for updates. Without an update they only wait.
 pub fn spawn_workers(workers: &Workers, updates: Updates) {
@@ -83,8 +92,14 @@ impl Worker for StageRunner {
             let placed = state.services.get(service)?;
             // A service that leaves must be able to detach its volumes.
             let is_here = placed.active == Some(node.id()) && placed.phase == Phase::Run;
-            let limits_s = (update.wish.wait_s, update.wish.timeout_s);
-            is_here.then_some((update.number, update.stage, placed.epoch, update.rolls_back(), limits_s))
+            is_here.then_some(StageKey {
+                number: update.number,
+                stage: update.stage,
+                epoch: placed.epoch,
+                rolls_back: update.rolls_back(),
+                wait_s: update.wish.wait_s,
+                timeout_s: update.wish.timeout_s,
+            })
         };
 
         self.tasks.retain(|service, (key, task)| {
@@ -103,11 +118,8 @@ impl Worker for StageRunner {
                 let state = state.clone();
                 let name = service.clone();
                 let update = update.clone();
-                let task =
-                    thermidor_worker::spawn(
-                        async move { updates.work_on(&state, &name, &update, key.2).await },
-                    );
-                self.tasks.insert(service.clone(), (key, task));
+                let stage = async move { updates.run_stage(&state, &name, &update, key.epoch).await };
+                self.tasks.insert(service.clone(), (key, thermidor_worker::spawn(stage)));
             }
         }
         Ok(())
@@ -120,38 +132,42 @@ impl Worker for StageRunner {
 
 impl Updates {
     /// Does a stage, and records its result.
-    async fn work_on(&self, state: &State, service: &ServiceName, update: &Update, epoch: u64) {
+    async fn run_stage(&self, state: &State, service: &ServiceName, update: &Update, epoch: u64) {
         let number = update.number;
         let stage = update.stage;
         let grace_s = state.declared_service(service).map_or(0, |spec| spec.stop_grace_s);
+
         let mut attempts = 0;
         let result = loop {
             let work = self.do_stage(state, service, update, epoch);
-            // After `apply` it may also wait for a secret, a device or a long copy, as it would without an update.
+            // After `apply`, fetching may also wait for a secret, a device or a long copy, as it would without an
+            // update.
             let is_open_ended = stage == UpdateStage::Fetching && update.applied.is_some();
-            let limit = time_limit(stage, grace_s).filter(|_| !is_open_ended);
-            let why = match limited(limit, work).await {
+            let limit = if is_open_ended { None } else { time_limit(stage, grace_s) };
+            let cause = match run_with_limit(limit, work).await {
                 Ok(result) => break result,
                 Err(e) => e.downcast().unwrap_or_else(|e| UpdateCause::Failed { error: format!("{e:#}") }),
             };
-            warn!(%service, ?stage, "its update can't continue: {why}");
+
+            warn!(%service, ?stage, "its update can't continue: {cause}");
             attempts += 1;
             match stage {
                 // The service waits meanwhile, and nothing is lost by giving up.
-                UpdateStage::Stopping => break StageResult::Failed(why.into()),
+                UpdateStage::Stopping => break StageResult::Failed(cause.into()),
                 // Half of the files may have changed places, so no version can run on them.
                 UpdateStage::Swapping if attempts == ATTEMPTS_MAX => {
                     self.record_event(UpdateEvent::Stuck {
                         service: service.clone(),
-                        error: why.to_string(),
+                        error: cause.to_string(),
                     })
                     .await;
                 }
-                _ if attempts == ATTEMPTS_MAX => break StageResult::Failed(why.into()),
+                _ if attempts == ATTEMPTS_MAX => break StageResult::Failed(cause.into()),
                 _ => {}
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         };
+
         info!(%service, ?stage, ?result, "a stage of its update has ended");
         let order = UpdateOrder::Report { number, epoch, stage, result };
         self.record(Command::Update { service: service.clone(), order }).await;
@@ -198,7 +214,7 @@ impl Updates {
     async fn record(&self, command: Command) {
         while let Err(e) = self.containers.node.propose(command.clone(), within(COMMAND_TIMEOUT)).await {
             warn!("can't record the progress of an update yet: {e}");
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -216,7 +232,7 @@ pub enum ImageProgress {
 pub struct Updates {
     pub containers: Containers,
     pub restores: Restores,
-    /// By the update's number.
+    /// The progress of each fetch on this radiator, by the update's number.
     pub fetches: Arc<Mutex<BTreeMap<u64, ImageProgress>>>,
 }
 
@@ -233,38 +249,42 @@ impl Updates {
         })
     }
 
-    /// Why a service's data can't be put back as it was.
+    /// Returns why a service's data can't be put back as it was, or `None` if it can.
     fn without_snapshot(&self, state: &State, service: &ServiceName) -> Option<NoSnapshot> {
-        if let Some(why) = state.why_no_snapshots(service) {
-            return Some(why);
+        if let Some(cause) = state.why_no_snapshots(service) {
+            return Some(cause);
         }
+
         let found = self.containers.shared.lock();
-        let has_own = found.containers.get(service).is_some_and(|seen| !seen.found.unkept.is_empty());
-        has_own.then_some(NoSnapshot::LooseData)
+        let has_loose_data = found.containers.get(service).is_some_and(|seen| !seen.found.unkept.is_empty());
+        has_loose_data.then_some(NoSnapshot::LooseData)
     }
 }
 
-/// The limit of a stage, and the cause once it has passed. `Trying` has the person's own limits, and to give up going
-/// back would leave the version that has failed. Giving up a stage before the switch loses nothing: the old version goes
-/// on with its data.
+/// Returns the time limit of a stage, and the cause to report once it has passed. `Trying` has the person's own limits,
+/// and giving up a rollback would leave the version that has failed. Giving up a stage before the switch loses nothing:
+/// the old version goes on with its data.
 fn time_limit(stage: UpdateStage, stop_grace_s: u64) -> Option<(Duration, UpdateCause)> {
-    let (limit_s, why) = match stage {
-        UpdateStage::Fetching => (FETCHING_MAX_H * 3600, UpdateCause::FetchTimeout { hours: FETCHING_MAX_H }),
-        UpdateStage::Stopping => {
-            (stop_grace_s + STOPPING_MAX_MIN * 60, UpdateCause::StopTimeout { minutes: STOPPING_MAX_MIN })
+    let (limit_s, cause) = match stage {
+        UpdateStage::Fetching => {
+            (FETCH_TIMEOUT_H * 3600, UpdateCause::FetchTimeout { hours: FETCH_TIMEOUT_H })
         }
+        UpdateStage::Stopping => (
+            stop_grace_s + STOP_TIMEOUT_MINUTES * 60,
+            UpdateCause::StopTimeout { minutes: STOP_TIMEOUT_MINUTES },
+        ),
         _ => return None,
     };
-    Some((Duration::from_secs(limit_s), why))
+    Some((Duration::from_secs(limit_s), cause))
 }
 
 /// Does a stage, which fails when its limit has passed.
-async fn limited(
+async fn run_with_limit(
     limit: Option<(Duration, UpdateCause)>,
     work: impl Future<Output = anyhow::Result<StageResult>>,
 ) -> anyhow::Result<StageResult> {
-    let Some((limit, why)) = limit else { return work.await };
-    tokio::time::timeout(limit, work).await.unwrap_or(Ok(StageResult::Failed(why.into())))
+    let Some((limit, cause)) = limit else { return work.await };
+    tokio::time::timeout(limit, work).await.unwrap_or(Ok(StageResult::Failed(cause.into())))
 }
 
 #[cfg(test)]
@@ -275,12 +295,12 @@ mod tests {
     #[tokio::test]
     async fn a_stage_that_hangs_before_the_switch_fails_and_going_back_is_not_given_up() {
         for (stage, limit_s) in [(UpdateStage::Fetching, 3 * 3600), (UpdateStage::Stopping, 3600 + 600)] {
-            let (limit, why) = time_limit(stage, 3600).unwrap();
+            let (limit, cause) = time_limit(stage, 3600).unwrap();
             assert_eq!(limit.as_secs(), limit_s);
-            let done = limited(Some((limit, why.clone())), ready(Ok(StageResult::Done))).await;
+            let done = run_with_limit(Some((limit, cause.clone())), ready(Ok(StageResult::Done))).await;
             assert_eq!(done.unwrap(), StageResult::Done);
-            let hung = limited(Some((Duration::ZERO, why.clone())), pending()).await;
-            assert_eq!(hung.unwrap(), StageResult::Failed(why.into()));
+            let hung = run_with_limit(Some((Duration::ZERO, cause.clone())), pending()).await;
+            assert_eq!(hung.unwrap(), StageResult::Failed(cause.into()));
         }
         for stage in [UpdateStage::Trying, UpdateStage::Copying, UpdateStage::Swapping] {
             assert_eq!(time_limit(stage, 10), None);

@@ -1,7 +1,7 @@
 //! `auto_update` of apps: once a night their active radiator does what `thermidor update` does, one app after another.
 
 use super::Updates;
-use crate::daemon::auto_update::{CHECK_EVERY, QUIET_HOURS};
+use crate::daemon::auto_update::{CHECK_INTERVAL, QUIET_HOURS};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
@@ -65,13 +65,13 @@ impl Worker for NightlyUpdater {
 
     async fn wait_for_work(&mut self) -> Result<(), Stopped> {
         self.states.wait_for(|state| !state.auto_updated_apps().is_empty()).await?;
-        tick(CHECK_EVERY).await;
+        tick(CHECK_INTERVAL).await;
         Ok(())
     }
 }
 
 impl Updates {
-    /// An app that is unhealthy already would fail with any image.
+    /// Whether an app is active and healthy here, without an open update. An unhealthy app would fail with any image.
     fn runs_well_here(&self, app: &ServiceName) -> bool {
         let node = &self.containers.node;
         let state = node.state().borrow();
@@ -106,9 +106,10 @@ impl Updates {
         })?;
 
         if states.wait_for(|state| !state.is_update_undecided(app)).await.is_err() {
-            // The daemon is stopping, and the next active goes on with the update.
+            // The daemon is stopping, and the next active radiator goes on with the update.
             return Ok(());
         }
+
         let after = states.borrow();
         match after.updates.get(app) {
             Some(update) if update.stage.end() == Some(UpdateEnd::Unchanged) => {

@@ -1,5 +1,5 @@
-//! Whether the active radiator has created a service's containers as they are declared now. A changed image in `apply` waits
-//! for that before its snapshot, and `import` before it stops the project.
+//! Whether the active radiator has created a service's containers as they are declared now. A changed image in `apply`
+//! waits for that before its snapshot, and `import` before it stops the project.
 
 use super::Updates;
 use serde::{Deserialize, Serialize};
@@ -14,10 +14,11 @@ use thermidor_model::update_cause::UpdateCause;
 use thermidor_radiator::images::image_versions::images_of;
 use thermidor_radiator::member_call::MemberCall;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Asks the active radiator. The answer is `None` once it could start these versions, and otherwise says why not.
+/// A query for the active radiator. The response is `None` once it could start these versions, or else says why not.
 #[derive(Debug, Serialize, Deserialize)]
+#[deprecated = "PreparedQuestion=>PreparedQuery"]
 pub struct PreparedQuestion {
     pub service: ServiceName,
     pub versions: BTreeMap<PartName, ImageVersion>,
@@ -30,21 +31,23 @@ impl MemberCall for PreparedQuestion {
 
 impl Updates {
     async fn is_prepared(&self, service: &ServiceName) -> bool {
-        let seems_so = || {
+        let seems_prepared = || {
             let observed = self.containers.shared.lock();
-            let seen = observed.containers.get(service).filter(|_| observed.engine_trouble.is_none());
-            seen.is_some_and(|seen| seen.current && !seen.awaits_image && !seen.found.running)
+            let seen = observed.containers.get(service);
+            observed.engine_trouble.is_none()
+                && seen.is_some_and(|seen| seen.current && !seen.awaits_image && !seen.found.running)
         };
-        if !seems_so() {
+        if !seems_prepared() {
             return false;
         }
-        // They may have been listed under the former declaration.
+
+        // The containers may have been listed under the former declaration.
         self.containers.refresh().await;
-        seems_so()
+        seems_prepared()
     }
 
-    /// The first stage of an update that `apply` has begun. Unless a person waits, an image that can't be had is asked for
-    /// again and again, while the old version runs, and so is anything else that the new containers need.
+    /// Does the first stage of an update that `apply` has begun. Unless a person waits, an image that can't be had is
+    /// requested again and again while the old version runs, and so is anything else that the new containers need.
     pub(super) async fn have_prepared(&self, service: &ServiceName, update: &Update) -> StageResult {
         let mut has_to_fetch = update.rolls_back();
         let mut unready_since = None;
@@ -61,34 +64,38 @@ impl Updates {
                     }
                 }
             }
+
             // A folder that is copied now belongs into the snapshot: it would count as arrived after going back.
             let awaits_data = self.containers.node.state().borrow().awaits_data(service);
             if !awaits_data && self.is_prepared(service).await {
                 return StageResult::Done;
             }
+
             let readiness = self.containers.shared.lock().services.of(service).readiness.clone();
-            if let Some(Readiness::Failed(why)) = readiness.filter(|_| update.rolls_back())
+            if let Some(Readiness::Failed(error)) = readiness
+                && update.rolls_back()
                 && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
             {
-                return StageResult::Failed(UpdateCause::Failed { error: why.text }.into());
+                return StageResult::Failed(UpdateCause::Failed { error: error.text }.into());
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    pub async fn why_unprepared(&self, question: &PreparedQuestion) -> Option<String> {
-        let service = &question.service;
+    pub async fn why_unprepared(&self, query: &PreparedQuestion) -> Option<String> {
+        let service = &query.service;
         let state = self.containers.node.state().borrow();
-        let is_known = question.versions.iter().all(|(part, wanted)| {
+        let is_known = query.versions.iter().all(|(part, wanted)| {
             state.part_version(service, part, &wanted.image) == Some(wanted.version.as_str())
         });
         if is_known && self.is_prepared(service).await {
             return None;
         }
+
         let here = state.name_of(self.containers.node.id());
         let readiness = self.containers.shared.lock().services.of(service).readiness.clone();
         Some(match readiness {
-            Some(Readiness::Failed(why)) => format!("{here} is not ready for {service}: {why}"),
+            Some(Readiness::Failed(error)) => format!("{here} is not ready for {service}: {error}"),
             _ => format!("{here} gets the images that the project ran"),
         })
     }

@@ -1,4 +1,4 @@
-//! The snapshots of an update: taken on every replica, copied back from the active's own, and removed at the end.
+//! The snapshots of an update. They are taken on every replica, copied back on the active radiator, and removed last.
 
 use super::Updates;
 use anyhow::{Context as _, bail, ensure};
@@ -18,7 +18,7 @@ use thermidor_volume::snapshot::SnapshotView;
 use tracing::{info, warn};
 
 /// How long a move to a radiator that has the snapshots may take to begin.
-const MOVE_MAX: Duration = Duration::from_secs(60);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]
 enum SnapshotGone {
@@ -34,24 +34,25 @@ fn prefix(update: &Update) -> String {
     format!("update-{}-", update.number)
 }
 
-/// Each epoch has its own name, so an earlier active can't take or replace one that counts.
+/// Each epoch has its own name, so a formerly active radiator can't take or replace a snapshot that counts.
 fn snapshot_name(update: &Update, epoch: u64) -> anyhow::Result<SnapshotName> {
     Ok(SnapshotName::new(format!("{}{epoch}", prefix(update)))?)
 }
 
-/// The snapshots of earlier updates, except the last: it may be the only one from before a migration that failed.
+/// Returns the snapshots of earlier updates except the last, which may be the only one from before a failed migration.
 fn surplus(names: &[SnapshotName], number: u64) -> Vec<SnapshotName> {
     let numbered = |name: &SnapshotName| {
         let (number, epoch) = name.as_str().strip_prefix("update-")?.split_once('-')?;
         Some(((number.parse::<u64>().ok()?, epoch.parse::<u64>().ok()?), name.clone()))
     };
+
     let mut earlier: Vec<_> = names.iter().filter_map(numbered).filter(|((of, _), _)| *of < number).collect();
     earlier.sort_by_key(|(order, _)| *order);
     earlier.into_iter().rev().skip(1).map(|(_, name)| name).collect()
 }
 
 impl Updates {
-    async fn ask(
+    async fn snapshot_command(
         &self,
         on: NodeId,
         volume: &VolumeName,
@@ -60,17 +61,20 @@ impl Updates {
         Ok(ask_radiator(&self.containers.node, on, volume, order).await?.snapshots)
     }
 
-    /// A snapshot on a radiator; `None`: it is not there. An error if it was given up.
+    /// Returns a snapshot on a radiator, or `None` if it is not there. Fails if the snapshot was given up.
     async fn find(
         &self,
         on: NodeId,
         volume: &VolumeName,
         name: &SnapshotName,
     ) -> anyhow::Result<Option<SnapshotView>> {
-        let found =
-            self.ask(on, volume, SnapshotCommand::List).await?.into_iter().find(|one| one.name == *name);
-        if let Some(why) = found.as_ref().and_then(|found| found.lost.as_ref()) {
-            bail!(SnapshotGone::GivenUp(volume.clone(), why.to_string()));
+        let found = self
+            .snapshot_command(on, volume, SnapshotCommand::List)
+            .await?
+            .into_iter()
+            .find(|snapshot| snapshot.name == *name);
+        if let Some(reason) = found.as_ref().and_then(|found| found.lost.as_ref()) {
+            bail!(SnapshotGone::GivenUp(volume.clone(), reason.to_string()));
         }
         Ok(found)
     }
@@ -86,24 +90,29 @@ impl Updates {
             // `apply` does not wait for the cleaning after the update before.
             self.restores.tidy_set_aside(state, service).await?;
         }
+
         let _no_start = self.restores.until_still(state, service).await?;
         if update.keeps_data {
             return Ok(StageResult::Done);
         }
-        if let Some(why) = self.without_snapshot(state, service) {
-            info!(%service, "its update has no way back: {why}");
+        if let Some(reason) = self.without_snapshot(state, service) {
+            info!(%service, "its update has no way back: {reason}");
             return Ok(StageResult::Done);
         }
+
         let node = &self.containers.node;
         if let Some(warning) = write_back::before_snapshot(node, state, service).await {
             bail!("{warning}");
         }
+
         let name = &snapshot_name(update, epoch)?;
         let take = |on: NodeId| async move { (on, self.take_on(state, service, on, name, update).await) };
         let mut holders = BTreeSet::new();
         for (on, taken) in join_all(state.members_with_data(service).into_iter().map(take)).await {
             match taken {
-                Ok(()) => drop(holders.insert(on)),
+                Ok(()) => {
+                    holders.insert(on);
+                }
                 Err(e) if on == node.id() => return Err(e),
                 Err(e) => warn!(%service, "{} has no snapshot for its update: {e:#}", state.name_of(on)),
             }
@@ -121,23 +130,26 @@ impl Updates {
     ) -> anyhow::Result<()> {
         let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
         for volume in volumes {
-            // A volume has room for only a few. One that a person has mounted stays.
-            let listed = self.ask(on, volume, SnapshotCommand::List).await?;
-            let unused = listed.into_iter().filter(|one| one.mounted.is_none() && one.lost.is_none());
-            let unused: Vec<SnapshotName> = unused.map(|one| one.name).collect();
+            // A volume has room for only a few snapshots. A snapshot that a person has mounted stays.
+            let listed = self.snapshot_command(on, volume, SnapshotCommand::List).await?;
+            let unused =
+                listed.into_iter().filter(|snapshot| snapshot.mounted.is_none() && snapshot.lost.is_none());
+            let unused: Vec<SnapshotName> = unused.map(|snapshot| snapshot.name).collect();
             for name in surplus(&unused, update.number) {
-                self.ask(on, volume, SnapshotCommand::Remove { name }).await?;
+                self.snapshot_command(on, volume, SnapshotCommand::Remove { name }).await?;
             }
-            // The service has not run since an earlier attempt took it.
+
+            // An earlier attempt may have taken the snapshot. It still holds, since the service has not run.
             if self.find(on, volume, name).await?.is_none() {
-                let taken = self.ask(on, volume, SnapshotCommand::Take { name: name.clone() }).await;
+                let taken =
+                    self.snapshot_command(on, volume, SnapshotCommand::Take { name: name.clone() }).await;
                 taken.with_context(|| format!("can't take a snapshot of {volume}"))?;
             }
         }
         Ok(())
     }
 
-    /// Prepares going back to the snapshots. If a person has asked for it, the backup takes their place after any failure.
+    /// Prepares the rollback to the snapshots. If a person has asked, the backup replaces them after any failure.
     pub(super) async fn go_back(
         &self,
         state: &State,
@@ -154,15 +166,15 @@ impl Updates {
 
         let has_backup = update.undo.is_asked && update.undo.backup.is_some();
         match self.copy_back(state, service, update).await {
-            Err(why) if has_backup || why.is::<SnapshotGone>() => {
+            Err(reason) if has_backup || reason.is::<SnapshotGone>() => {
                 self.restores.tidy_set_aside(state, service).await?;
-                Ok(StageResult::SnapshotLost(UpdateCause::Failed { error: format!("{why:#}") }.into()))
+                Ok(StageResult::SnapshotLost(UpdateCause::Failed { error: format!("{reason:#}") }.into()))
             }
             copied => copied,
         }
     }
 
-    /// Puts the snapshots' files beside the present ones. If only another radiator still has them, the service moves there.
+    /// Puts the snapshots' files beside the present ones. If only another radiator has them, the service moves.
     async fn copy_back(
         &self,
         state: &State,
@@ -173,6 +185,7 @@ impl Updates {
         let name = snapshot_name(update, snapshot.epoch)?;
         let me = self.containers.node.id();
         let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
+
         let no_start = self.restores.until_still(state, service).await?;
         // A client may have come between the verdict and the stop.
         if !update.undo.is_asked && self.may_discard_writes(service) {
@@ -186,38 +199,49 @@ impl Updates {
         };
         if let Err(lost) = here {
             drop(no_start);
-            let mut is_elsewhere = false;
-            for to in snapshot.holders.clone() {
-                if to != me && self.ensure_kept(to, &volumes, &name).await.is_ok() {
-                    is_elsewhere = true;
-                    match propose_command(
-                        &self.containers.node,
-                        Command::Wish { service: service.clone(), to },
-                    )
-                    .await
-                    {
-                        // The move ends this task.
-                        Ok(_) => tokio::time::sleep(MOVE_MAX).await,
-                        Err(e) => {
-                            warn!(%service, "can't move it to its snapshot on {}: {e}", state.name_of(to))
-                        }
-                    }
-                }
-            }
-            ensure!(!is_elsewhere, "it could not move to a radiator that has its snapshot");
+            self.move_to_snapshot(state, service, &snapshot.holders, &volumes, &name).await?;
             return Err(lost);
         }
+
         for volume in volumes {
             let control = VolumeControl::new(&self.containers.paths.run, volume.clone());
             let mount = control.mount_snapshot(name.clone()).await;
             let mount = mount.with_context(|| format!("can't mount the snapshot of {volume}"))?;
             let staged = self.restores.stage_snapshot(volume, mount).await;
-            // One that is given up is unmounted, and then looks like an empty folder.
+
+            // A snapshot that is given up is unmounted, and then looks like an empty folder.
             let is_mounted = self.find(me, volume, &name).await?.is_some_and(|found| found.mounted.is_some());
             ensure!(is_mounted, "the snapshot of {volume} was unmounted while it was read");
             staged.with_context(|| format!("can't copy from the snapshot of {volume}"))?;
         }
         Ok(StageResult::Done)
+    }
+
+    /// Moves a service to another radiator that has its snapshots. The move ends this task, so this returns only if no
+    /// other radiator has them, and fails if the service did not move.
+    async fn move_to_snapshot(
+        &self,
+        state: &State,
+        service: &ServiceName,
+        holders: &BTreeSet<NodeId>,
+        volumes: &[&VolumeName],
+        name: &SnapshotName,
+    ) -> anyhow::Result<()> {
+        let node = &self.containers.node;
+        let mut is_elsewhere = false;
+        for &to in holders {
+            if to == node.id() || self.ensure_kept(to, volumes, name).await.is_err() {
+                continue;
+            }
+
+            is_elsewhere = true;
+            match propose_command(node, Command::Wish { service: service.clone(), to }).await {
+                Ok(_) => tokio::time::sleep(MOVE_TIMEOUT).await,
+                Err(e) => warn!(%service, "can't move it to its snapshot on {}: {e}", state.name_of(to)),
+            }
+        }
+        ensure!(!is_elsewhere, "it could not move to a radiator that has its snapshot");
+        Ok(())
     }
 
     async fn ensure_kept(
@@ -241,6 +265,7 @@ impl Updates {
         if update.keeps_data {
             return Ok(StageResult::Done);
         }
+
         let mut removals = Vec::new();
         if !update.awaits_undo() {
             for (name, volume) in state.volumes_of(service).filter(|(_, volume)| !volume.driver.is_folder()) {
@@ -250,6 +275,7 @@ impl Updates {
         for error in join_all(removals).await.into_iter().filter_map(Result::err) {
             info!(%service, "a snapshot of its update stays until it is too old: {error:#}");
         }
+
         if matches!(update.stage.end(), Some(UpdateEnd::WentBack | UpdateEnd::StaysNew)) {
             self.restores.tidy_set_aside(state, service).await?;
         }
@@ -257,10 +283,10 @@ impl Updates {
     }
 
     async fn remove_on(&self, on: NodeId, volume: &VolumeName, update: &Update) -> anyhow::Result<()> {
-        for SnapshotView { name, .. } in self.ask(on, volume, SnapshotCommand::List).await? {
+        for SnapshotView { name, .. } in self.snapshot_command(on, volume, SnapshotCommand::List).await? {
             if name.as_str().starts_with(&prefix(update)) {
-                self.ask(on, volume, SnapshotCommand::Unmount { name: name.clone() }).await?;
-                self.ask(on, volume, SnapshotCommand::Remove { name }).await?;
+                self.snapshot_command(on, volume, SnapshotCommand::Unmount { name: name.clone() }).await?;
+                self.snapshot_command(on, volume, SnapshotCommand::Remove { name }).await?;
             }
         }
         Ok(())

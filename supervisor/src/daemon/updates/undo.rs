@@ -11,13 +11,13 @@ use thermidor_model::{Command, ServiceName};
 use thermidor_raft::StateWatch;
 use thermidor_worker::{Stopped, Worker};
 
-/// An earlier backup is there, so this one only has to send what has changed.
-const BACKUP_MAX_MIN: u64 = 30;
+/// How many minutes the backup may take. An earlier backup exists, so this one only has to send what has changed.
+const BACKUP_TIMEOUT_MINUTES: u64 = 30;
 
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
 
 impl Updates {
-    /// Returns a result only if the update has to end, because the backup takes too long.
+    /// Makes the backup before an update. Returns a result only if the update has to end because that takes too long.
     pub(super) async fn back_up(
         &self,
         service: &ServiceName,
@@ -30,13 +30,14 @@ impl Updates {
             biased;
             _ = is_waived => return Ok(None),
             made = back_up_before_update(node, service) => made,
-            () = tokio::time::sleep(Duration::from_secs(BACKUP_MAX_MIN * 60)) => {
-                let why = UpdateCause::BackupTimeout { minutes: BACKUP_MAX_MIN };
-                return Ok(Some(StageResult::Failed(why.into())));
+            () = tokio::time::sleep(Duration::from_secs(BACKUP_TIMEOUT_MINUTES * 60)) => {
+                let cause = UpdateCause::BackupTimeout { minutes: BACKUP_TIMEOUT_MINUTES };
+                return Ok(Some(StageResult::Failed(cause.into())));
             }
         };
 
-        let backup = made.map_err(|why| anyhow!(UpdateCause::BackupFailed { error: format!("{why:#}") }))?;
+        let backup =
+            made.map_err(|cause| anyhow!(UpdateCause::BackupFailed { error: format!("{cause:#}") }))?;
         let order = UpdateOrder::BackedUp { number: update.number, backup };
         self.record(Command::Update { service: service.clone(), order }).await;
         Ok(None)

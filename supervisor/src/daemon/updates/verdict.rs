@@ -13,40 +13,40 @@ use thermidor_radiator::ingress::client_writes;
 use thermidor_services::docker::{ContainerStatus, EngineError};
 use tracing::warn;
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time that a radiator has at least, if it takes over late.
-const TAKE_OVER: Duration = Duration::from_secs(60);
+/// The least time that a radiator gives the new version, if it takes over late.
+const TAKEOVER_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 /// How long a version that was healthy may be unhealthy, although its timeout has passed.
-const RECOVERY: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a part without a health check, such as a database, may need before the others can use it.
-const WARM_UP: Duration = Duration::from_secs(60);
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How a service is at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Wellness {
-    /// With the start times of its containers.
+    /// The service is healthy. These are the start times of its containers.
     Well(Vec<Option<String>>),
     Unwell(String),
     /// A part keeps crashing, perhaps only until another one is ready.
     Crashing(String),
-    /// It keeps crashing, or a part has failed and is not started again.
+    /// The service keeps crashing, or a part has failed and is not started again.
     Failed(String),
     /// Clients may be writing, and nothing speaks for or against the new version.
     Unseen(String),
-    /// It is frozen, so this time does not count.
+    /// The service is frozen, so this time does not count.
     Paused,
 }
 
-/// What was seen so far. Pure: times come in as arguments, counted from when this radiator began to look.
+/// Judges a series of observations. It is pure: times are arguments, counted from when this radiator began to watch.
 struct Judge {
     wait: Duration,
     timeout: Duration,
     well_since: Option<(Duration, Vec<Option<String>>)>,
     last_well: Option<Duration>,
-    last_look: Duration,
+    last_poll: Duration,
     paused: Duration,
 }
 
@@ -54,32 +54,35 @@ impl Judge {
     /// `passed` is the time since the switch.
     fn new(wish: &UpdateWish, passed: Duration) -> Self {
         let timeout = Duration::from_secs(wish.timeout_s);
-        let timeout = timeout.saturating_sub(passed).max(TAKE_OVER.min(timeout));
+        let timeout = timeout.saturating_sub(passed).max(TAKEOVER_TIMEOUT_MIN.min(timeout));
         let wait = Duration::from_secs(wish.wait_s);
         Self {
             wait,
             timeout,
             well_since: None,
             last_well: None,
-            last_look: Duration::ZERO,
+            last_poll: Duration::ZERO,
             paused: Duration::ZERO,
         }
     }
 
-    fn verdict(&mut self, seen: Wellness, now: Duration) -> Option<StageResult> {
-        let since_last_look = now - std::mem::replace(&mut self.last_look, now);
+    /// Takes in an observation, and returns the result once there is one.
+    fn verdict(&mut self, wellness: Wellness, now: Duration) -> Option<StageResult> {
+        let since_last_poll = now - std::mem::replace(&mut self.last_poll, now);
         let now = now - self.paused;
 
         let before = self.well_since.take();
         let is_late = now >= self.timeout + self.wait;
-        let may_recover = !is_late && self.last_well.is_some_and(|at| now.saturating_sub(at) < RECOVERY);
-        if matches!(seen, Wellness::Well(_)) {
+        let may_recover =
+            !is_late && self.last_well.is_some_and(|at| now.saturating_sub(at) < RECOVERY_TIMEOUT);
+        if matches!(wellness, Wellness::Well(_)) {
             self.last_well = Some(now);
         }
-        let error = match seen {
+
+        let error = match wellness {
             Wellness::Paused => {
                 self.well_since = before;
-                self.paused += since_last_look;
+                self.paused += since_last_poll;
                 return None;
             }
             Wellness::Unseen(error) => {
@@ -98,9 +101,9 @@ impl Judge {
                 }
                 _ => return Some(StageResult::Failed(UpdateCause::KeepsRestarting.into())),
             },
-            Wellness::Failed(why) => why,
-            Wellness::Crashing(why) if now >= WARM_UP => why,
-            Wellness::Unwell(why) | Wellness::Crashing(why) if now >= self.timeout => why,
+            Wellness::Failed(reason) => reason,
+            Wellness::Crashing(reason) if now >= WARM_UP_TIMEOUT => reason,
+            Wellness::Unwell(reason) | Wellness::Crashing(reason) if now >= self.timeout => reason,
             Wellness::Unwell(_) | Wellness::Crashing(_) => return None,
         };
         Some(StageResult::Failed(UpdateCause::Unhealthy { error }.into()))
@@ -120,31 +123,35 @@ impl Updates {
         let began = Instant::now();
         let paused_time = || self.containers.shared.lock().services.of(service).paused_time(boottime_ns());
         let paused_before = paused_time();
+
         loop {
-            // What was known before is about the old version.
+            // Earlier observations are about the old version.
             self.containers.refresh().await;
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let paused = paused_time();
-            let seen = self.wellness(state, service, epoch).await;
+            let wellness = self.wellness(state, service, epoch).await;
+
             // A frozen service shows nothing, and its pause counts neither for it nor against it.
             if paused_time() != paused {
                 continue;
             }
 
-            let seen = seen.unwrap_or_else(|e| {
+            let wellness = wellness.unwrap_or_else(|e| {
                 if e.is_temporary() {
                     Wellness::Unseen(e.to_string())
                 } else {
                     Wellness::Unwell(e.to_string())
                 }
             });
-            if matches!(seen, Wellness::Well(_)) {
+            if matches!(wellness, Wellness::Well(_)) {
                 self.let_clients_in(service, update.number, epoch).await;
             }
 
-            match judge.verdict(seen, began.elapsed().saturating_sub(paused.saturating_sub(paused_before))) {
-                Some(StageResult::Failed(why)) if self.may_discard_writes(service) => {
-                    return StageResult::Unjudged(why.and(UpdateCause::ClientsHaveWritten));
+            match judge
+                .verdict(wellness, began.elapsed().saturating_sub(paused.saturating_sub(paused_before)))
+            {
+                Some(StageResult::Failed(reason)) if self.may_discard_writes(service) => {
+                    return StageResult::Unjudged(reason.and(UpdateCause::ClientsHaveWritten));
                 }
                 Some(result) => return result,
                 None => {}
@@ -178,25 +185,30 @@ impl Updates {
             Ok(found) => found,
             Err(unwell) => return Ok(unwell),
         };
+
         // The engine has no result of a health check before its first interval is over.
         let engine = &self.containers.engine;
-        let is_open = |found: &ContainerStatus| found.running && found.healthy.is_none();
-        if found.parts.is_empty() && is_open(&found) && engine.awaits_health_check(&found.id).await? {
+        let lacks_health_result = |found: &ContainerStatus| found.running && found.healthy.is_none();
+        if found.parts.is_empty()
+            && lacks_health_result(&found)
+            && engine.awaits_health_check(&found.id).await?
+        {
             return Ok(Wellness::Unwell("its health check has not passed".into()));
         }
         for (name, part) in &found.parts {
-            if is_open(part) && engine.is_part_healthy(service, name).await? == Some(false) {
+            if lacks_health_result(part) && engine.is_part_healthy(service, name).await? == Some(false) {
                 return Ok(Wellness::Unwell(format!("{name} fails its health test")));
             }
         }
-        if let Some(why) = fault_at_backend(state, &self.containers.shared, service).await {
-            return Ok(Wellness::Unwell(why));
+
+        if let Some(reason) = fault_at_backend(state, &self.containers.shared, service).await {
+            return Ok(Wellness::Unwell(reason));
         }
         let all = found.parts.values().chain([&found]);
         Ok(Wellness::Well(all.map(|container| container.started_at.clone()).collect()))
     }
 
-    /// The container of the new version, if nothing that is known speaks against it.
+    /// Returns the container of the new version, if nothing that is known speaks against it.
     fn observed_wellness(
         &self,
         state: &State,
@@ -207,14 +219,15 @@ impl Updates {
         if observed.services.of(service).is_paused() {
             return Err(Wellness::Paused);
         }
-        if let Some(why) = &observed.engine_trouble {
-            return Err(Wellness::Unseen(why.clone()));
+        if let Some(reason) = &observed.engine_trouble {
+            return Err(Wellness::Unseen(reason.clone()));
         }
         if observed.containers.get(service).is_some_and(|seen| seen.awaits_image && seen.found.running) {
             return Err(Wellness::Unseen(
                 "the old version runs until this radiator has the new image".into(),
             ));
         }
+
         let seen = observed.containers.get(service).filter(|seen| seen.current && !seen.awaits_image);
         // The new version may have completed before a move.
         if let Some(seen) = seen
@@ -222,32 +235,37 @@ impl Updates {
         {
             return Ok(seen.found.clone());
         }
+
         let instance = observed.instance(service, Instant::now()).filter(|instance| instance.epoch == epoch);
         let (Some(seen), Some(instance)) = (seen, instance) else {
-            let why = observed.services.of(service).step_error.as_ref();
-            return Err(Wellness::Unwell(why.map_or("it has not started", |it| &it.text).to_owned()));
+            let reason = observed.services.of(service).step_error.as_ref();
+            return Err(Wellness::Unwell(reason.map_or("it has not started", |it| &it.text).to_owned()));
         };
+
         let is_well = if seen.found.parts.is_empty() {
             let is_job = state.declared_service(service).is_some_and(|spec| !spec.restart);
             let has_completed = is_job && instance.ended_by_itself && seen.found.exit_code == Some(0);
-            let passes = observed.services.of(service).probe.is_none() || instance.healthy == Some(true);
-            has_completed || (instance.running && passes && seen.found.healthy != Some(false))
+            let passes_probe =
+                observed.services.of(service).probe.is_none() || instance.healthy == Some(true);
+            has_completed || (instance.running && passes_probe && seen.found.healthy != Some(false))
         } else {
             instance.healthy == Some(true)
         };
         if is_well {
             return Ok(seen.found.clone());
         }
-        let why = if instance.detail.is_empty() { "it is not healthy".to_owned() } else { instance.detail };
+
+        let reason =
+            if instance.detail.is_empty() { "it is not healthy".to_owned() } else { instance.detail };
         let has = |state: PartState| instance.parts.values().any(|part| part.state == state);
         let may_warm_up = has(PartState::Runs) || has(PartState::Starts) || has(PartState::Unhealthy);
         let keeps_crashing = has(PartState::Crashing) || instance.ended_count >= CRASHES_MAX;
         Err(if has(PartState::Failed) || (keeps_crashing && !may_warm_up) {
-            Wellness::Failed(why)
+            Wellness::Failed(reason)
         } else if keeps_crashing {
-            Wellness::Crashing(why)
+            Wellness::Crashing(reason)
         } else {
-            Wellness::Unwell(why)
+            Wellness::Unwell(reason)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The daemon's part in an upgrade: it receives and installs a package, keeps the switcher running, and reports the result.
+//! The daemon's part in an upgrade: receiving and installing a package, running the switcher, and reporting the result.
 
 pub mod push;
 pub mod trial;
@@ -57,28 +57,36 @@ impl Body for UpgradeCall {
 
 impl MemberCall for UpgradeCall {
     const NAME: &'static str = "upgrade";
-    /// Each step names the type that is in it.
+    /// Each step names the type that its response is decoded to.
     type Answer = EncodedAnswer;
 }
 
-/// How much of a package is sent at once, bytes.
+/// How much of a package is sent at once.
 const PART_BYTES: usize = 512 << 10;
 
-/// Room that an upgrade needs on the disk of the data folder: the package, and copies of the installed files.
+/// The room that an upgrade needs on the disk of the data folder, for the package and copies of the installed files.
 const ROOM_BYTES: u64 = 512 << 20;
 
-const ANSWER_MAX: Duration = Duration::from_secs(50);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// How often to look for a switcher that is missing, and for a result to report.
+/// How often to check for a switcher that is missing, and for a result to report.
 const CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
-/// A switcher that waits says so every few seconds.
-const ANNOUNCEMENT_LIFE: Duration = Duration::from_secs(20);
+/// How long an announcement counts. A switcher that waits repeats it every few seconds.
+const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(20);
 
-/// Where installed programs are. One that runs from a build folder is large, and changes all the time.
+/// Where installed programs are. A program that runs from a build folder is large, and changes all the time.
 const INSTALLED_BELOW: [&str; 2] = ["/usr", "/opt"];
 
-/// Cheap to clone.
+/// A switcher's message that a version waits on its member.
+#[derive(Clone)]
+struct Announcement {
+    release: Release,
+    obstacle: Obstacle,
+    received: Instant,
+}
+
+/// This member's part in upgrades. Cheap to clone.
 #[derive(Clone)]
 pub struct Upgrades {
     node: Node,
@@ -86,19 +94,21 @@ pub struct Upgrades {
     paths: Paths,
     /// Wakes the [`UpgradeRunner`].
     wake: Arc<Notify>,
-    /// The version that waits on some member, and when its switcher said so.
-    announced: Arc<Mutex<Option<(Release, Obstacle, Instant)>>>,
-    /// Held while a result is reported, so that it is reported once.
+    announced: Arc<Mutex<Option<Announcement>>>,
+    /// This is held while a result is reported, so that it is reported once.
     reporting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// Passes a step of the command on to a member; `None` is this one.
+/// Passes a step of the command on to a member, or to this member if `radiator` is `None`.
 pub async fn forward(
     node: &Node,
     radiator: Option<RadiatorName>,
     step: UpgradeStep,
 ) -> Result<EncodedAnswer, CommandError> {
-    let to = radiator.map_or(Ok(node.id()), |name| member(&node.state().borrow(), &name))?;
+    let to = match radiator {
+        Some(name) => member(&node.state().borrow(), &name)?,
+        None => node.id(),
+    };
     send(node, to, step).await
 }
 
@@ -108,9 +118,14 @@ async fn send(node: &Node, to: NodeId, step: UpgradeStep) -> Result<EncodedAnswe
             .map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))?,
         _ => Vec::new(),
     };
-    let limit = if matches!(step, UpgradeStep::Inspect(_)) { stretched(ANSWER_MAX / 10) } else { ANSWER_MAX };
-    match call(node, to, &UpgradeCall { step, part: part.into() }, limit).await {
-        Ok(answer) => Ok(answer),
+
+    let timeout = if matches!(step, UpgradeStep::Inspect(_)) {
+        stretched(RESPONSE_TIMEOUT / 10)
+    } else {
+        RESPONSE_TIMEOUT
+    };
+    match call(node, to, &UpgradeCall { step, part: part.into() }, timeout).await {
+        Ok(response) => Ok(response),
         Err(MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_))) => {
             Err(CommandError::new(NO_ANSWER))
         }
@@ -137,18 +152,20 @@ impl Upgrades {
         }
     }
 
-    /// Answers a request of a member.
+    /// Handles a step that a member has sent.
+    #[deprecated = "answer=>handle"]
     pub async fn answer(
         &self,
         from: NodeId,
         UpgradeCall { step, part }: UpgradeCall,
     ) -> Result<EncodedAnswer> {
         let role = self.node.state().borrow().members.get(&from).map(|member| member.role);
-        // A package runs as root.
+        // A package runs as root, so only a radiator may send one to another member.
         ensure!(
             from == self.node.id() || role == Some(Role::Radiator) || matches!(step, UpgradeStep::Inspect(_)),
             "a witness upgrades only itself: run this on a radiator"
         );
+
         let this = self.clone();
         Ok(match step {
             UpgradeStep::Inspect(reply) => reply.with(spawn_blocking(move || this.inspect()).await??)?,
@@ -162,22 +179,25 @@ impl Upgrades {
                 reply.with(())?
             }
             UpgradeStep::Announce { release, obstacle, reply } => {
-                *self.announced.lock() = Some((release, obstacle, Instant::now()));
+                *self.announced.lock() = Some(Announcement { release, obstacle, received: Instant::now() });
                 reply.with(())?
             }
-            UpgradeStep::Report(reply) => self.report().await.map(|()| reply.with(()))??,
+            UpgradeStep::Report(reply) => {
+                self.report().await?;
+                reply.with(())?
+            }
         })
     }
 
-    /// For `status`: why the home does not switch to a version that some member has staged.
+    /// Returns, for `status`, why the home does not switch to a version that some member has staged.
     pub fn problem(&self) -> Option<Problem> {
         if let Err(switching) = ensure_not_switching(&self.paths) {
             return Some(Problem::new(ProblemCode::OlderMember, switching.text));
         }
 
         let announced = self.announced.lock().clone();
-        let (release, obstacle, _) =
-            announced.filter(|(_, _, at)| at.elapsed() < stretched(ANNOUNCEMENT_LIFE))?;
+        let Announcement { release, obstacle, .. } =
+            announced.filter(|it| it.received.elapsed() < stretched(ANNOUNCEMENT_TTL))?;
         let problem =
             Problem::new(ProblemCode::OlderMember, format!("version {release} waits, because {obstacle}"));
         Some(match obstacle {
@@ -188,26 +208,27 @@ impl Upgrades {
         })
     }
 
-    /// The last switch. The switcher inspects this member at each of its steps, so the leader's loop learns of a phase
-    /// without looking for it.
+    /// Reads the record of the last switch, and passes its phase on to the leader's loop. The switcher inspects this
+    /// member at each of its steps, so that loop need not poll.
     fn read_record(&self) -> Result<Option<SwitchRecord>> {
         let record = SwitchRecord::read(&self.paths)?;
         self.leader.note_upgrade(record.as_ref().is_some_and(SwitchRecord::disarms_tie_breaker));
         Ok(record)
     }
 
-    /// It blocks.
+    /// Describes the installed and the running software. It blocks.
     fn inspect(&self) -> Result<Software> {
         let is_packaged = this_program()? == Path::new(dpkg::PROGRAM);
         let package = if is_packaged { dpkg::installed()? } else { None };
 
-        // In this order: the record is written before the order is removed.
+        // The order is read first, because the record is written before the order is removed.
         let order = InstallOrder::read(&self.paths)?;
         let record = self.read_record()?;
         let running = match &record {
             Some(record) => record.package_at(self.node.version()).cloned(),
             None => package.as_ref().map(|package| package.version.clone()),
         };
+
         let installation = order.map(|order| Installation {
             version: order.version,
             previous: running.clone().unwrap_or_default(),
@@ -221,16 +242,19 @@ impl Upgrades {
         })
     }
 
+    /// Records the result of the last switch in the home, unless that was done.
     async fn report(&self) -> Result<()> {
-        let _alone = self.reporting.lock().await;
+        let _lock = self.reporting.lock().await;
         let Some(record) = self.read_record()?.filter(|record| !record.reported) else {
             return Ok(());
         };
+
         let error = match &record.progress.phase {
             Phase::Done => None,
             Phase::Failed { why } => Some(why.clone()),
             _ => return Ok(()),
         };
+
         let release = record.progress.release.to_string();
         propose_command(&self.node, Command::NoteUpgrade { node: self.node.id(), release, error }).await?;
 
@@ -242,7 +266,7 @@ impl Upgrades {
     }
 
     /// Goes on with what a power cut or a crash has interrupted. Returns whether the program is kept. It blocks.
-    fn tend(&self, is_program_kept: bool) -> Result<bool> {
+    fn resume_interrupted(&self, is_program_kept: bool) -> Result<bool> {
         let paths = &self.paths;
         if let Some(order) = InstallOrder::read(paths)? {
             if let Err(e) = dpkg::install(&record::new_package(paths)) {
@@ -254,7 +278,9 @@ impl Upgrades {
         }
 
         let unfinished = SwitchRecord::read(paths)?.filter(|record| !record.progress.phase.is_over());
-        if let Some(record) = unfinished.as_ref().filter(|_| !switcher::runs(paths)) {
+        if let Some(record) = &unfinished
+            && !switcher::runs(paths)
+        {
             staging::start_switcher(paths, &record.locations.staged)?;
         }
 
@@ -264,6 +290,7 @@ impl Upgrades {
         if is_program_kept || may_go_back || !self.node.has_begun() {
             return Ok(is_program_kept);
         }
+
         let program = this_program()?;
         if INSTALLED_BELOW.iter().any(|folder| program.starts_with(folder)) {
             programs::copy(Path::new("/proc/self/exe"), &kept_program(&paths.data))?;
@@ -305,7 +332,10 @@ impl Worker for UpgradeRunner {
     async fn work(&mut self) -> Result<()> {
         let upgrades = self.upgrades.clone();
         let is_program_kept = self.is_program_kept;
-        match spawn_blocking(move || upgrades.tend(is_program_kept)).await.unwrap_or_else(|e| Err(e.into())) {
+        match spawn_blocking(move || upgrades.resume_interrupted(is_program_kept))
+            .await
+            .unwrap_or_else(|e| Err(e.into()))
+        {
             Ok(is_kept) => self.is_program_kept = is_kept,
             Err(e) => warn!("can't go on with the upgrade: {e:#}"),
         }
@@ -344,6 +374,7 @@ fn receive(paths: &Paths, offset: u64, part: &[u8]) -> Result<u64> {
         );
         make_dir(&record::folder(paths))?;
     }
+
     let file = OpenOptions::new().write(true).create(is_first).truncate(is_first).open(&path);
     file.and_then(|file| file.write_all_at(part, offset))
         .with_context(|| format!("can't write {}", path.display()))?;

@@ -15,7 +15,7 @@ use thermidor_worker::Worker;
 use tokio::task::spawn_blocking;
 use tracing::{info, warn};
 
-/// After two minutes without a leader, such a member reports an outage.
+/// The interval is short, because an older member reports an outage after two minutes without a leader.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a member is left alone after it got the package, and after an attempt that has failed.
@@ -87,21 +87,22 @@ impl Worker for PackagePusher {
 }
 
 impl Upgrades {
-    async fn ask<A: Ask<Table = UpgradeStep>>(&self, member: NodeId, step: A) -> Result<A::Answer> {
+    async fn request<A: Ask<Table = UpgradeStep>>(&self, member: NodeId, step: A) -> Result<A::Answer> {
         Ok(send(&self.node, member, step.into_table()).await?.decode::<A>()?)
     }
 
-    /// Returns whether the member needed the package.
+    /// Sends the package to a member if it needs it, and returns whether it did.
     async fn push(&self, member: NodeId) -> Result<bool> {
         let this = self.clone();
         let own = spawn_blocking(move || this.inspect()).await??;
-        let theirs = self.ask(member, Inspect).await?;
-        let follows = theirs.progress().zip(own.running.as_ref()).is_some_and(|(progress, running)| {
+        let theirs = self.request(member, Inspect).await?;
+
+        let is_following = theirs.progress().zip(own.running.as_ref()).is_some_and(|(progress, running)| {
             progress.release.matches(running) && !progress.phase.is_over()
         });
         // The switcher here keeps the package when it ends.
         let is_switching = own.switch.is_some_and(|switch| switch.phase.is_under_way());
-        if follows || is_switching || theirs.is_installing() {
+        if is_following || is_switching || theirs.is_installing() {
             return Ok(false);
         }
 
@@ -128,7 +129,7 @@ impl Upgrades {
     async fn send_package(&self, member: NodeId, package: &PackageFile) -> Result<()> {
         let mut offset = 0;
         while offset < package.bytes {
-            let next = self.ask(member, Receive { file: package.path.clone(), offset }).await?;
+            let next = self.request(member, Receive { file: package.path.clone(), offset }).await?;
             ensure!(next > offset, "{} was changed meanwhile", package.path.display());
             offset = next;
         }
@@ -137,6 +138,6 @@ impl Upgrades {
             patience_s: staging::PATIENCE_S,
             left_out: BTreeSet::new(),
         };
-        self.ask(member, install).await
+        self.request(member, install).await
     }
 }

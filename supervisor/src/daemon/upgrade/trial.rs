@@ -32,8 +32,8 @@ const STOP_GRACE: Duration = Duration::from_secs(30);
 /// How often leases that have run out are ended while the services stop.
 const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long `status` waits for the other members.
-const STANDING_MAX: Duration = Duration::from_secs(1);
+/// How long `status` waits for the other members' versions.
+const STANDING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns once the home has begun with this version, and no process of another program is left.
 pub async fn pass(upgrades: &Upgrades, engine: &Engine, is_on_trial: bool) -> Result<()> {
@@ -43,6 +43,7 @@ pub async fn pass(upgrades: &Upgrades, engine: &Engine, is_on_trial: bool) -> Re
             .await
             .context("can't end the processes of the previous version")?;
     }
+
     if is_on_trial {
         info!("version {} is on trial: waiting for the other members", node.version());
         node.set_ready_to_begin();
@@ -69,6 +70,7 @@ async fn has_outdated_process(paths: &Paths) -> Result<bool> {
 /// After a switcher only idle volume processes are left. After a replacement by hand, services may still run.
 async fn end_old_processes(node: &Node, paths: &Paths, engine: &Engine) -> Result<()> {
     end_paused_services(&paths.run).await;
+
     let keep_ending_pauses = async {
         loop {
             tokio::time::sleep(PAUSE_CHECK_INTERVAL).await;
@@ -85,7 +87,7 @@ async fn end_old_processes(node: &Node, paths: &Paths, engine: &Engine) -> Resul
 async fn end_paused_services(run_dir: &Path) {
     let run_dir = run_dir.to_owned();
     let end = move || -> Result<()> {
-        // The guard would leave them frozen.
+        // The guard would leave the paused services frozen.
         let kill = |(service, epoch): (ServiceName, u64)| end_unguarded(&run_dir, &service, epoch);
         let killed: Vec<_> = end_pauses(&run_dir, false)?.into_iter().map(kill).collect();
         killed.into_iter().collect()
@@ -110,6 +112,7 @@ async fn stop_services_and_processes(node: &Node, paths: &Paths, engine: &Engine
             Err(e) => tracing::debug!(%volume, "not detached: {e}"),
         }
     }
+
     let paths = paths.clone();
     spawn_blocking(move || {
         for volume in &volumes {
@@ -121,35 +124,39 @@ async fn stop_services_and_processes(node: &Node, paths: &Paths, engine: &Engine
     .await?
 }
 
-/// They stay: each stands in until the new version has its image.
+/// Stops the containers without removing them. Each stands in until the new version has its image.
 async fn stop_containers(engine: &Engine) -> Result<(), EngineError> {
     let running = engine.list().await?.into_iter().filter(|container| container.running);
     let stops = running.map(|container| async move { engine.stop(&container.service, STOP_GRACE).await });
     join_all(stops).await.into_iter().collect()
 }
 
+/// Handles a request of the command line during the trial. Only upgrades and `status` work.
+#[deprecated = "answer=>handle"]
 pub async fn answer(node: &Node, request: Request) -> Result<EncodedAnswer, CommandError> {
     match request {
         Request::Upgrade { radiator, step } => forward(node, radiator, step).await,
         Request::Status(reply) => {
             let state = node.state().borrow();
             let mut home = HomeStatus::of(&state, None);
-            home.add_problems([waiting(node).await]);
+            home.add_problems([trial_problem(node).await]);
             home.verdict = Some(Verdict::of(&home, Some(&state), unix_ms()));
             reply.with(home)
         }
-        _ => Err(waiting(node).await.into()),
+        _ => Err(trial_problem(node).await.into()),
     }
 }
 
-async fn waiting(node: &Node) -> Problem {
+/// Describes which members the trial still waits for.
+async fn trial_problem(node: &Node) -> Problem {
     let state = node.state().borrow();
     let others = state.members.keys().filter(|member| **member != node.id());
-    let answers = join_all(
-        others.map(|member| async { (*member, node.standing(*member, within(STANDING_MAX)).await) }),
+    let responses = join_all(
+        others.map(|member| async { (*member, node.standing(*member, within(STANDING_TIMEOUT)).await) }),
     );
+
     let mut missing = Vec::new();
-    for (member, standing) in answers.await {
+    for (member, standing) in responses.await {
         if !standing.is_ok_and(|it| it.is_some_and(|it| it.version == node.version() && it.is_ready)) {
             missing.push(state.name_of(member));
         }
@@ -186,7 +193,7 @@ mod tests {
 
         pause("mail");
         let check = async {
-            let _question = listener.accept().await.unwrap();
+            let _request = listener.accept().await.unwrap();
             assert_eq!(page.standing("mail", 1), Standing::Ended);
             pause("shop");
             while page.standing("shop", 1) != Standing::Ended {
