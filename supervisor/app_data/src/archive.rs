@@ -12,7 +12,7 @@ use thermidor_model::base64_bytes::SharedBytes;
 
 const VERSION: u32 = 1;
 
-/// By their paths in the volume.
+/// The entries that travel with `apply`, by their paths in the volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileArchive(pub BTreeMap<PathBuf, ArchivedEntry>);
 
@@ -41,8 +41,8 @@ struct PackedArchive {
 struct TooLargeToTravel;
 
 impl FileArchive {
-    /// Reads a source; `None` if it would take more than `room` bytes when packed. What is neither file, folder nor link
-    /// is added to `skipped`.
+    /// Reads a source. Returns `None` if it would take more than `room` bytes when packed. Entries that are neither
+    /// file, folder nor link are added to `skipped`.
     pub fn read(
         source: &DataSource,
         room: usize,
@@ -51,7 +51,8 @@ impl FileArchive {
         let open = source.open()?;
         let mut archive = Self::default();
         let mut size = 0;
-        let mut others = Vec::new();
+        let mut special_files = Vec::new();
+
         let walked = open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
             let Some(held) = open.hold(entry)? else { return Ok(()) };
@@ -65,9 +66,10 @@ impl FileArchive {
             } else if let Some(target) = open.link_target(entry)? {
                 EntryBody::Link(RawPath::of(target))
             } else {
-                others.push(open.shown(entry));
+                special_files.push(open.shown(entry));
                 return Ok(());
             };
+
             let archived =
                 ArchivedEntry { body, attributes: FileAttributes::of(&held).with_context(unreadable)? };
             size += serde_json::to_vec(&(RawPath::of(&entry.at), &archived))?.len() + 1;
@@ -75,11 +77,12 @@ impl FileArchive {
             archive.0.insert(entry.at.clone(), archived);
             Ok(())
         });
+
         match walked {
             Err(e) if e.is::<TooLargeToTravel>() => Ok(None),
             Err(e) => Err(e),
             Ok(()) => {
-                skipped.extend(others);
+                skipped.extend(special_files);
                 Ok(Some(archive))
             }
         }

@@ -17,10 +17,10 @@ use thermidor_model::spec::app_paths::is_rooted;
 use thermidor_model::spec::{AppSpec, Arrival, Caveat, Content, Origin};
 use thermidor_services::docker::compose_project::ProjectMount;
 
-/// A file or folder that takes more than this when packed, about 1 MiB of its own, is copied once; bytes.
-const TRAVELS_MAX: usize = 1400 << 10;
+/// A file or folder that takes more bytes than this when packed (about 1 MiB unpacked) is copied once instead.
+const TRAVEL_MAX_BYTES: usize = 1400 << 10;
 
-/// Room for the archive's own head, bytes.
+/// The room that the archive's own header needs.
 const HEAD_BYTES: usize = 64;
 
 /// The folders in which disks are usually mounted.
@@ -47,7 +47,7 @@ pub struct AppSurroundings<'a> {
     /// The app as it is declared now.
     pub former: Option<&'a AppSpec>,
     pub former_archive: &'a FileArchive,
-    /// Then `~` is root's folder, and not the user's.
+    /// Under sudo, `~` is root's folder and not the user's.
     pub is_under_sudo: bool,
     /// See [`mount_folders`].
     pub mount_folders: &'a [String],
@@ -57,7 +57,7 @@ pub struct AppSurroundings<'a> {
 pub struct Arrangement {
     /// The packed archive, unless it is empty.
     pub archive: Option<Vec<u8>>,
-    /// The origins whose files in it are new or have changed.
+    /// The origins whose files in the archive are new or have changed.
     pub changed: Vec<String>,
     /// New origins that do not exist.
     pub missing: Vec<String>,
@@ -71,44 +71,32 @@ pub struct Arrangement {
 }
 
 /// Sets the arrival of each content and the hash of the archive, and holds the app for `import` if Docker has its data.
-pub fn arrange(app: &mut AppSpec, around: &AppSurroundings<'_>) -> anyhow::Result<Arrangement> {
+pub fn arrange(app: &mut AppSpec, surroundings: &AppSurroundings<'_>) -> anyhow::Result<Arrangement> {
     let mut packer = ArchivePacker {
-        around,
+        surroundings,
         archive: FileArchive::default(),
         size: HEAD_BYTES,
-        out: Arrangement::default(),
+        arrangement: Arrangement::default(),
     };
+
     let mut found = Vec::new();
     for (at, content) in app.contents.iter().filter(|(_, content)| !matches!(content.origin, Origin::Text(_)))
     {
-        let was = around.former_arrival(at);
-        // What was Docker's is of no concern once the app has its own.
-        let is_over = around.is_settled(at) && !matches!(content.origin, Origin::Path(_));
-        let origin = if is_over { None } else { around.origins.declared(at, content)? };
-        let kind = origin.as_deref().map_or(Ok(OriginKind::Missing), OriginKind::of)?;
-        let source = DataSource {
-            at: at.clone(),
-            origin: origin.unwrap_or_default(),
-            left_out: around.left_out(app, at),
-        };
-        let is_outside = match &content.origin {
-            Origin::Path(path) if app.is_folder => is_rooted(path),
-            Origin::Path(_) => !is_within(at, "folder"),
-            _ => false,
-        };
-        // A shared folder is declared in order to be filled.
-        let may_be_empty = app.is_folder || app.accepted.contains(&Caveat::EmptyFolders);
-        found.push(FoundContent { content: content.clone(), source, kind, was, is_outside, may_be_empty });
+        found.push(surroundings.inspect(app, at, content)?);
     }
-    // The room in the archive goes first to those that have nowhere else to go.
-    found.sort_by_key(|it| (!it.was.is_some_and(travels), !it.is_required(), it.kind != OriginKind::File));
+
+    // The room in the archive goes first to the contents that can't arrive in any other way.
+    found.sort_by_key(|it| {
+        (!it.former_arrival.is_some_and(travels), !it.is_required(), it.kind != OriginKind::File)
+    });
     for it in found {
         let arrival = packer.arrival(&it)?;
-        packer.out.followed.extend(around.followed(&it, arrival));
+        packer.arrangement.followed.extend(surroundings.followed(&it, arrival));
         app.contents.insert(it.source.at, Content { arrival, ..it.content });
     }
-    around.hold_for_import(app);
-    let ArchivePacker { archive, mut out, .. } = packer;
+
+    surroundings.hold_for_import(app);
+    let ArchivePacker { archive, mut arrangement, .. } = packer;
     if !archive.0.is_empty() {
         let packed = archive.pack()?;
         ensure!(
@@ -116,9 +104,9 @@ pub fn arrange(app: &mut AppSpec, around: &AppSurroundings<'_>) -> anyhow::Resul
             "its settings have grown too large to travel with `apply`"
         );
         app.files_hash = Some(blake3::hash(&packed).to_hex().to_string());
-        out.archive = Some(packed);
+        arrangement.archive = Some(packed);
     }
-    Ok(out)
+    Ok(arrangement)
 }
 
 fn travels(arrival: Arrival) -> bool {
@@ -131,7 +119,7 @@ fn lacks_its_disk(path: &Path, mount_folder: &Path) -> bool {
     path.starts_with(mount_folder) && device(path) == mount_folder.parent().and_then(device)
 }
 
-/// `nginx.conf` and `.env`, but not `conf.d`.
+/// Guesses from the name: `nginx.conf` and `.env` look like files, but `conf.d` does not.
 fn looks_like_a_file(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let ending = name.rsplit_once('.').map(|(_, ending)| ending);
@@ -140,6 +128,29 @@ fn looks_like_a_file(path: &Path) -> bool {
 }
 
 impl AppSurroundings<'_> {
+    /// Finds out what is at a content's origin, and how the content has arrived so far.
+    fn inspect(&self, app: &AppSpec, at: &str, content: &Content) -> anyhow::Result<FoundContent> {
+        let former_arrival = self.former_arrival(at);
+        // Docker's data no longer matters once the app has its own.
+        let is_over = self.is_settled(at) && !matches!(content.origin, Origin::Path(_));
+        let origin = if is_over { None } else { self.origins.declared(at, content)? };
+        let kind = origin.as_deref().map_or(Ok(OriginKind::Missing), OriginKind::of)?;
+        let source = DataSource {
+            at: at.to_owned(),
+            origin: origin.unwrap_or_default(),
+            left_out: self.left_out(app, at),
+        };
+
+        let is_outside = match &content.origin {
+            Origin::Path(path) if app.is_folder => is_rooted(path),
+            Origin::Path(_) => !is_within(at, "folder"),
+            _ => false,
+        };
+        // A shared folder is declared in order to be filled.
+        let may_be_empty = app.is_folder || app.accepted.contains(&Caveat::EmptyFolders);
+        Ok(FoundContent { content: content.clone(), source, kind, former_arrival, is_outside, may_be_empty })
+    }
+
     fn is_settled(&self, at: &str) -> bool {
         self.origins.settled.keys().any(|folder| is_within(at, folder))
     }
@@ -148,7 +159,7 @@ impl AppSurroundings<'_> {
         self.former?.contents.get(at)
     }
 
-    /// Also for a content that has so far been part of a folder of settings.
+    /// Returns how a content has arrived so far, even if that was as part of a folder of settings.
     fn former_arrival(&self, at: &str) -> Option<Arrival> {
         let declared = self.former_content(at).map(|content| content.arrival);
         declared.or_else(|| self.origins.settled.get(at).copied()).or_else(|| {
@@ -160,23 +171,24 @@ impl AppSurroundings<'_> {
         })
     }
 
-    /// Whether it lies in a folder that the app has had as its data.
+    /// Whether `at` lies in a folder that the app has had as its data.
     fn is_in_data(&self, at: &str) -> bool {
         let mut settled = self.origins.settled.iter();
         settled.any(|(folder, arrival)| folder != at && !travels(*arrival) && is_within(at, folder))
     }
 
-    fn followed(&self, it: &FoundContent, arrival: Arrival) -> Option<FollowedFolder> {
-        let at = it.source.at.as_str();
+    fn followed(&self, found: &FoundContent, arrival: Arrival) -> Option<FollowedFolder> {
+        let at = found.source.at.as_str();
         let settled = self.origins.settled;
-        let is_writable_setting = arrival == Arrival::File && !it.content.read_only;
-        let is_data = matches!(it.content.origin, Origin::Path(_))
+        let is_writable_setting = arrival == Arrival::File && !found.content.read_only;
+        let is_data = matches!(found.content.origin, Origin::Path(_))
             && (is_writable_setting || !travels(arrival))
-            && it.kind.fills(arrival);
+            && found.kind.fills(arrival);
+
         // An import has taken all folders, also those that were empty when the app was declared.
-        let was_copied = settled
-            .iter()
-            .any(|(folder, was)| was.is_copied_once() && (folder == UNNAMED || is_within(at, folder)));
+        let was_copied = settled.iter().any(|(folder, former_arrival)| {
+            former_arrival.is_copied_once() && (folder == UNNAMED || is_within(at, folder))
+        });
         let beginning = if is_writable_setting {
             FolderBeginning::Delivered
         } else if was_copied {
@@ -184,20 +196,23 @@ impl AppSurroundings<'_> {
         } else {
             FolderBeginning::Empty
         };
+
         (is_data && self.former.is_some() && self.is_settled(at)).then(|| FollowedFolder {
-            name: it.name(),
-            source: it.source.clone(),
+            name: found.name(),
+            source: found.source.clone(),
             beginning,
         })
     }
 
-    /// Other contents come by themselves, and data of former ones stays.
+    /// Returns the paths that the content at `at` must not fill: other contents arrive separately, and the data of
+    /// former contents stays.
     fn left_out(&self, app: &AppSpec, at: &str) -> BTreeSet<PathBuf> {
         let data =
             self.origins.settled.iter().filter(|(_, arrival)| !travels(**arrival)).map(|(below, _)| below);
         let others = app.contents.keys().chain(data).filter(|below| *below != at && is_within(below, at));
         let mut all: BTreeSet<PathBuf> = others.map(PathBuf::from).collect();
-        // They change for reasons that are not the app's, and home.yaml has the settings of all services.
+
+        // These files change for reasons that are not the app's, and home.yaml has the settings of all services.
         if let Some(Origin::Path(path)) = app.contents.get(at).map(|content| &content.origin)
             && let Ok(origin) = resolve(self.origins.base, path).canonicalize()
         {
@@ -230,20 +245,23 @@ impl AppSurroundings<'_> {
             let all = Content { origin: Origin::Nothing, read_only: false, arrival: Arrival::CopiedOnce };
             app.contents.insert(UNNAMED.into(), all);
         }
+
         if !needs_import(&app.awaited(settled)) {
             return;
         }
+
         // `import` does not read home.yaml.
         let folder =
             resolve(self.origins.base, &app.folder).canonicalize().map(|here| here.display().to_string());
         app.folder =
             folder.unwrap_or_else(|_| self.former.map_or(&app.folder, |former| &former.folder).clone());
+
         for (at, content) in app.contents.iter_mut().filter(|(at, _)| !self.is_settled(at)) {
             let Origin::Path(path) = &content.origin else { continue };
             let here = resolve(self.origins.base, path);
-            content.origin = match self.former_content(at).filter(|_| was_held && !here.exists()) {
-                Some(former) => former.origin.clone(),
-                None => Origin::Path(here.display().to_string()),
+            content.origin = match self.former_content(at) {
+                Some(former) if was_held && !here.exists() => former.origin.clone(),
+                _ => Origin::Path(here.display().to_string()),
             };
         }
     }
@@ -253,8 +271,8 @@ struct FoundContent {
     content: Content,
     source: DataSource,
     kind: OriginKind,
-    was: Option<Arrival>,
-    /// Whether it is a path outside the project.
+    former_arrival: Option<Arrival>,
+    /// Whether the origin is a path outside the project.
     is_outside: bool,
     may_be_empty: bool,
 }
@@ -269,21 +287,21 @@ impl FoundContent {
     fn is_bare(&self) -> bool {
         let is_empty = self.kind == OriginKind::EmptyFolder
             || (self.kind == OriginKind::Missing && !looks_like_a_file(&self.source.origin));
-        is_empty && self.is_outside && self.was.is_none()
+        is_empty && self.is_outside && self.former_arrival.is_none()
     }
 
     /// Why a bare mount may not be the folder that its user means.
-    fn wrong_folder(&self, around: &AppSurroundings<'_>) -> Option<String> {
+    fn wrong_folder(&self, surroundings: &AppSurroundings<'_>) -> Option<String> {
         let Origin::Path(path) = &self.content.origin else { return None };
         let name = self.name();
         let origin = &self.source.origin;
-        if path.starts_with('~') && around.is_under_sudo {
+        if path.starts_with('~') && surroundings.is_under_sudo {
             return Some(format!(
                 "{path} is {name} under sudo, which has no files: write the full path that you mean"
             ));
         }
 
-        if around.mount_folders.iter().any(|folder| lacks_its_disk(origin, Path::new(folder))) {
+        if surroundings.mount_folders.iter().any(|folder| lacks_its_disk(origin, Path::new(folder))) {
             return Some(format!(
                 "{name} has no files, and no disk is mounted there: mount it, or use a named volume to start empty. {}",
                 host_advice(origin)
@@ -304,7 +322,7 @@ impl FoundContent {
 
     fn name(&self) -> String {
         match &self.content.origin {
-            // Under sudo that is not the user's own.
+            // Under sudo, `~` is not the user's own folder, so the full path is shown.
             Origin::Path(path) if path.starts_with('~') => self.source.origin.display().to_string(),
             _ => self.content.source_text(&self.source.at),
         }
@@ -312,39 +330,47 @@ impl FoundContent {
 }
 
 struct ArchivePacker<'a> {
-    around: &'a AppSurroundings<'a>,
+    surroundings: &'a AppSurroundings<'a>,
     archive: FileArchive,
-    /// Of the archive when it is packed, at most.
+    /// An upper bound for the size of the packed archive.
     size: usize,
-    out: Arrangement,
+    arrangement: Arrangement,
 }
 
 impl ArchivePacker<'_> {
-    fn arrival(&mut self, it: &FoundContent) -> anyhow::Result<Arrival> {
-        let at = it.source.at.as_str();
-        let is_settled = self.around.is_settled(at);
-        match it.was {
-            Some(was) if travels(was) => self.travel_again(it, was).map(|()| was),
-            Some(was) if was.is_copied_once() && (is_settled || !it.kind.fills(was)) => Ok(was),
-            Some(Arrival::Empty) if is_settled => self.after_empty_start(it),
-            _ if !matches!(it.content.origin, Origin::Path(_)) => {
-                Ok(if it.kind == OriginKind::Folder { Arrival::CopiedOnce } else { Arrival::Empty })
+    fn arrival(&mut self, found: &FoundContent) -> anyhow::Result<Arrival> {
+        let at = found.source.at.as_str();
+        let is_settled = self.surroundings.is_settled(at);
+        match found.former_arrival {
+            Some(former_arrival) if travels(former_arrival) => {
+                self.travel_again(found, former_arrival)?;
+                Ok(former_arrival)
             }
-            _ => self.first_arrival(it, is_settled),
+            Some(former_arrival)
+                if former_arrival.is_copied_once() && (is_settled || !found.kind.fills(former_arrival)) =>
+            {
+                Ok(former_arrival)
+            }
+            Some(Arrival::Empty) if is_settled => self.after_empty_start(found),
+            _ if !matches!(found.content.origin, Origin::Path(_)) => {
+                Ok(if found.kind == OriginKind::Folder { Arrival::CopiedOnce } else { Arrival::Empty })
+            }
+            _ => self.first_arrival(found, is_settled),
         }
     }
 
-    fn first_arrival(&mut self, it: &FoundContent, is_settled: bool) -> anyhow::Result<Arrival> {
-        let name = it.name();
-        let is_required = it.is_required();
-        if it.is_bare() && !is_settled {
-            self.out.refusals.extend(it.wrong_folder(self.around));
+    fn first_arrival(&mut self, found: &FoundContent, is_settled: bool) -> anyhow::Result<Arrival> {
+        let name = found.name();
+        let is_required = found.is_required();
+        if found.is_bare() && !is_settled {
+            self.arrangement.refusals.extend(found.wrong_folder(self.surroundings));
         }
-        let real = it.source.origin.canonicalize().ok();
+
+        let real = found.source.origin.canonicalize().ok();
         let holds = |path: &Path| {
             path.canonicalize().ok().zip(real.as_ref()).is_some_and(|(path, real)| path.starts_with(real))
         };
-        match it.kind {
+        match found.kind {
             OriginKind::Missing if is_required => {
                 bail!(Advised::new(
                     format!("{name} is missing, and a config or secret needs it"),
@@ -357,32 +383,35 @@ impl ArchivePacker<'_> {
                     "add it to `host:`"
                 ))
             }
-            _ if holds(self.around.data) => {
+            _ if holds(self.surroundings.data) => {
                 bail!(Advised::new(format!("{name} contains Thermidor's own data"), "add it to `host:`"))
             }
             OriginKind::Missing | OriginKind::EmptyFolder | OriginKind::Folder
-                if self.around.is_in_data(&it.source.at) =>
+                if self.surroundings.is_in_data(&found.source.at) =>
             {
                 return Ok(Arrival::Empty);
             }
             OriginKind::Missing => {
-                if looks_like_a_file(&it.source.origin) {
-                    let words = "does not exist, so the app gets an empty folder there; if it is to be a file, create it";
-                    self.out.warnings.push(format!("{name} {words}"));
+                if looks_like_a_file(&found.source.origin) {
+                    let warning = "does not exist, so the app gets an empty folder there; if it is to be a file, create it";
+                    self.arrangement.warnings.push(format!("{name} {warning}"));
                 }
-                self.out.missing.extend(it.was.is_none().then_some(name));
+                if found.former_arrival.is_none() {
+                    self.arrangement.missing.push(name);
+                }
                 return Ok(Arrival::Empty);
             }
             _ => {}
         }
-        let is_file = it.kind == OriginKind::File;
+
+        let is_file = found.kind == OriginKind::File;
         let (small, large) = if is_file {
             (Arrival::File, Arrival::FileCopiedOnce)
         } else {
             (Arrival::SettingsFolder, Arrival::CopiedOnce)
         };
-        let may_travel = is_file || is_required || it.content.read_only || is_settled;
-        if may_travel && self.pack(it, if is_required { usize::MAX } else { TRAVELS_MAX })? {
+        let may_travel = is_file || is_required || found.content.read_only || is_settled;
+        if may_travel && self.pack(found, if is_required { usize::MAX } else { TRAVEL_MAX_BYTES })? {
             return Ok(small);
         }
         ensure!(
@@ -392,19 +421,21 @@ impl ArchivePacker<'_> {
                 "make it a mount under `volumes:`"
             )
         );
-        if it.kind == OriginKind::EmptyFolder && it.was.is_none() {
-            self.out.empty.push(name.clone());
+
+        if found.kind == OriginKind::EmptyFolder && found.former_arrival.is_none() {
+            self.arrangement.empty.push(name.clone());
         }
-        // Only its owner and its mode travel.
-        if it.kind == OriginKind::EmptyFolder && self.pack(it, TRAVELS_MAX)? {
+        // Only the owner and the mode of an empty folder travel.
+        if found.kind == OriginKind::EmptyFolder && self.pack(found, TRAVEL_MAX_BYTES)? {
             return Ok(Arrival::Empty);
         }
+
         if is_settled {
-            self.out.warnings.push(format!(
+            self.arrangement.warnings.push(format!(
                 "{name} lies in a folder that the app has already, so only its edits are sent"
             ));
-        } else if holds(self.around.home_file) {
-            self.out
+        } else if holds(self.surroundings.home_file) {
+            self.arrangement
                 .warnings
                 .push(format!("{name} contains home.yaml, which is copied too: the app can read it"));
         }
@@ -412,70 +443,80 @@ impl ArchivePacker<'_> {
     }
 
     /// The app may have written there, so data comes only as edits. A file or settings that were forgotten may still come.
-    fn after_empty_start(&mut self, it: &FoundContent) -> anyhow::Result<Arrival> {
-        let at = it.source.at.as_str();
-        let was_read_only = self.around.former_content(at).is_some_and(|former| former.read_only);
-        let is_settings = was_read_only && it.content.read_only && !self.around.is_in_data(at);
-        match it.kind {
-            OriginKind::File if self.pack(it, TRAVELS_MAX)? => Ok(Arrival::File),
-            OriginKind::Folder if is_settings && self.pack(it, TRAVELS_MAX)? => Ok(Arrival::SettingsFolder),
+    fn after_empty_start(&mut self, found: &FoundContent) -> anyhow::Result<Arrival> {
+        let at = found.source.at.as_str();
+        let was_read_only = self.surroundings.former_content(at).is_some_and(|former| former.read_only);
+        let is_settings = was_read_only && found.content.read_only && !self.surroundings.is_in_data(at);
+        match found.kind {
+            OriginKind::File if self.pack(found, TRAVEL_MAX_BYTES)? => Ok(Arrival::File),
+            OriginKind::Folder if is_settings && self.pack(found, TRAVEL_MAX_BYTES)? => {
+                Ok(Arrival::SettingsFolder)
+            }
             kind => {
                 if kind == OriginKind::File {
-                    let name = it.name();
-                    self.out
+                    let name = found.name();
+                    self.arrangement
                         .warnings
                         .push(format!("{name} is too large to follow, and stays as it is in the volume"));
                 }
-                self.add(self.around.former_archive.of_source(&it.source)).map(|()| Arrival::Empty)
+                self.add(self.surroundings.former_archive.of_source(&found.source))?;
+                Ok(Arrival::Empty)
             }
         }
     }
 
-    fn travel_again(&mut self, it: &FoundContent, was: Arrival) -> anyhow::Result<()> {
-        let former = self.around.former_archive.of_source(&it.source);
+    fn travel_again(&mut self, found: &FoundContent, former_arrival: Arrival) -> anyhow::Result<()> {
+        let former = self.surroundings.former_archive.of_source(&found.source);
         // An archive with a hash is never empty.
-        let lacks_archive = self.around.former.is_some_and(|app| app.files_hash.is_some())
-            && self.around.former_archive.0.is_empty();
+        let lacks_archive = self.surroundings.former.is_some_and(|app| app.files_hash.is_some())
+            && self.surroundings.former_archive.0.is_empty();
+
         // Docker makes an empty folder where one is missing.
-        let is_there = it.kind.fills(was)
-            || (it.kind == OriginKind::EmptyFolder
-                && !was.is_file()
+        let is_there = found.kind.fills(former_arrival)
+            || (found.kind == OriginKind::EmptyFolder
+                && !former_arrival.is_file()
                 && former.0.len() <= 1
                 && !lacks_archive);
-        if is_there && self.pack(it, usize::MAX)? {
+        if is_there && self.pack(found, usize::MAX)? {
             return Ok(());
         }
-        let why = match it.kind {
+
+        let reason = match found.kind {
             _ if is_there => "has grown too large to travel with `apply`",
             OriginKind::Missing => "is not on this machine",
             OriginKind::EmptyFolder => "is an empty folder",
-            _ if was.is_file() => "is no longer a file",
+            _ if former_arrival.is_file() => "is no longer a file",
             _ => "is no longer a folder",
         };
         ensure!(
             !lacks_archive,
             Advised::new(
-                format!("{} {why}, and this machine lacks the files that were applied last", it.name()),
+                format!("{} {reason}, and this machine lacks the files that were applied last", found.name()),
                 "put it back, or run `apply` on another radiator"
             )
         );
-        self.out.warnings.push(format!("{} {why}: the app keeps what it has", it.name()));
+        self.arrangement.warnings.push(format!("{} {reason}: the app keeps what it has", found.name()));
         self.add(former)
     }
 
-    /// Adds a content to the archive, unless it is too large.
-    fn pack(&mut self, it: &FoundContent, size_max: usize) -> anyhow::Result<bool> {
+    /// Adds a content to the archive. Returns `false` if it is too large.
+    fn pack(&mut self, found: &FoundContent, size_max: usize) -> anyhow::Result<bool> {
         let room = size_max.min(CONTEXT_MAX_BYTES.saturating_sub(self.size));
         let mut skipped = Vec::new();
-        let Some(mut read) = FileArchive::read(&it.source, room, &mut skipped)? else { return Ok(false) };
-        let former = self.around.former_archive.of_source(&it.source);
+        let Some(mut read) = FileArchive::read(&found.source, room, &mut skipped)? else { return Ok(false) };
+
+        let former = self.surroundings.former_archive.of_source(&found.source);
         read.keep_times_of(&former);
-        self.out.changed.extend((read != former).then(|| it.name()));
+        if read != former {
+            self.arrangement.changed.push(found.name());
+        }
+
         let skipped = skipped
             .iter()
             .map(|path| format!("{} is no file, folder or link, and is left out", path.display()));
-        self.out.warnings.extend(skipped);
-        self.add(read).map(|()| true)
+        self.arrangement.warnings.extend(skipped);
+        self.add(read)?;
+        Ok(true)
     }
 
     fn add(&mut self, entries: FileArchive) -> anyhow::Result<()> {

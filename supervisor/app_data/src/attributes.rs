@@ -13,7 +13,7 @@ use thermidor_backup::restore::FileMetadata;
 use thermidor_backup::volume_files::HeldEntry;
 use thermidor_model::base64_bytes::SharedBytes;
 
-/// The most that Linux returns for the names of extended attributes, or for one value, bytes.
+/// The most bytes that Linux returns for the names of extended attributes, or for one value.
 const EXTENDED_MAX: usize = 64 << 10;
 
 /// Seconds and nanoseconds since 1970.
@@ -38,17 +38,17 @@ pub struct FileAttributes {
     pub owner: (u32, u32),
     pub mode: u32,
     pub modified: FileTime,
-    /// Names and values, sorted.
+    /// The names and values of the extended attributes, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub extended: Vec<(SharedBytes, SharedBytes)>,
 }
 
 impl FileAttributes {
     pub fn of(held: &HeldEntry) -> io::Result<Self> {
-        Ok(Self { extended: extended(&held.path())?, ..Self::plain(&held.about) })
+        Ok(Self { extended: read_extended(&held.path())?, ..Self::plain(&held.about) })
     }
 
-    /// Without the extended ones.
+    /// Returns the attributes in `about`, which lack the extended ones.
     pub fn plain(about: &std::fs::Metadata) -> Self {
         Self {
             owner: (about.uid(), about.gid()),
@@ -70,21 +70,23 @@ impl FileAttributes {
     }
 }
 
-/// Without SELinux's label, which belongs to the machine.
-fn extended(path: &Path) -> io::Result<Vec<(SharedBytes, SharedBytes)>> {
+/// Reads the extended attributes, except SELinux's label, which belongs to the machine.
+fn read_extended(path: &Path) -> io::Result<Vec<(SharedBytes, SharedBytes)>> {
     let mut listed: Vec<u8> = Vec::with_capacity(EXTENDED_MAX);
     match rustix::fs::listxattr(path, spare_capacity(&mut listed)) {
         Err(Errno::NOTSUP) => return Ok(Vec::new()),
         done => done?,
     };
+
     let mut names: Vec<&[u8]> = listed.split(|byte| *byte == 0).collect();
     names.retain(|name| !name.is_empty() && !name.starts_with(b"security.selinux"));
     names.sort();
+
     let mut all = Vec::new();
     for name in names {
         let mut value: Vec<u8> = Vec::with_capacity(EXTENDED_MAX);
         match rustix::fs::getxattr(path, name, spare_capacity(&mut value)) {
-            // Removed meanwhile.
+            // The attribute was removed after it was listed.
             Err(Errno::NODATA) => continue,
             done => done?,
         };

@@ -24,7 +24,7 @@ impl ContextFiles {
         Self::within(paths.data.clone())
     }
 
-    /// Those in a data folder, or in what is kept of an earlier one.
+    /// Returns the build contexts in a data folder, or in what is kept of an earlier data folder.
     pub fn within(data: PathBuf) -> Self {
         Self { data }
     }
@@ -41,12 +41,12 @@ impl ContextFiles {
         }
     }
 
-    /// `None` if the file is missing, unreadable or damaged.
+    /// Returns `None` if the file is missing, unreadable or damaged.
     pub fn read(&self, hash: &str) -> Option<Vec<u8>> {
         self.path(hash).and_then(fs::read).ok().filter(|bytes| has_hash(bytes, hash))
     }
 
-    /// Up to `length` bytes, unchecked; fewer only at the end.
+    /// Reads `length` bytes, or fewer at the end of the file. The hash is not checked.
     pub fn read_part(&self, hash: &str, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut file = File::open(self.path(hash)?)?;
         file.seek(SeekFrom::Start(offset))?;
@@ -55,7 +55,7 @@ impl ContextFiles {
         Ok(part)
     }
 
-    /// Stores one so that it survives a power cut. Two threads must not write the same one at once.
+    /// Stores a build context so that it survives a power cut. Two threads must not write the same context at once.
     pub fn write(&self, hash: &str, bytes: &[u8]) -> io::Result<()> {
         if !has_hash(bytes, hash) {
             return Err(io::Error::other("its bytes do not match its hash"));

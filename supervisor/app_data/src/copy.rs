@@ -14,25 +14,25 @@ use thermidor_model::ServiceName;
 /// How often a pass is made over sources that should be at rest and are not.
 const PASSES_MAX: u32 = 3;
 
-/// A volume has room for one file in this many bytes.
+/// A volume has room for one file per this many bytes.
 const BYTES_PER_FILE: u64 = 16 << 10;
 
-/// What its file system takes for itself, at most: a twentieth, and this much.
+/// A volume's file system takes for itself at most a twentieth, plus this many bytes.
 const OVERHEAD_BYTES: u64 = 8 << 20;
 
 #[derive(Debug)]
 pub struct DataCopy {
     /// Sorted by their paths in the volume.
     pub sources: Vec<DataSource>,
-    /// The last survey of each.
+    /// The last survey of each source.
     pub surveys: Vec<SourceSurvey>,
-    /// The awaited contents that have arrived with them.
+    /// The awaited contents that arrive with the sources.
     contents: BTreeSet<String>,
     /// The jobs under `once:` whose work is in this data.
     pub completed_jobs: BTreeSet<String>,
-    /// The end was asked for, and it is not known whether the app has the data now.
+    /// Whether `Finish` was sent without a response, so that the app may or may not have the data now.
     pub is_undecided: bool,
-    /// Paths at which the volume had files already, and has kept these.
+    /// The paths at which the volume has kept files that it had already.
     pub kept: Vec<String>,
 }
 
@@ -59,6 +59,7 @@ impl DataCopy {
         let entries: u64 = self.surveys.iter().map(|survey| survey.entries).sum();
         let needed = (stored + stored / 20).max(entries * BYTES_PER_FILE) + OVERHEAD_BYTES;
         let roomy_gib = (needed + needed / 4).div_ceil(1 << 30);
+
         (needed > size_bytes).then(|| {
             let before = match advice {
                 [] => ":".to_owned(),
@@ -85,8 +86,9 @@ impl DataCopy {
 
     /// Copies sources that are in use, so that little is left for [`Self::after_stop`].
     pub fn in_use(&mut self, to: &mut dyn Destination) -> anyhow::Result<()> {
-        let waits = self.attempts(to, &mut |copy, to| send(&copy.sources, quiet_since(), to).map(drop))?;
-        ensure!(waits, "the app no longer waits for this data");
+        let is_awaited =
+            self.retry_until_done(to, &mut |copy, to| send(&copy.sources, quiet_since(), to).map(drop))?;
+        ensure!(is_awaited, "the app no longer waits for this data");
         Ok(())
     }
 
@@ -99,9 +101,9 @@ impl DataCopy {
         self.complete(to, &mut |_| still_stopped().map(|()| None))
     }
 
-    /// Pass and end are in one session: an interruption may undo what was not durable yet.
+    /// Sends and finishes the copy in one session, because an interruption may undo what was not durable yet.
     fn complete(&mut self, to: &mut dyn Destination, changed: &mut ChangeCheck<'_>) -> anyhow::Result<()> {
-        let ended = self.attempts(to, &mut |copy, to| {
+        let ended = self.retry_until_done(to, &mut |copy, to| {
             for pass in 1..=PASSES_MAX {
                 let torn = send(&copy.sources, quiet_since(), to)?;
                 match changed(copy)?.or(torn) {
@@ -113,6 +115,7 @@ impl DataCopy {
                     ),
                 }
             }
+
             let paths = copy.sources.iter().map(|source| source.at.clone()).collect();
             let contents = copy.contents.clone();
 let completed_jobs = copy.completed_jobs.clone();
@@ -122,15 +125,20 @@ let completed_jobs = copy.completed_jobs.clone();
             }
             Ok(())
         });
+
         self.is_undecided &= ended.is_err();
         ended.map(drop)
     }
 
     /// Does the work in a new session until it is not interrupted. Returns `false` if the contents have arrived instead.
-    fn attempts(&mut self, to: &mut dyn Destination, work: &mut SessionWork<'_>) -> anyhow::Result<bool> {
+    fn retry_until_done(
+        &mut self,
+        to: &mut dyn Destination,
+        work: &mut SessionWork<'_>,
+    ) -> anyhow::Result<bool> {
         loop {
             match self.attempt(to, work) {
-                Ok(waits) => return Ok(waits),
+                Ok(is_awaited) => return Ok(is_awaited),
                 Err(e) => to.wait(&e.downcast::<CopyInterrupted>()?)?,
             }
         }
@@ -143,12 +151,14 @@ let completed_jobs = copy.completed_jobs.clone();
         if self.contents.is_disjoint(&awaited) {
             return Ok(false);
         }
+
         self.is_undecided = false;
         ensure!(
             self.contents.is_subset(&awaited),
             Advised::new("the app was changed meanwhile", "run the command again")
         );
-        work(self, to).map(|()| true)
+        work(self, to)?;
+        Ok(true)
     }
 }
 

@@ -24,12 +24,12 @@ const RECORD: &str = "delivered.json";
 /// The files that the app has changed and whose sources have changed too. It is read often, so it is a file of its own.
 const KEPT: &str = "kept.json";
 
-/// Among the records: a file before it is moved to its place.
+/// The name, among the records, of a file before it is moved to its place.
 const NEXT: &str = "next";
 
 #[derive(Default, Serialize, Deserialize)]
 struct DeliveryRecord {
-    /// The [`Delivery::version`] that was delivered last; empty: none.
+    /// The [`Delivery::version`] that was delivered last, or empty before the first delivery.
     version: String,
     /// Each entry as it was in its source then.
     entries: Vec<(RawPath, EntryHashes)>,
@@ -49,7 +49,7 @@ pub struct Delivery {
     contents: BTreeMap<PathBuf, Arrival>,
     /// Configs and secrets that the Compose file spells out.
     texts: BTreeMap<PathBuf, String>,
-    /// Changes with everything that is to be delivered.
+    /// A hash that changes whenever anything that is to be delivered does.
     version: String,
 }
 
@@ -62,7 +62,8 @@ pub fn kept_files(root: &OpenFolder) -> anyhow::Result<Vec<String>> {
     read_record(root, KEPT)
 }
 
-/// If both the app and the source have changed a file: the app's version, and the mode that was last delivered.
+/// Returns the app's version of a file and the mode that was last delivered, if both the app and the source have
+/// changed the file.
 pub(crate) fn conflict(
     root: &OpenFolder,
     path: &Path,
@@ -74,10 +75,12 @@ pub(crate) fn conflict(
     if record.version.is_empty() || is_delivered(source) {
         return Ok(None);
     }
+
     let in_app = EntryVersion::at(root, path)?;
     if !matches!(in_app, EntryVersion::File { .. }) || (known.is_none() && in_app.size() == 0) {
         return Ok(None);
     }
+
     let (folder, name) = parent_of(root, path)?;
     let differs =
         body_hash(&folder, name)?.is_some_and(|present| present != source && !is_delivered(&present));
@@ -96,6 +99,7 @@ pub(crate) fn resolve_conflict(root: &OpenFolder, path: &Path, source: String) -
         }
     }
     write_record(root, RECORD, &record)?;
+
     let mut kept = kept_files(root)?;
     kept.retain(|other| Path::new(other) != path);
     write_record(root, KEPT, &kept)
@@ -118,23 +122,26 @@ impl Delivery {
         Ok(is_current && kept_files(root)?.is_empty() && self.files().all(|at| root.hold(at).is_ok()))
     }
 
-    /// Can be repeated after an interruption at any point.
+    /// Puts the archive and the texts into the volume. This can be repeated after an interruption at any point.
     pub fn deliver(&self, root: &OpenFolder, mut archive: FileArchive) -> anyhow::Result<()> {
         for (at, text) in &self.texts {
-            // As Compose makes them.
+            // Compose makes these files read-only too.
             let attributes = FileAttributes { mode: 0o444, ..FileAttributes::default() };
             let body = EntryBody::File(text.clone().into_bytes().into());
             archive.0.insert(at.clone(), ArchivedEntry { body, attributes });
         }
+
         let record: DeliveryRecord = read_record(root, RECORD)?;
         let is_first = record.version.is_empty();
         let mut known: BTreeMap<PathBuf, EntryHashes> =
             record.entries.into_iter().map(|(path, hashes)| (path.as_path().to_owned(), hashes)).collect();
+
         let undeliverable = |path: &Path| format!("can't put {} into its volume", path.display());
         for path in self.withdrawn(&known, &archive) {
             let Some(hashes) = known.remove(&path) else { continue };
             withdraw(root, &path, &hashes).with_context(|| undeliverable(&path))?;
         }
+
         let records = records(root)?;
         let mut kept = Vec::new();
         for (path, entry) in &archive.0 {
@@ -144,9 +151,9 @@ impl Delivery {
             let hashes =
                 EntryHashes { body: hash_of(&entry.body)?, attributes: hash_of(&entry.attributes)?, access };
             let is_mounted = self.contents.contains_key(path);
-            let one =
+            let delivery =
                 EntryDelivery { path, entry, hashes: &hashes, known: known.get(path), is_mounted, is_first };
-            match one.carry_out(root, &records) {
+            match delivery.carry_out(root, &records) {
                 Ok(true) => drop(known.insert(path.clone(), hashes)),
                 Ok(false) => kept.push(path.display().to_string()),
                 // The app has put a link or a file where its folder was.
@@ -154,9 +161,11 @@ impl Delivery {
                 Err(e) => return Err(e).with_context(|| undeliverable(path)),
             }
         }
+
         for at in self.files() {
             create_if_missing(root, at).with_context(|| undeliverable(at))?;
         }
+
         if kept != kept_files(root)? {
             write_record(root, KEPT, &kept)?;
         }
@@ -190,9 +199,9 @@ struct EntryDelivery<'a> {
     entry: &'a ArchivedEntry,
     hashes: &'a EntryHashes,
     known: Option<&'a EntryHashes>,
-    /// A part does not start without it.
+    /// Whether a part mounts the entry, and so does not start without it.
     is_mounted: bool,
-    /// The app has not run yet.
+    /// Whether this is the first delivery, before the app has run.
     is_first: bool,
 }
 
@@ -205,6 +214,7 @@ impl EntryDelivery<'_> {
         if is_known && (!self.is_mounted || root.hold(self.path).is_ok()) {
             return Ok(true);
         }
+
         let (folder, name) = parent_of(root, self.path)?;
         let present = body_hash(&folder, name)?;
         let delivered = self.known.map(|known| &known.body);
@@ -218,11 +228,13 @@ impl EntryDelivery<'_> {
             Some(_) if delivered.is_none() || folder.folder(name)?.is_some() => is_vacant(&folder, name)?,
             Some(present) => Some(present) == delivered,
         };
+
         // A database looks unchanged while the app's latest changes are in its log.
         if is_unused && !has_companions(&folder, name)? {
-            return self.replace(&folder, name, records).map(|()| true);
+            self.replace(&folder, name, records)?;
+            return Ok(true);
         }
-        // Before the first start it has come with a copy, which is newer than the archive.
+        // Before the first start the file has come with a copy, which is newer than the archive.
         Ok(self.is_first || delivered == Some(&self.hashes.body))
     }
 
@@ -231,9 +243,13 @@ impl EntryDelivery<'_> {
         let mut attributes = self.entry.attributes.clone();
         let is_unchanged =
             self.known.is_some_and(|it| it.access.is_some() && it.access == self.hashes.access);
-        if let Some(about) = folder.about(name)?.filter(|about| is_unchanged && about.is_file()) {
+        if let Some(about) = folder.about(name)?
+            && is_unchanged
+            && about.is_file()
+        {
             let present = FileAttributes::plain(&about);
-            (attributes.owner, attributes.mode) = (present.owner, present.mode);
+            attributes.owner = present.owner;
+            attributes.mode = present.mode;
         }
         Ok(attributes)
     }
@@ -242,8 +258,14 @@ impl EntryDelivery<'_> {
         let next = records.entry(NEXT);
         remove(&next)?;
         let opened = match &self.entry.body {
-            EntryBody::Folder => fs::create_dir(&next).map(|()| None)?,
-            EntryBody::Link(target) => std::os::unix::fs::symlink(target.as_path(), &next).map(|()| None)?,
+            EntryBody::Folder => {
+                fs::create_dir(&next)?;
+                None
+            }
+            EntryBody::Link(target) => {
+                std::os::unix::fs::symlink(target.as_path(), &next)?;
+                None
+            }
             EntryBody::File(bytes) => {
                 let mut file = File::create_new(&next)?;
                 file.set_permissions(Permissions::from_mode(0o600))?;
@@ -251,8 +273,12 @@ impl EntryDelivery<'_> {
                 Some(file)
             }
         };
+
         self.attributes(folder, name)?.give_to(&records.hold(NEXT)?, self.entry.attributes.modified)?;
-        opened.map_or(Ok(()), |file| file.sync_all())?;
+        if let Some(file) = opened {
+            file.sync_all()?;
+        }
+
         if self.entry.body == EntryBody::Folder || folder.folder(name)?.is_some() {
             remove(&folder.entry(name))?;
         }
@@ -260,7 +286,7 @@ impl EntryDelivery<'_> {
     }
 }
 
-/// The hash of what an entry would have in an archive; `None`: there is none.
+/// Returns the hash of the body that an entry would have in an archive, or `None` if there is no such entry.
 fn body_hash(folder: &OpenFolder, name: &OsStr) -> io::Result<Option<String>> {
     let body = match folder.about(name)? {
         None => return Ok(None),
@@ -286,7 +312,7 @@ fn withdraw(root: &OpenFolder, path: &Path, delivered: &EntryHashes) -> io::Resu
     Ok(())
 }
 
-/// A file that was to be copied is missing after a start without data.
+/// Creates an empty file where one that was to be copied is missing, as after a start without data.
 fn create_if_missing(root: &OpenFolder, at: &Path) -> io::Result<()> {
     let (folder, name) = parent_of(root, at)?;
     if folder.about(name)?.is_none() {

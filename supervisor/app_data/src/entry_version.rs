@@ -62,7 +62,7 @@ impl EntryVersion {
             if about.is_file() && (*size, *time) == (about.len(), modified(about)))
     }
 
-    /// Equal in all but the time.
+    /// Whether two versions are equal in all but their time.
     pub fn resembles(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::File { size, hash, .. }, Self::File { size: other_size, hash: other_hash, .. }) => {

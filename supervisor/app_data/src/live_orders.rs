@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::PartName;
 
-/// Most entries in one order or answer. Only the batches of a long upload grow beyond it.
+/// The most entries in one order or response. Only the batches of a long upload grow beyond it.
 pub const ENTRIES_MAX: usize = 512;
 
-/// Most bytes of files in one order or answer.
+/// The most bytes of files in one order or response.
 pub const BYTES_MAX: u64 = 4 << 20;
 
 /// For each part, the paths in its container that its image declares as volumes, and their places in the app's volume.
@@ -70,6 +70,7 @@ pub enum LiveOrder {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[deprecated = "LiveAnswer=>LiveResponse"]
 pub enum LiveAnswer {
     Done,
     ImageVolumes(ImageVolumes),
@@ -82,16 +83,16 @@ pub enum LiveAnswer {
     /// The app's version, and the mode that was last delivered.
     Conflict(Option<(EntryVersion, Option<u32>)>),
     Entry(Option<ListedEntry>),
-    /// Without `next` the folder has no more.
+    /// Some entries of a folder. `next` is `None` if the folder has no more.
     Listed {
         entries: Vec<ListedEntry>,
         next: Option<u64>,
     },
-    /// `None`: the file has changed since it was listed.
+    /// The bytes of each chunk, or `None` if its file has changed since it was listed.
     Pieces(Vec<Option<SharedBytes>>),
     Head(Vec<u8>),
     IsStopped(bool),
-    /// For each entry; `false`: what is there is not what was expected, and stays.
+    /// Whether each entry was placed. If not, something unexpected is in its place, and stays.
     Placed(Vec<bool>),
 }
 
@@ -99,7 +100,7 @@ pub enum LiveAnswer {
 pub struct ListedEntry {
     pub name: RawPath,
     pub kind: ListedKind,
-    /// Without the extended ones.
+    /// The attributes, without the extended ones.
     pub attributes: FileAttributes,
 }
 
@@ -113,6 +114,7 @@ pub enum ListedKind {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[deprecated = "WantedPiece=>WantedChunk"]
 pub struct WantedPiece {
     pub path: RawPath,
     pub inode: u64,
@@ -122,6 +124,7 @@ pub struct WantedPiece {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
+#[deprecated = "StagedPiece=>StagedChunk"]
 pub struct StagedPiece {
     pub number: u64,
     pub offset: u64,
@@ -155,11 +158,12 @@ pub enum PlacedBody {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct PlacingTerms {
-    /// What it may replace; `None`: any file or link.
+    /// The version that the entry may replace, or `None` for any file or link.
     pub expected: Option<EntryVersion>,
-    /// Else it gets the owner of the file that it replaces, or of its folder unless that is root.
+    /// Whether the entry keeps its owner. Otherwise it gets the owner of the file that it replaces, or of its folder
+    /// unless that is root.
     pub keeps_owner: bool,
-    /// It gets the mode of the file that it replaces.
+    /// Whether the entry gets the mode of the file that it replaces.
     #[serde(default)]
     pub inherits_mode: bool,
     /// A part mounts this very file, and would not see another one under its name.

@@ -9,7 +9,7 @@ use thermidor_host::mountinfo::{self, MountEntry};
 use thermidor_model::folder_look::FolderLook;
 use thermidor_model::spec::{AppSpec, Content, Origin};
 
-/// From this size on a folder is large, bytes.
+/// The size from which a folder counts as large.
 pub const LARGE_BYTES: u64 = 256 << 20;
 
 #[derive(Debug)]
@@ -37,6 +37,7 @@ impl MediaFolder {
             Some(&mount.point) != own.as_ref()
                 && FolderLook::new(&mount.point.to_string_lossy(), true).mount.is_some()
         });
+
         Ok((path.is_dir() && (mount.is_some() || is_large_and_read_only)).then(|| Self {
             path: path.into(),
             bytes,
@@ -44,13 +45,14 @@ impl MediaFolder {
         }))
     }
 
-    /// What it is, and how to leave it there.
+    /// Describes the folder, and how to leave it where it is.
     pub fn advice(&self) -> String {
         let path = self.path.display();
         let size = bytes(self.bytes);
         let Some(mount) = &self.mount else {
             return format!("{path} ({size}) is only read. {}", host_advice(&self.path));
         };
+
         let kind = match mount.kind.as_str() {
             "nfs" | "nfs4" => "nfs",
             "cifs" | "smb3" => "cifs",
@@ -90,6 +92,7 @@ pub fn media_advice(
         if !path.is_dir() || !project.is_dir() {
             continue;
         }
+
         let is_large = survey.bytes >= LARGE_BYTES.min(volume_bytes.map_or(u64::MAX, |size| size / 2));
         match MediaFolder::recognise(&path, &project, survey.bytes, is_large && *read_only)? {
             Some(media) => all.push(media.advice()),
@@ -99,6 +102,7 @@ pub fn media_advice(
             None => {}
         }
     }
+
     if app.is_folder {
         for advice in &mut all {
             advice.push_str(". Do that for each app that mounts it, and remove this `folder:` entry");

@@ -31,6 +31,7 @@ impl OriginKind {
             }
             about => about.with_context(unreadable)?,
         };
+
         if !about.is_dir() {
             return Ok(if about.is_file() { Self::File } else { Self::Special });
         }
@@ -38,13 +39,13 @@ impl OriginKind {
         Ok(if is_empty { Self::EmptyFolder } else { Self::Folder })
     }
 
-    /// Whether there is something to copy into a content that arrives so.
+    /// Whether the origin has something to copy into a content with this arrival.
     pub fn fills(self, arrival: Arrival) -> bool {
         self == if arrival.is_file() { Self::File } else { Self::Folder }
     }
 }
 
-/// A path of a declaration, on this machine. `base` is the folder of home.yaml.
+/// Resolves a path of a declaration on this machine. `base` is the folder of home.yaml.
 pub fn resolve(base: &Path, path: &str) -> PathBuf {
     let whole = match (Path::new(path).strip_prefix("~"), std::env::var_os("HOME")) {
         (Ok(below), Some(home)) => Path::new(&home).join(below),
@@ -88,7 +89,8 @@ impl AppOrigins<'_> {
     /// `volumes/NAME/a` is the folder `a` of that volume.
     fn in_volume(&self, name: &str, at: &str) -> anyhow::Result<Option<PathBuf>> {
         let Some(folder) = self.project.volumes.get(name) else { return Ok(None) };
-        let folder = folder.as_ref().map_err(|why| anyhow!("can't copy Docker's volume {name}: {why}"))?;
+        let folder =
+            folder.as_ref().map_err(|reason| anyhow!("can't copy Docker's volume {name}: {reason}"))?;
         let below =
             if is_within(at, "volumes") { Path::new(at).iter().skip(2).collect() } else { PathBuf::new() };
         Ok(Some(folder.join(below).components().collect()))
@@ -99,6 +101,7 @@ impl AppOrigins<'_> {
         let mut origins = BTreeMap::new();
         let mut contents = BTreeSet::<String>::new();
         let awaited = app.awaited(self.settled);
+
         for (at, content) in self.unsettled(app) {
             let Some(origin) = self.declared(at, content)? else { continue };
             let kind = OriginKind::of(&origin)?;
@@ -107,12 +110,19 @@ impl AppOrigins<'_> {
             if !kind.fills(content.arrival) && (is_awaited || kind != OriginKind::EmptyFolder) {
                 continue;
             }
-            contents.extend(is_awaited.then(|| at.clone()));
+
+            if is_awaited {
+                contents.insert(at.clone());
+            }
             if contents.iter().any(|folder| is_within(at, folder)) {
                 origins.insert(at.clone(), origin);
             }
         }
-        (!contents.is_empty()).then(|| DataCopy::of(self.sources(origins)?, contents)).transpose()
+
+        if contents.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(DataCopy::of(self.sources(origins)?, contents)?))
     }
 
     /// What `import` copies: what the app waits for, and before its first start all that the project may write to. What
@@ -122,6 +132,7 @@ impl AppOrigins<'_> {
         let takes_all = awaited.contains_key(UNNAMED);
         let mut mounted = self.mounted(app);
         let mut origins = BTreeMap::new();
+
         for (at, content) in self.unsettled(app).filter(|(at, _)| *at != UNNAMED) {
             let mount = mounted.remove(at);
             let is_awaited = awaited.keys().any(|folder| is_within(at, folder));
@@ -129,6 +140,7 @@ impl AppOrigins<'_> {
             {
                 continue;
             }
+
             let origin = match mount {
                 Some(mount) => self.of_mount(mount, at)?,
                 None => self.declared(at, content)?,
@@ -148,12 +160,18 @@ impl AppOrigins<'_> {
                     "run the command where the project has its data"
                 )
             );
-            origins.extend(origin.filter(|_| is_there).map(|origin| (at.clone(), origin)));
+            if let Some(origin) = origin
+                && is_there
+            {
+                origins.insert(at.clone(), origin);
+            }
         }
-        // The volumes that images declare.
+
+        // The volumes that images declare are copied too.
         for (at, mount) in mounted.into_iter().filter(|(at, _)| takes_all && is_within(at, UNNAMED)) {
             origins.extend(self.of_mount(mount, &at)?.map(|origin| (at, origin)));
         }
+
         DataCopy::of(self.sources(origins)?, awaited.into_keys().map(str::to_owned).collect())
     }
 
@@ -172,7 +190,7 @@ impl AppOrigins<'_> {
                         Some(at) => copied.get(&at) == Some(&mount),
                         None => self.stays_mounted(part, path, mount),
                     },
-                    // Such as a job of another profile, which has only worked on the data of other parts.
+                    // The container may be a job of another profile, which has only worked on the data of other parts.
                     None => !container.is_running && copied.values().any(|other| *other == mount),
                 };
                 if !is_kept {
@@ -239,6 +257,7 @@ impl AppOrigins<'_> {
             it.part == container.part && (it.name.len(), &it.name) < (container.name.len(), &container.name)
         });
         let number = earlier.count() + 1;
+
         // A separate service may have such a name too.
         let further = app.parts.get_key_value(&format!("{service}-{number}")).filter(|&(name, part)| {
             number > 1
@@ -265,7 +284,7 @@ impl AppOrigins<'_> {
         all
     }
 
-    /// An origin that lies in another one at the same place as in the volume comes with that.
+    /// Turns origins into sources. An origin that lies in another at the same place as in the volume is copied with it.
     fn sources(&self, origins: BTreeMap<String, PathBuf>) -> anyhow::Result<Vec<DataSource>> {
         let mut sources: Vec<DataSource> = Vec::new();
         for (at, origin) in origins {
@@ -276,6 +295,7 @@ impl AppOrigins<'_> {
                 }
                 outer.left_out.insert(PathBuf::from(&at));
             }
+
             let left_out =
                 self.settled.keys().filter(|below| is_within(below, &at)).map(PathBuf::from).collect();
             sources.push(DataSource { at, origin, left_out });

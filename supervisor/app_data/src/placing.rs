@@ -35,14 +35,15 @@ pub fn arrived(root: &OpenFolder) -> anyhow::Result<BTreeSet<String>> {
     Ok(record.arrived)
 }
 
-/// Those of these contents that were never copied into the files that the volume has now, each with whether it is
+/// Returns the `contents` that were never copied into the files that the volume has now, each with whether it is
 /// vacant. Writes nothing.
 pub fn never_copied<'a>(root: &OpenFolder, contents: &[&'a str]) -> anyhow::Result<Vec<(&'a str, bool)>> {
     let mut all = Vec::new();
-    // Without records it is not mounted, or its app has not started yet.
+    // Without records the volume is not mounted, or its app has not started yet.
     if contents.is_empty() || root.folder(APP_RECORDS)?.is_none() {
         return Ok(all);
     }
+
     let record: CopyRecord = read_record(root, RECORD)?;
     for &at in contents {
         let path = Path::new(at);
@@ -54,7 +55,7 @@ pub fn never_copied<'a>(root: &OpenFolder, contents: &[&'a str]) -> anyhow::Resu
     Ok(all)
 }
 
-/// Returns the paths at which the volume had data already.
+/// Records the plan and moves the staged `paths` to their places. Returns those where the volume had data already.
 pub fn finish(
     root: &OpenFolder,
     paths: Vec<String>,
@@ -63,6 +64,7 @@ pub fn finish(
 ) -> anyhow::Result<Vec<String>> {
     let is_content = |path: &String| !Path::new(path).starts_with(APP_RECORDS);
     ensure!(paths.iter().all(is_content), "nothing is copied to {APP_RECORDS}");
+
     let mut arrived = arrived(root)?;
     settled.extend(arrived.iter().cloned());
     arrived.extend(contents);
@@ -83,12 +85,14 @@ fn place_all(root: &OpenFolder, record: &mut CopyRecord) -> anyhow::Result<Vec<S
     if record.to_place.is_empty() {
         return Ok(kept);
     }
+
     if let Some(staging) = records(root)?.folder(STAGING)? {
         for path in &record.to_place {
             let placed = place(root, &staging, Path::new(path), &record.settled, &mut kept);
             placed.with_context(|| format!("can't move {path} to its place"))?;
         }
     }
+
     record.to_place.clear();
     write_record(root, RECORD, record)?;
     Ok(kept)
@@ -105,6 +109,7 @@ fn without_present_databases(
 ) -> io::Result<Vec<OsString>> {
     let present = root.existing_folder(folder)?;
     let is_settled = |path: &Path| settled.iter().any(|below| Path::new(below).starts_with(path));
+
     let mut sides = [CopySide::read(&mut root, folder)?, CopySide::read(&mut staging, folder)?];
     for database in databases_among(&mut sides, names.clone().iter().map(OsString::as_os_str))? {
         // Only what was settled counts: the rest may have been moved by an attempt that was interrupted.
@@ -131,6 +136,7 @@ fn place(
     if from.about(name)?.is_none() || settled.iter().any(|folder| path.starts_with(folder)) {
         return Ok(());
     }
+
     let (to, _) = parent_of(root, path)?;
     let leads_to_settled = settled.iter().any(|below| Path::new(below).starts_with(path));
     match (from.folder(name)?, to.folder(name)?) {

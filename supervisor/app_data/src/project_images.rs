@@ -10,18 +10,18 @@ use thermidor_services::docker::compose_project::RanImage;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct FirstVersions {
     pub versions: BTreeMap<PartName, ImageVersion>,
-    /// A line for each of them.
+    /// A line of output for each of the `versions`.
     pub shown: Vec<String>,
     /// The parts that may run another version than in the project, each with both.
     pub unlike: Vec<String>,
 }
 
-/// As Docker shortens an id.
-fn short(digest: &str) -> String {
+/// Shortens a digest as Docker shortens an id.
+fn short_digest(digest: &str) -> String {
     digest.trim_start_matches("sha256:").chars().take(12).collect()
 }
 
-/// `ran` has the parts of which Docker has a container or an image.
+/// Chooses the first version of each part. `ran` has the parts of which Docker has a container or an image.
 pub fn first_versions(
     state: &State,
     name: &ServiceName,
@@ -31,12 +31,12 @@ pub fn first_versions(
     let may_adopt = state.awaits_first_data(name);
     let mut first = FirstVersions::default();
     for part in app.parts.keys() {
-        let (image, found) = match (app.pulled_image(part), ran.get(part)) {
-            (Some(image), Some(found)) => (image, found),
-            (None, Some(found)) => {
+        let (image, former) = match (app.pulled_image(part), ran.get(part)) {
+            (Some(image), Some(former)) => (image, former),
+            (None, Some(former)) => {
                 first
                     .unlike
-                    .push(format!("{part} ran {}, and is built again on today's base image", found.name));
+                    .push(format!("{part} ran {}, and is built again on today's base image", former.name));
                 continue;
             }
             (Some(image), None) if may_adopt => {
@@ -47,32 +47,38 @@ pub fn first_versions(
             }
             (_, None) => continue,
         };
+
         let pinned = image.split_once('@').map(|(_, digest)| digest);
-        let gets = pinned.or(state.part_version(name, part, image));
-        let is_tagged = found.declared_id.as_ref() == Some(&found.id);
-        let version = short(found.digest.as_ref().unwrap_or(&found.id));
-        match found.digest.as_deref() {
+        let next_version = pinned.or(state.part_version(name, part, image));
+        let is_tagged = former.declared_id.as_ref() == Some(&former.id);
+        let version = short_digest(former.digest.as_ref().unwrap_or(&former.id));
+
+        match former.digest.as_deref() {
             Some(digest) if may_adopt && pinned.is_none() => {
-                let later = if is_same_image(&found.name, image) { String::new() } else { format!("; `thermidor update {name}` changes to {image}") };
+                let later = if is_same_image(&former.name, image) {
+                    String::new()
+                } else {
+                    format!("; `thermidor update {name}` changes to {image}")
+                };
                 first
                     .shown
-                    .push(format!("= {part}: {} at {version}  (as the project ran it{later})", found.name));
+                    .push(format!("= {part}: {} at {version}  (as the project ran it{later})", former.name));
                 first
                     .versions
                     .insert(part.clone(), ImageVersion { image: image.into(), version: digest.into() });
             }
-            Some(digest) if gets == Some(digest) => {}
-            _ if is_tagged && (pinned.is_some() || (gets.is_none() && state.members.len() == 1)) => {}
-            _ if is_tagged && gets.is_none() => first.unlike.push(format!(
+            Some(digest) if next_version == Some(digest) => {}
+            _ if is_tagged && (pinned.is_some() || (next_version.is_none() && state.members.len() == 1)) => {}
+            _ if is_tagged && next_version.is_none() => first.unlike.push(format!(
                 "{part} keeps {image} at {version} on this radiator, but others may have another image under that name"
             )),
             _ => {
-                let instead = match (gets, &found.declared_id) {
-                    (Some(digest), _) => format!("{image} at {}", short(digest)),
-                    (None, Some(id)) => format!("what its radiator has as {image}, here {}", short(id)),
+                let instead = match (next_version, &former.declared_id) {
+                    (Some(digest), _) => format!("{image} at {}", short_digest(digest)),
+                    (None, Some(id)) => format!("what its radiator has as {image}, here {}", short_digest(id)),
                     (None, None) => format!("today's {image}"),
                 };
-                first.unlike.push(format!("{part} ran {} at {version}, and gets {instead}", found.name));
+                first.unlike.push(format!("{part} ran {} at {version}, and gets {instead}", former.name));
             }
         }
     }

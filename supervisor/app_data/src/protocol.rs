@@ -1,4 +1,4 @@
-//! What the command line and the radiator with the volume say during a copy. Every request has one answer.
+//! The messages between the command line and the radiator with the volume during a copy. Each request has one response.
 
 use super::attributes::{FileAttributes, FileTime, RawPath};
 use super::live_orders::{LiveAnswer, LiveOrder};
@@ -9,19 +9,21 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
-/// Longest request or answer, bytes.
+/// The longest request or response, in bytes.
 pub const MESSAGE_MAX: usize = 8 << 20;
 
-/// Files are compared and written in pieces of this size, bytes.
+/// Files are compared and written in chunks of this many bytes.
+#[deprecated = "PIECE_MAX=>CHUNK_MAX"]
 pub const PIECE_MAX: u64 = 256 << 10;
 
 /// How long the radiator may take for one request.
+#[deprecated = "ORDER_MAX=>ORDER_TIMEOUT"]
 pub const ORDER_MAX: Duration = Duration::from_secs(110);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CopyRequest {
     pub app: thermidor_model::ServiceName,
-    /// Drawn for each [`CopyOrder::Begin`]. It counts only in the epoch in which that arrived.
+    /// A number that is drawn for each [`CopyOrder::Begin`]. It is valid only in the epoch in which that order arrived.
     pub session: u64,
     pub order: CopyOrder,
 }
@@ -34,9 +36,9 @@ pub enum CopyOrder {
     Begin,
     /// Creates these entries: [`CopyAnswer::Files`].
     Offer(Vec<OfferedEntry>),
-    /// Offsets and lengths in a file: [`CopyAnswer::Hashes`].
+    /// Hashes the chunks of a file with these offsets and lengths: [`CopyAnswer::Hashes`].
     Hash { path: RawPath, pieces: Vec<(u64, u64)> },
-    /// The bytes follow the request.
+    /// Writes these chunks, whose bytes follow the request.
     Write(Vec<FilePiece>),
     /// Makes everything durable that was written, and only then gives these entries their attributes.
     Seal(Vec<SealedEntry>),
@@ -100,11 +102,12 @@ impl FileStamp {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
+#[deprecated = "FilePiece=>FileChunk"]
 pub struct FilePiece {
     pub path: RawPath,
     pub offset: u64,
     pub length: u64,
-    /// No bytes follow for it.
+    /// Whether the chunk is a hole, for which no bytes follow.
     pub is_hole: bool,
 }
 
@@ -118,15 +121,16 @@ pub struct SealedEntry {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[deprecated = "CopyAnswer=>CopyResponse"]
 pub enum CopyAnswer {
     Done,
     /// The contents for which the app waits.
     Awaited(BTreeSet<String>),
-    /// For each [`OfferedKind::File`].
+    /// What the staging folder has of each [`OfferedKind::File`].
     Files(Vec<PresentCopy>),
-    /// BLAKE3, hex.
+    /// The BLAKE3 hash of each chunk, in hex.
     Hashes(Vec<String>),
-    /// The paths at which the volume had files already, and has kept these.
+    /// The paths at which the volume has kept files that it had already.
     Placed(Vec<String>),
     Live(LiveAnswer),
     /// Why the copy has to begin again in a moment.
@@ -151,7 +155,7 @@ pub enum PresentCopy {
 }
 
 impl CopyRequest {
-    /// A line of JSON, and then the bytes as they are.
+    /// Encodes the request as a line of JSON, followed by the raw bytes.
     pub fn encode(&self, bytes: &[u8]) -> serde_json::Result<Vec<u8>> {
         let mut message = serde_json::to_vec(self)?;
         message.push(b'\n');
@@ -159,7 +163,7 @@ impl CopyRequest {
         Ok(message)
     }
 
-    /// Also returns where the bytes begin.
+    /// Returns the request, and the offset in `message` at which its bytes begin.
     pub fn decode(message: &[u8]) -> anyhow::Result<(Self, usize)> {
         let end = message.iter().position(|byte| *byte == b'\n').context("the request is incomplete")?;
         Ok((serde_json::from_slice(&message[..end])?, end + 1))

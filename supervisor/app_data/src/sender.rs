@@ -20,32 +20,32 @@ use thermidor_backup::volume_files::HeldEntry;
 /// A request is sent once it has about this many bytes.
 const BATCH_BYTES: usize = 2 << 20;
 
-/// What an entry counts beside its path, so that a batch has at most 2048 of them.
+/// The weight of an entry beside its path, so that a batch has at most 2048 entries.
 const ENTRY_BYTES: usize = 1024;
 
-/// The same for its attributes. Each batch of those costs a sync, which rewrites most blocks of a large folder.
+/// The weight of an entry's attributes. Each batch of them costs a sync, which rewrites most blocks of a large folder.
 const SEAL_BYTES: usize = 256;
 
 /// About how many bytes of a folder's names are in one entry. The radiator reads the whole folder for each such entry.
 const NAMES_BYTES: usize = if cfg!(test) { 24 } else { 1 << 20 };
 
-/// How much is written before it is made durable, bytes. The replies of a proxy in front of the app wait for that too.
+/// The most bytes that are written before a sync. The replies of a proxy in front of the app wait for that sync too.
 const UNSEALED_MAX: usize = 32 << 20;
 
-/// A file that was changed so recently may be changed again without a new time, s: through a mapping, the kernel notes
-/// that only once until it has written the page back.
+/// A file that was changed within this many seconds may change again without a new time: the kernel records a write
+/// through a mapping only once until it has written the page back.
 pub const RECENT_S: i64 = 60;
 
-/// The way to the radiator with the volume.
+/// The connection to the radiator with the volume.
 pub trait Destination {
     /// [`CopyAnswer::Again`] and a lost connection are a [`CopyInterrupted`].
     fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyAnswer>;
 
-    /// This many bytes of the present pass are done.
+    /// Reports how many bytes of the present pass are done.
     fn show_progress(&mut self, bytes: u64);
 
     /// Waits a moment before the next attempt, or gives up.
-    fn wait(&mut self, why: &CopyInterrupted) -> anyhow::Result<()>;
+    fn wait(&mut self, reason: &CopyInterrupted) -> anyhow::Result<()>;
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -55,8 +55,8 @@ pub struct CopyInterrupted(pub String);
 impl CopyAnswer {
     pub fn into_result(self) -> anyhow::Result<Self> {
         match self {
-            Self::Again(why) => Err(CopyInterrupted(why).into()),
-            Self::Refused(why) => Err(anyhow::Error::msg(why)),
+            Self::Again(reason) => Err(CopyInterrupted(reason).into()),
+            Self::Refused(reason) => Err(anyhow::Error::msg(reason)),
             Self::Advised { text, hint } => {
                 Err(thermidor_api::CommandError::advised(text, ": ", hint).into())
             }
@@ -80,7 +80,7 @@ pub fn send(
         offer_bytes: 0,
         pieces: Vec::new(),
         bytes: Vec::new(),
-        piece_bytes: 0,
+        chunk_bytes: 0,
         seals: Vec::new(),
         seal_bytes: 0,
         unsealed_bytes: 0,
@@ -88,6 +88,7 @@ pub fn send(
         done_bytes: 0,
         torn: None,
     };
+
     for source in sources {
         let open = source.open()?;
         open.walk(&mut |step| pass.visit(&open, step))?;
@@ -106,11 +107,11 @@ struct CopyPass<'a> {
     offer_bytes: usize,
     pieces: Vec<FilePiece>,
     bytes: Vec<u8>,
-    piece_bytes: usize,
+    chunk_bytes: usize,
     seals: Vec<SealedEntry>,
     seal_bytes: usize,
     unsealed_bytes: usize,
-    /// Of files with several names, by device and inode.
+    /// The first name of each file that has several, by device and inode.
     first_names: HashMap<(u64, u64), RawPath>,
     done_bytes: u64,
     torn: Option<PathBuf>,
@@ -130,12 +131,17 @@ impl CopyPass<'_> {
             }
             WalkStep::Other(entry) => entry,
         };
+
         let about = &entry.about;
         let inode = (about.dev(), about.ino());
-        let kind = if let Some(first) = self.first_names.get(&inode).filter(|_| about.nlink() > 1) {
+        let kind = if let Some(first) = self.first_names.get(&inode)
+            && about.nlink() > 1
+        {
             OfferedKind::HardLink(first.clone())
         } else if about.is_file() {
-            self.first_names.extend((about.nlink() > 1).then(|| (inode, RawPath::of(&entry.at))));
+            if about.nlink() > 1 {
+                self.first_names.insert(inode, RawPath::of(&entry.at));
+            }
             OfferedKind::File(FileStamp::of_source(about))
         } else if about.is_symlink() {
             open.link_target(entry)?
@@ -145,6 +151,7 @@ impl CopyPass<'_> {
         } else {
             OfferedKind::Nothing
         };
+
         match &kind {
             OfferedKind::HardLink(first) => self.offer_bytes += first.as_path().as_os_str().len(),
             OfferedKind::Nothing => {}
@@ -168,6 +175,7 @@ impl CopyPass<'_> {
                 bytes += rest[count].len() + 8;
                 count += 1;
             }
+
             let (now, later) = rest.split_at(count);
             self.offer_bytes += bytes;
             let names = now.iter().map(RawPath::of).collect();
@@ -176,7 +184,8 @@ impl CopyPass<'_> {
             if is_last {
                 return Ok(());
             }
-            (after, rest) = (now.last().map(RawPath::of), later);
+            after = now.last().map(RawPath::of);
+            rest = later;
         }
     }
 
@@ -191,6 +200,7 @@ impl CopyPass<'_> {
         let CopyAnswer::Files(copies) = self.to.ask(CopyOrder::Offer(take(&mut self.offers)), &[])? else {
             bail!("the radiator has not said which files it lacks");
         };
+
         let mut copies = copies.into_iter();
         for entry in take(&mut self.offered) {
             let copy = if entry.about.is_file() {
@@ -216,6 +226,7 @@ impl CopyPass<'_> {
     ) -> anyhow::Result<bool> {
         let Some(held) = open.hold(entry)? else { return Ok(false) };
         let unreadable = || open.unreadable(entry);
+
         let mut accessed = (entry.about.mtime(), 0);
         if let Some(copy) = copy {
             let file = open_file(&held).with_context(unreadable)?;
@@ -241,6 +252,7 @@ impl CopyPass<'_> {
         let size = entry.about.len();
         let mut end = 0;
         let mut read: Vec<(u64, Vec<u8>)> = Vec::new();
+
         for (from, to) in
             extents(file, &entry.about).with_context(unreadable)?.into_iter().chain([(size, size)])
         {
@@ -277,6 +289,7 @@ impl CopyPass<'_> {
             };
             present = hashes;
         }
+
         for (number, (offset, bytes)) in read.into_iter().enumerate() {
             if present.get(number).is_none_or(|hash| blake3::hash(&bytes).to_hex().as_str() != hash.as_str())
             {
@@ -287,28 +300,29 @@ impl CopyPass<'_> {
         Ok(())
     }
 
-    /// Without bytes it is a hole.
+    /// Adds a chunk to the batch. Without `bytes` the chunk is a hole.
     fn write(&mut self, path: &Path, offset: u64, length: u64, bytes: Option<&[u8]>) -> anyhow::Result<()> {
         self.pieces.push(FilePiece { path: RawPath::of(path), offset, length, is_hole: bytes.is_none() });
         let bytes = bytes.unwrap_or_default();
         self.bytes.extend_from_slice(bytes);
-        self.piece_bytes += weight(path) + bytes.len();
+        self.chunk_bytes += weight(path) + bytes.len();
         self.unsealed_bytes += bytes.len();
+
         if self.unsealed_bytes >= UNSEALED_MAX {
             self.send_seals()
-        } else if self.piece_bytes >= BATCH_BYTES {
-            self.send_pieces()
+        } else if self.chunk_bytes >= BATCH_BYTES {
+            self.send_chunks()
         } else {
             Ok(())
         }
     }
 
-    fn send_pieces(&mut self) -> anyhow::Result<()> {
+    fn send_chunks(&mut self) -> anyhow::Result<()> {
         if !self.pieces.is_empty() {
             self.to.ask(CopyOrder::Write(take(&mut self.pieces)), &self.bytes)?;
         }
         self.bytes.clear();
-        self.piece_bytes = 0;
+        self.chunk_bytes = 0;
         Ok(())
     }
 
@@ -327,8 +341,9 @@ impl CopyPass<'_> {
     }
 
     fn send_seals(&mut self) -> anyhow::Result<()> {
-        self.send_pieces()?;
-        (self.seal_bytes, self.unsealed_bytes) = (0, 0);
+        self.send_chunks()?;
+        self.seal_bytes = 0;
+        self.unsealed_bytes = 0;
         self.to.ask(CopyOrder::Seal(take(&mut self.seals)), &[]).map(drop)
     }
 

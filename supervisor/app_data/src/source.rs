@@ -13,8 +13,8 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use thermidor_backup::volume_files::{HeldEntry, OpenFolder};
 
-/// The unit in which a volume stores files, bytes.
-const BLOCK: u64 = 4096;
+/// The unit in which a volume stores files.
+const BLOCK_BYTES: u64 = 4096;
 
 /// How many sockets and devices of a source are named.
 const NAMED_MAX: usize = 5;
@@ -57,7 +57,7 @@ pub struct OpenSource<'a> {
 /// What a source has at one time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SourceSurvey {
-    /// Without holes; a file with several names counts once.
+    /// The size of the files without their holes. A file with several names counts once.
     pub bytes: u64,
     /// The space that it takes in a volume.
     pub stored_bytes: u64,
@@ -65,7 +65,7 @@ pub struct SourceSurvey {
     /// The first of its sockets and devices, and how many there are.
     pub skipped: Vec<PathBuf>,
     pub skipped_count: u64,
-    /// Changes with every change of an entry.
+    /// A hash that changes with every change of an entry.
     pub fingerprint: [u8; 32],
 }
 
@@ -90,32 +90,38 @@ impl DataSource {
     pub fn survey(&self) -> anyhow::Result<SourceSurvey> {
         let open = self.open()?;
         let mut survey = SourceSurvey::default();
-        let mut all = blake3::Hasher::new();
+        let mut hasher = blake3::Hasher::new();
         let mut linked = HashSet::new();
+
         open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
             let about = &entry.about;
             if entry.is_skipped() {
                 survey.skipped_count += 1;
-                survey.skipped.extend((survey.skipped.len() < NAMED_MAX).then(|| open.shown(entry)));
+                if survey.skipped.len() < NAMED_MAX {
+                    survey.skipped.push(open.shown(entry));
+                }
                 return Ok(());
             }
-            all.update(entry.at.as_os_str().as_encoded_bytes());
+
+            hasher.update(entry.at.as_os_str().as_encoded_bytes());
             for number in
                 [about.size() as i64, about.mtime(), about.mtime_nsec(), about.ctime(), about.ctime_nsec()]
             {
-                all.update(&number.to_le_bytes());
+                hasher.update(&number.to_le_bytes());
             }
+
             if about.is_file() && about.nlink() > 1 && !linked.insert((about.dev(), about.ino())) {
                 return Ok(());
             }
             let bytes = if about.is_file() { open.data_bytes(entry)? } else { 0 };
             survey.entries += 1;
             survey.bytes += bytes;
-            survey.stored_bytes += if about.is_dir() { BLOCK } else { bytes.next_multiple_of(BLOCK) };
+            survey.stored_bytes +=
+                if about.is_dir() { BLOCK_BYTES } else { bytes.next_multiple_of(BLOCK_BYTES) };
             Ok(())
         })?;
-        Ok(SourceSurvey { fingerprint: *all.finalize().as_bytes(), ..survey })
+        Ok(SourceSurvey { fingerprint: *hasher.finalize().as_bytes(), ..survey })
     }
 }
 
@@ -145,12 +151,12 @@ impl OpenSource<'_> {
         &self.parent_path
     }
 
-    /// The path from that folder of the entry with this path in the volume.
+    /// Converts a path in the volume into the path from [`Self::parent`].
     pub fn below_parent(&self, at: &Path) -> anyhow::Result<PathBuf> {
         Ok(self.name.iter().chain(at.strip_prefix(&self.source.at)?).collect())
     }
 
-    /// Visits what is at a path from that folder, with paths in the volume that begin there.
+    /// Visits what is at a path from [`Self::parent`]. The entries' paths in the volume begin there.
     pub fn walk_sibling(&self, below: &Path, visit: &mut WalkVisitor<'_>) -> anyhow::Result<()> {
         match self.entry_below(below.into(), PathBuf::new())? {
             Some(entry) => self.walk_from(&entry, visit),
@@ -173,9 +179,11 @@ impl OpenSource<'_> {
         if !entry.about.is_dir() {
             return visit(WalkStep::Other(entry));
         }
+
         let unreadable = || self.unreadable(entry);
         let Some(folder) = self.parent.folder(&entry.below).with_context(unreadable)? else { return Ok(()) };
         let names = folder.names().with_context(unreadable)?;
+
         visit(WalkStep::Enter(entry, &names))?;
         for name in &names {
             let at = entry.at.join(name);
@@ -189,7 +197,7 @@ impl OpenSource<'_> {
         visit(WalkStep::Leave(entry))
     }
 
-    /// The entry with this path in the volume; `None`: it is gone.
+    /// Returns the entry with this path in the volume, or `None` if it is gone.
     pub fn entry(&self, at: &Path) -> anyhow::Result<Option<SourceEntry>> {
         self.entry_below(self.below_parent(at)?, at.into())
     }
@@ -216,7 +224,7 @@ impl OpenSource<'_> {
         }
     }
 
-    /// `None`: it is gone, or something of another kind has taken its place.
+    /// Returns `None` if the entry is gone, or something of another kind has taken its place.
     pub fn hold(&self, entry: &SourceEntry) -> anyhow::Result<Option<HeldEntry>> {
         let is_gone = |e: &io::Error| {
             matches!(Errno::from_io_error(e), Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP))
@@ -228,7 +236,7 @@ impl OpenSource<'_> {
         }
     }
 
-    /// Where a link leads; `None`: it is gone.
+    /// Returns where a link leads, or `None` if it is gone.
     pub fn link_target(&self, entry: &SourceEntry) -> anyhow::Result<Option<PathBuf>> {
         let (above, name) =
             entry.below.parent().zip(entry.below.file_name()).context("a link without a name")?;
@@ -260,17 +268,18 @@ fn may_have_holes(about: &Metadata) -> bool {
     about.blocks().saturating_mul(512) < about.len()
 }
 
-/// Beginning and end of each stretch of a file that is no hole.
+/// Returns the start and end of each range of a file that is not a hole.
 pub fn extents(file: &File, about: &Metadata) -> io::Result<Vec<(u64, u64)>> {
     if !may_have_holes(about) {
         return Ok(vec![(0, about.len())]);
     }
+
     let mut all = Vec::new();
     let mut end = 0;
     while end < about.len() {
-        let found =
+        let extent =
             seek(file, SeekFrom::Data(end)).and_then(|from| Ok((from, seek(file, SeekFrom::Hole(from))?)));
-        match found {
+        match extent {
             Ok((from, to)) if from < about.len() => {
                 end = to.clamp(from + 1, about.len());
                 all.push((from, end));

@@ -25,6 +25,7 @@ pub struct AwaitedContents {
 }
 
 /// Carries out an order in the volume with this root.
+#[deprecated = "answer=>handle_order"]
 pub fn answer(
     root: &OpenFolder,
     app: &AwaitedContents,
@@ -92,11 +93,12 @@ fn unwritable(path: &Path) -> String {
     format!("can't copy {} into the volume", path.display())
 }
 
-/// For a file, returns what was there.
+/// Creates an offered entry in the staging folder. For a file, returns what was there.
 fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<PresentCopy>> {
     let (folder, name) = parent_of(staging, entry.path.as_path())?;
     let path = folder.entry(name);
     let present = folder.about(name)?;
+
     match &entry.kind {
         OfferedKind::File(stamp) => return create_file(&folder, name, present, stamp).map(Some),
         OfferedKind::Folder { after, names, is_last } => {
@@ -104,14 +106,16 @@ fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<Prese
                 remove(&path)?;
             }
             let below = make_folder(&folder, Path::new(name))?;
+
             let after = after.as_ref().map(|name| name.as_path().as_os_str());
             let names: Vec<&OsStr> = names.iter().map(|name| name.as_path().as_os_str()).collect();
-            let is_meant =
+            let is_in_range =
                 |name: &OsStr| Some(name) > after && (*is_last || Some(name) < names.last().copied());
-            // Unsorted and one by one: a folder may have millions of names.
+
+            // The names are read unsorted and one by one, because a folder may have millions of them.
             for present in fs::read_dir(below.entry("."))? {
                 let name = present?.file_name();
-                if is_meant(&name) && names.binary_search(&name.as_os_str()).is_err() {
+                if is_in_range(&name) && names.binary_search(&name.as_os_str()).is_err() {
                     remove(&below.entry(&name))?;
                 }
             }
@@ -148,7 +152,7 @@ fn create_file(
     let is_taken = present.is_some();
     match present.filter(fs::Metadata::is_file) {
         Some(about) if FileStamp::of_copy(&about) == *stamp => Ok(PresentCopy::Same),
-        // Another name of it may belong to another file by now.
+        // A copy with several names is not reused, because another of them may belong to another file by now.
         Some(about) if about.nlink() == 1 && about.len().min(stamp.size) > PIECE_MAX => {
             folder.file(name, true)?.set_len(stamp.size)?;
             Ok(PresentCopy::Other)

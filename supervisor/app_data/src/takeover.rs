@@ -16,7 +16,7 @@ pub trait OldContainers {
 
     fn start(&self, container: &ProjectContainer) -> anyhow::Result<()>;
 
-    /// Turns its restart policy off, or warns.
+    /// Turns the container's restart policy off, or warns.
     fn keep_stopped(&self, container: &ProjectContainer);
 }
 
@@ -30,12 +30,14 @@ pub fn lost_connections(app: &AppSpec, project: &ComposeProject) -> Vec<String> 
              published ports"
         ));
     }
+
     for other in &project.network_users {
         all.push(format!(
             "{other} will have no network, since it uses that of one of the app's containers: move it into the app's \
              Compose file, with `network_mode: service:NAME`"
         ));
     }
+
     let names = ComposeNames::of(app);
     for ProjectContainer { name, part, .. } in &project.containers {
         if let Some((part, declared)) = part.as_ref().and_then(|part| app.parts.get_key_value(part))
@@ -50,7 +52,7 @@ pub fn lost_connections(app: &AppSpec, project: &ComposeProject) -> Vec<String> 
     all
 }
 
-/// Each container before those that it depends on; first those that are no part of the app.
+/// Sorts each container before those that it depends on. Containers that are no part of the app come first.
 pub fn stop_order(app: &AppSpec, mut containers: Vec<ProjectContainer>) -> Vec<ProjectContainer> {
     let mut depths: BTreeMap<&String, usize> = BTreeMap::new();
     for _ in 0..app.parts.len() {
@@ -60,12 +62,13 @@ pub fn stop_order(app: &AppSpec, mut containers: Vec<ProjectContainer>) -> Vec<P
             depths.insert(name, depth);
         }
     }
+
     let depth = |container: &ProjectContainer| depths.get(container.part.as_ref()?).copied();
     containers.sort_by_key(|container| Reverse(depth(container).unwrap_or(usize::MAX)));
     containers
 }
 
-/// `containers` are in [`stop_order`].
+/// Stops the old containers and copies their data. `containers` are in [`stop_order`].
 pub fn take_over(
     copy: &mut DataCopy,
     to: &mut dyn Destination,
@@ -77,6 +80,7 @@ pub fn take_over(
         Some(container) => bail!("something has started {} again", container.name),
         None => Ok(()),
     };
+
     let stopped = running().try_for_each(|container| old.stop(container));
     let copied = stopped.and_then(|()| copy.after_stop(to, &still_stopped));
     if copied.is_ok() || copy.is_undecided {
@@ -85,17 +89,19 @@ pub fn take_over(
             .filter(|container| container.restarts)
             .for_each(|container| old.keep_stopped(container));
     }
-    let Err(why) = copied else { return Ok(()) };
+
+    let Err(error) = copied else { return Ok(()) };
     if copy.is_undecided {
-        bail!("{why:#}. The app may have the data, so the project's containers stay stopped");
+        bail!("{error:#}. The app may have the data, so the project's containers stay stopped");
     }
+
     let failures: Vec<String> =
         running().rev().filter_map(|it| old.start(it).err()).map(|e| format!("{e:#}")).collect();
     match (running().count(), failures.is_empty()) {
-        (0, _) => Err(why),
-        (_, true) => bail!("{why:#}. The project's containers run again"),
+        (0, _) => Err(error),
+        (_, true) => bail!("{error:#}. The project's containers run again"),
         (_, false) => bail!(
-            "{why:#}. The project does not run again ({}): `docker compose start` starts it",
+            "{error:#}. The project does not run again ({}): `docker compose start` starts it",
             failures.join("; ")
         ),
     }

@@ -22,6 +22,7 @@ pub fn make_folder(root: &OpenFolder, path: &Path) -> io::Result<OpenFolder> {
     if let Some(folder) = root.folder(path)? {
         return Ok(folder);
     }
+
     let (above, name) = parent_of(root, path)?;
     match fs::create_dir(above.entry(name)) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => {
@@ -29,6 +30,7 @@ pub fn make_folder(root: &OpenFolder, path: &Path) -> io::Result<OpenFolder> {
         }
         made => made?,
     }
+
     let folder = above.existing_folder(name)?;
     folder.as_file().set_permissions(Permissions::from_mode(0o755))?;
     Ok(folder)
@@ -79,7 +81,8 @@ pub fn write_sparsely(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> 
     }
 }
 
-/// Fewer bytes only at the end of the file.
+/// Reads `length` bytes, or fewer at the end of the file.
+#[deprecated = "read_piece=>read_chunk"]
 pub fn read_piece(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length as usize];
     let mut filled = 0;
@@ -107,7 +110,7 @@ pub fn completion_record(job: &str) -> String {
     format!("completed-1-{job}.json")
 }
 
-/// The default if there is none.
+/// Reads a record, or returns the default if there is none.
 pub fn read_record<T: DeserializeOwned + Default>(root: &OpenFolder, name: &str) -> anyhow::Result<T> {
     let unreadable = || format!("can't read {APP_RECORDS}/{name}");
     match root.file(Path::new(APP_RECORDS).join(name), false) {

@@ -15,11 +15,11 @@ const READING_KEYS: [&str; 7] =
 /// The part that people connect to.
 pub(crate) struct MainPart {
     pub name: String,
-    /// In its container. It may have variables.
+    /// The port in the part's container. It may have variables.
     pub port: String,
 }
 
-/// `usual_port` is for a main part that names none.
+/// Finds the part that people connect to. `usual_port` is for a main part that names no port.
 pub(crate) fn main_part(compose: &Value, usual_port: Option<u16>) -> Option<MainPart> {
     entries(&compose["services"]).find_map(|(name, service)| {
         let marked = Some(&service["x-runtipi"]).filter(|own| own["is_main"] == "true");
@@ -42,12 +42,14 @@ pub(crate) fn without_runtipi(
     publishes_main_port: bool,
 ) -> Result<Value, StoreError> {
     refuse_reading(compose)?;
+
     let mut services = Map::new();
     for (name, given) in entries(&compose["services"]) {
         refuse_reading(given)?;
         if !is_compose_name(name) {
             return Err(StoreError::Refused(format!("`{name}` is not the name of a service")));
         }
+
         let mut service = plain_service(given);
         if let Some(main) = main.filter(|main| main.name == *name && given["network_mode"] != "host") {
             let others = items(&given["ports"]).filter(|line| main_port(line).is_none()).cloned();
@@ -59,6 +61,7 @@ pub(crate) fn without_runtipi(
         });
         services.insert(name.clone(), service.into());
     }
+
     let mut networks = as_mapping(&compose["networks"]);
     let volumes = as_mapping(&compose["volumes"]);
     networks.remove(MAIN_NETWORK);
@@ -81,11 +84,13 @@ fn plain_service(given: &Value) -> Map<String, Value> {
     let mut service = as_mapping(given);
     // Labels are orders to programs that have Docker's socket.
     service.retain(|key, _| !key.starts_with("x-") && key != "labels" && key != "networks");
-    // That is Runtipi's choice of a public name server.
+    // `DNS_IP` is Runtipi's choice of a public name server.
     service.retain(|key, value| key != "dns" || !value.to_string().contains("DNS_IP"));
+
     service.entry("restart").or_insert(json!("unless-stopped"));
     service.insert("environment".into(), as_mapping(&given["environment"]).into());
     service.insert("volumes".into(), items(&given["volumes"]).map(with_read_only_time_zone).collect());
+
     let renamed = |(name, keys): (String, Value)| {
         (if name == MAIN_NETWORK { "default".to_owned() } else { name }, keys)
     };
@@ -96,7 +101,7 @@ fn plain_service(given: &Value) -> Map<String, Value> {
     service
 }
 
-/// A mapping, or a list of `NAME` and `NAME=value`.
+/// Reads a mapping, or a list of `NAME` and `NAME=value`.
 fn as_mapping(given: &Value) -> Map<String, Value> {
     let pair = |item: &Value| match text(item).split_once('=') {
         Some((name, value)) => (name.to_owned(), json!(value)),

@@ -18,7 +18,7 @@ pub(crate) const DATA: &str = "data/";
 
 const FIELDS_MAX: usize = 100;
 
-/// By their paths in the entry.
+/// The contents of files, by their paths in the entry.
 pub(crate) type EntryFiles = BTreeMap<String, Vec<u8>>;
 
 pub(crate) fn is_needed(path: &str) -> bool {
@@ -37,7 +37,7 @@ pub(crate) struct EntryConfig {
     no_gui: bool,
     /// Stores also say this of games and databases, so it does not mean HTTP.
     exposable: bool,
-    /// It works only behind a web server.
+    /// Whether the app works only behind a web server.
     force_expose: bool,
     /// Where Runtipi publishes the main port.
     pub port: Option<u16>,
@@ -62,7 +62,7 @@ impl EntryConfig {
 pub struct StoreEntry {
     pub offer: StoreOffer,
     pub(crate) config: EntryConfig,
-    /// Every single value in it is a string.
+    /// The Compose file, in which every scalar is a string.
     pub(crate) compose: Value,
     pub(crate) main: Option<MainPart>,
     pub(crate) files: EntryFiles,
@@ -75,12 +75,16 @@ impl StoreEntry {
             return Err(StoreError::Refused(format!("it has more than {FIELDS_MAX} questions")));
         }
         config.form_fields.iter().try_for_each(FormField::ensure_valid)?;
+
         let compose = compose_of(&files, &config)?;
-        let main = main_part(&compose, config.port.filter(|_| config.exposable || !config.no_gui));
+        let may_use_port = config.exposable || !config.no_gui;
+        let main = main_part(&compose, if may_use_port { config.port } else { None });
+
         let mut hash = blake3::Hasher::new();
         for (path, content) in &files {
             hash.update(path.as_bytes()).update(blake3::hash(content).as_bytes());
         }
+
         let offer = StoreOffer {
             app: config.line(id),
             store: printable(store),
@@ -122,6 +126,7 @@ impl StoreEntry {
                 "it expects files of Runtipi or of another app, and gets an empty folder instead",
             ),
         ];
+
         let mut all: Vec<String> =
             cases.iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_string()).collect();
         if let [only] = &config.supported_architectures[..] {

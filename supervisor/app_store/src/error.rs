@@ -51,7 +51,7 @@ StoreError::Answer { .. } | StoreError::UnknownQuestion { .. } => Self { exit: 2
 /// The most characters of a store's text that are shown.
 const SHOWN_MAX: usize = 400;
 
-/// A store's text on one line, without the characters that would control a terminal.
+/// Returns a store's text on one line, without the characters that would control a terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().take(SHOWN_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }

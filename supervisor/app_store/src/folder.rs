@@ -18,7 +18,7 @@ pub struct NewFolder {
 }
 
 impl NewFolder {
-    /// Fails if anything is at that path.
+    /// Writes the project into a new folder. Fails if anything is at `path`.
     pub fn create(path: &Path, project: &NewProject) -> Result<Self, StoreError> {
         let failed = |why| StoreError::Unwritable { path: path.to_owned(), why };
         DirBuilder::new().mode(0o700).create(path).map_err(failed)?;
@@ -38,8 +38,9 @@ impl NewFolder {
 
     fn fill(&self, project: &NewProject) -> io::Result<()> {
         // Under sudo the project is still the user's.
-        let around = fs::metadata(self.path.join(".."))?;
-        let hand_over = |file: &File| fchown(file, Some(around.uid()), Some(around.gid()));
+        let parent = fs::metadata(self.path.join(".."))?;
+        let hand_over = |file: &File| fchown(file, Some(parent.uid()), Some(parent.gid()));
+
         for (path, content) in &project.files {
             let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
             self.create_below(folder)?;
@@ -47,6 +48,7 @@ impl NewFolder {
             if name == ".gitkeep" {
                 continue;
             }
+
             let mut file = File::create_new(self.path.join(path))?;
             file.write_all(content)?;
             let is_data = path != COMPOSE_FILE && path != ENV_FILE;
@@ -56,6 +58,7 @@ impl NewFolder {
             }
             file.sync_all()?;
         }
+
         project.mounted.iter().try_for_each(|path| self.create_below(path))?;
         hand_over(&File::open(&self.path)?)
     }
@@ -63,7 +66,9 @@ impl NewFolder {
     fn create_below(&self, folder: &str) -> io::Result<()> {
         let mut path = self.path.clone();
         for step in folder.split('/') {
-            path.extend((!step.is_empty()).then_some(step));
+            if !step.is_empty() {
+                path.push(step);
+            }
             if !path.try_exists()? {
                 fs::create_dir(&path)?;
                 fs::set_permissions(&path, Permissions::from_mode(DATA_MODE))?;

@@ -84,7 +84,7 @@ impl FormField {
         }
     }
 
-    /// `None`: its value is generated.
+    /// Returns the question to ask, or `None` if the field's value is generated.
     pub fn question(&self) -> Option<StoreQuestion> {
         let default = printable(&self.default_value());
         (self.kind != FieldKind::Random).then(|| StoreQuestion {
@@ -110,6 +110,7 @@ impl FormField {
             "" => self.default_value(),
             _ => chosen.map_or(answer, |(value, _)| value).to_owned(),
         };
+
         let broken = if value.len() > VALUE_MAX || value.contains(char::is_control) {
             Some(format!("must be one line of at most {VALUE_MAX} bytes"))
         } else if answer.is_empty() || chosen.is_some() {
@@ -122,6 +123,7 @@ impl FormField {
         } else {
             self.broken_rule(&value)
         };
+
         match broken {
             Some(rule) => Err(StoreError::Answer {
                 variable: self.env_variable.clone(),
@@ -144,14 +146,17 @@ impl FormField {
             FieldKind::Fqdnip => (is_host || is_address, "a host name or an IP address"),
             _ => {
                 let length = value.chars().count();
-                let short = self
-                    .min
-                    .filter(|min| length < *min)
-                    .map(|min| format!("needs at least {min} characters"));
-                return short.or(self
-                    .max
-                    .filter(|max| length > *max)
-                    .map(|max| format!("takes at most {max} characters")));
+                if let Some(min) = self.min
+                    && length < min
+                {
+                    return Some(format!("needs at least {min} characters"));
+                }
+                if let Some(max) = self.max
+                    && length > max
+                {
+                    return Some(format!("takes at most {max} characters"));
+                }
+                return None;
             }
         };
         (!fits).then(|| format!("must be {what}"))

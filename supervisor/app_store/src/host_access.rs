@@ -7,19 +7,19 @@ use std::collections::BTreeSet;
 use thermidor_model::spec::app_paths::below;
 use thermidor_model::spec::{AppSpec, MountSource, Origin};
 
-/// Of these, `volumes` is judged once the project is read.
+/// The keys of a service that need no consent. `volumes` is judged once the project is read.
 const HARMLESS_KEYS: &str = "cap_drop command container_name cpus depends_on dns dns_opt dns_search domainname entrypoint \
     environment expose extra_hosts group_add healthcheck hostname image init links mem_limit mem_reservation \
     networks platform ports pull_policy read_only restart shm_size stdin_open stop_grace_period stop_signal sysctls tmpfs \
     tty ulimits user volumes working_dir";
 
-/// Docker's default ones, and `NET_ADMIN`, which ends at the container's own network.
+/// Docker's default capabilities, and `NET_ADMIN`, which ends at the container's own network.
 const HARMLESS_CAPABILITIES: &str = "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_ADMIN NET_BIND_SERVICE \
     NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT";
 
 /// The folder that a person offers an app for its media.
 pub struct MediaChoice {
-    /// Clean. That of a shared folder may be relative to home.yaml.
+    /// The normalised path. For a shared folder it may be relative to home.yaml.
     pub path: String,
     /// Whether it lies in a shared folder of the home. Otherwise it is a path of the radiators.
     pub is_shared: bool,
@@ -27,7 +27,7 @@ pub struct MediaChoice {
 
 #[derive(Default)]
 pub(crate) struct HostAccess {
-    /// What needs consent, in words.
+    /// A description of each thing that needs consent.
     pub demands: BTreeSet<String>,
     /// The paths that must be under `host:`. Otherwise `apply` would copy them from the user's machine.
     pub paths: BTreeSet<String>,
@@ -46,11 +46,14 @@ impl HostAccess {
                 }
             }
         }
+
         for content in app.contents.values() {
             let Origin::Path(path) = &content.origin else { continue };
             if let Some(media) = media.filter(|media| below(&media.path, path).is_some()) {
                 access.uses_media = true;
-                access.paths.extend((!media.is_shared).then(|| media.path.clone()));
+                if !media.is_shared {
+                    access.paths.insert(media.path.clone());
+                }
                 if !media.is_shared && is_in_written_mount(app, path) {
                     access.demands.insert(format!(
                         "{}, which it could replace with a link to any path of the radiator",
@@ -64,6 +67,7 @@ impl HostAccess {
                 return Err(StoreError::Refused(format!("it mounts {path}, which is outside its folder")));
             }
         }
+
         for mount in app.all_parts().flat_map(|part| &part.mounts) {
             match &mount.source {
                 MountSource::Volume { .. } => {}
@@ -73,7 +77,10 @@ impl HostAccess {
                 _ => drop(access.demands.insert(format!("the mount at {}", printable(&mount.path)))),
             }
         }
-        access.demands.extend(access.uses_socket.then(|| "Docker's socket".to_owned()));
+
+        if access.uses_socket {
+            access.demands.insert("Docker's socket".to_owned());
+        }
         Ok(access)
     }
 

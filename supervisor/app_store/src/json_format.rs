@@ -46,6 +46,7 @@ fn service(given: &Value) -> Value {
         };
         keys.insert(snake_case(key), value);
     }
+
     keys.insert(
         "x-runtipi".into(),
         json!({ "is_main": given["isMain"], "internal_port": given["internalPort"] }),

@@ -19,21 +19,21 @@ pub(crate) const COMPOSE_FILE: &str = "compose.yaml";
 pub(crate) const ENV_FILE: &str = ".env";
 const SOCKET_LINE: &str = "docker_socket: root-on-every-radiator";
 
-/// Where a port goes that is taken: so much higher, or to the next free one after that.
+/// A taken port below 1024 moves up by this much, or to the next free port after that.
 const PORT_STEP: u16 = 8000;
 
 pub struct AppChoices {
-    /// Of the app, and of its folder beside home.yaml.
+    /// The name of the app, and of its folder beside home.yaml.
     pub name: ServiceName,
-    /// Its host name; `None`: its port is published instead.
+    /// The app's host name, or `None` if its port is published instead.
     pub site: Option<String>,
     /// Whether its port is published beside the site.
     pub keeps_port: bool,
     /// The web server's port for HTTPS.
     pub https_port: u16,
-    /// By variable.
+    /// The person's answers, by variable.
     pub answers: BTreeMap<String, String>,
-    /// `None`: its media are in its own volume.
+    /// The folder for the app's media, or `None` if they are in its own volume.
     pub media: Option<MediaChoice>,
     pub home_address: IpAddr,
     pub time_zone: String,
@@ -53,7 +53,7 @@ impl AppChoices {
         }
 
         // Which secrets there are does not depend on the values.
-        let mut trial = of_runtipi(entry, self);
+        let mut trial = runtipi_variables(entry, self);
         for field in entry.fields() {
             let set = if field.is_secret() { Substitution::set_secret } else { Substitution::set };
             set(&mut trial, &field.env_variable, &stand_in(&field.env_variable));
@@ -84,9 +84,9 @@ pub struct NewProject {
     pub lines: Vec<String>,
     /// The values to seal, by the names of their secrets.
     pub secrets: BTreeMap<String, String>,
-    /// Those of [`AppChoices::kept_secrets`] that it uses.
+    /// The [`AppChoices::kept_secrets`] that the project uses.
     pub kept_secrets: BTreeSet<String>,
-    /// Those of `secrets` with a value that nobody has answered: a random one, or a default.
+    /// The `secrets` with a value that nobody has answered: a random one, or a default.
     pub made_up_secrets: BTreeSet<String>,
     /// Whether a password is in its files, in clear.
     pub has_secrets_in_files: bool,
@@ -103,6 +103,7 @@ impl NewProject {
         if choices.site.is_some() && has_login_in_labels(entry) {
             return Err(StoreError::LoginInLabels);
         }
+
         let (mut substitution, mut compose) = substituted(entry, choices)?;
         let mut notes = Vec::from_iter(put_in_kept_images(&mut compose, choices)?);
         let mut text = format!(
@@ -111,6 +112,7 @@ impl NewProject {
             offer.store
         );
         append(&compose, 0, &mut text);
+
         let mut files = data_files(entry, &mut substitution)?;
         files.insert(COMPOSE_FILE.into(), (text + "\n").into_bytes());
         if !substitution.unsealed.is_empty() {
@@ -119,6 +121,7 @@ impl NewProject {
                 "It uses a password outside of `environment:`, so that is also in {name}/.env, in clear."
             ));
         }
+
         let app = read(name, &files)?;
         let access = HostAccess::of(&compose, &app, choices.media.as_ref())?;
         let mounted = app.contents.values().filter_map(|content| match &content.origin {
@@ -127,6 +130,7 @@ impl NewProject {
         });
         let mounted: Vec<String> = mounted.collect();
         notes.extend(media_note(choices.media.as_ref(), &access, &mounted).map(str::to_owned));
+
         let lines = vec![format!("compose: ./{name}")];
         let secrets = BTreeMap::new();
         let mut project = Self {
@@ -140,14 +144,21 @@ impl NewProject {
             demands: access.demands,
             notes,
         };
+
         project.add_site(entry, choices, &mut substitution)?;
         project.add_ports(&app, &choices.taken_ports);
         let paths = Vec::from_iter(access.paths.iter().map(|path| quoted(&path.replace('$', "$$"))));
-        project.lines.extend((!paths.is_empty()).then(|| format!("host: [ {} ]", paths.join(", "))));
-        project.lines.extend(access.uses_socket.then(|| SOCKET_LINE.to_owned()));
+        if !paths.is_empty() {
+            project.lines.push(format!("host: [ {} ]", paths.join(", ")));
+        }
+        if access.uses_socket {
+            project.lines.push(SOCKET_LINE.to_owned());
+        }
         // An external network is among the demands, to which a person agrees.
-        let has_no_vpn = app.caveats.contains(&thermidor_model::spec::Caveat::NoVpn);
-        project.lines.extend(has_no_vpn.then(|| "accept: [ no-vpn ]".to_owned()));
+        if app.caveats.contains(&thermidor_model::spec::Caveat::NoVpn) {
+            project.lines.push("accept: [ no-vpn ]".to_owned());
+        }
+
         project.add_secrets(choices, substitution);
         Ok(project)
     }
@@ -183,11 +194,14 @@ impl NewProject {
         let no_port = || StoreError::Refused("it names no port for a web site".to_owned());
         let main = entry.main.as_ref().ok_or_else(no_port)?;
         let port: u16 = substitution.expanded(&main.port)?.parse().map_err(|_| no_port())?;
-        let tls = match entry.config.https {
-            true => ", tls: true",
-            // `web:` would expect TLS on some of these.
-            false if port % 1000 == 443 => ", tls: false",
-            false => "",
+
+        let tls = if entry.config.https {
+            ", tls: true"
+        } else if port % 1000 == 443 {
+            // `web:` would expect TLS on some of these ports.
+            ", tls: false"
+        } else {
+            ""
         };
         self.lines.push(format!(
             "web: {{ name: {}, part: {}, port: {port}{tls} }}",
@@ -207,7 +221,10 @@ impl NewProject {
             changes.push(format!("{port}: {free}"));
             self.notes.push(format!("The home uses port {port} already, so the app gets {free} instead."));
         }
-        self.lines.extend((!changes.is_empty()).then(|| format!("ports: {{ {} }}", changes.join(", "))));
+        if !changes.is_empty() {
+            self.lines.push(format!("ports: {{ {} }}", changes.join(", ")));
+        }
+
         let own = Vec::from_iter(own);
         let ranges = own.chunk_by(|a, b| a + 1 == *b).map(|run| match run {
             [first, .., last] => format!("{first}-{last}"),
@@ -221,7 +238,10 @@ impl NewProject {
     fn add_secrets(&mut self, choices: &AppChoices, substitution: Substitution) {
         let Substitution { sealed, sealed_from, .. } = substitution;
         let is_answered = |variable: &String| choices.answers.get(variable).is_some_and(|it| !it.is_empty());
-        self.lines.extend((!sealed.is_empty()).then(|| "environment:".to_owned()));
+        if !sealed.is_empty() {
+            self.lines.push("environment:".to_owned());
+        }
+
         for (variable, value) in sealed {
             let secret = secret_name(&choices.name, &variable);
             self.lines.push(format!("  {}: secret:{secret}", quoted(&variable)));
@@ -290,7 +310,7 @@ fn data_folder(entry: &StoreEntry) -> &'static str {
 }
 
 fn substituted(entry: &StoreEntry, choices: &AppChoices) -> Result<(Substitution, Value), StoreError> {
-    let mut substitution = of_runtipi(entry, choices);
+    let mut substitution = runtipi_variables(entry, choices);
     let known = || entry.fields().iter().map(|field| field.env_variable.as_str());
     if let Some(given) = choices.answers.keys().find(|given| known().all(|name| name != *given)) {
         return Err(StoreError::UnknownQuestion {
@@ -298,6 +318,7 @@ fn substituted(entry: &StoreEntry, choices: &AppChoices) -> Result<(Substitution
             known: known().map(str::to_owned).collect(),
         });
     }
+
     let kept = choices.kept_variables(entry)?;
     for field in entry.fields() {
         if kept.contains(&field.env_variable) {
@@ -310,6 +331,7 @@ fn substituted(entry: &StoreEntry, choices: &AppChoices) -> Result<(Substitution
             value => substitution.set(&field.env_variable, value),
         }
     }
+
     let mut compose =
         without_runtipi(&entry.compose, entry.main.as_ref(), choices.site.is_none() || choices.keeps_port)?;
     substitution.apply(&mut compose, &[])?;
@@ -317,7 +339,7 @@ fn substituted(entry: &StoreEntry, choices: &AppChoices) -> Result<(Substitution
 }
 
 /// The variables that Runtipi gives every app.
-fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
+fn runtipi_variables(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
     let site = choices.site.as_deref();
     let address = choices.home_address.to_string();
     let port = entry.config.port.unwrap_or(PORT_STEP);
@@ -327,11 +349,13 @@ fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
         (Some(site), port) => format!("{site}:{port}"),
         (None, _) => std::net::SocketAddr::new(choices.home_address, port).to_string(),
     };
+
     let media = match &choices.media {
         Some(media) if is_rooted(&media.path) => media.path.clone(),
         Some(media) => format!("../{}", media.path),
         None => "./media".to_owned(),
     };
+
     let mut substitution = Substitution::default();
     for (name, value) in [
         ("APP_ID", choices.name.as_str()),
@@ -354,7 +378,7 @@ fn of_runtipi(entry: &StoreEntry, choices: &AppChoices) -> Substitution {
     substitution
 }
 
-/// Labels are dropped, in whichever of the store's formats they are written.
+/// Whether Traefik's labels, in any of the store's formats, put a login or filter before the site. Labels are dropped.
 fn has_login_in_labels(entry: &StoreEntry) -> bool {
     const KINDS: [&str; 5] =
         [".basicauth.", ".digestauth.", ".forwardauth.", ".ipallowlist.", ".ipwhitelist."];

@@ -21,12 +21,12 @@ const PATH_MAX_BYTES: u64 = 4096;
 const ID_MAX_BYTES: usize = 64;
 
 pub struct Store {
-    /// Without a login that its URL may have.
+    /// The store's name in messages, without a login that its URL may have.
     name: String,
     path: PathBuf,
 }
 
-/// Gets an entry's id, the path of a file in it, and the content; `None` for a link or a device.
+/// Gets an entry's id, the path of a file in it, and the content, which is `None` for a link or a device.
 type Visitor<'a> = &'a mut dyn FnMut(&str, &str, Option<&mut dyn Read>) -> io::Result<()>;
 
 impl Store {
@@ -48,9 +48,14 @@ impl Store {
     pub fn apps(&self) -> Result<Vec<StoreApp>, StoreError> {
         let mut apps = Vec::new();
         self.visit(&mut |id, path, content| {
-            let Some(content) = content.filter(|_| path == CONFIG) else { return Ok(()) };
+            let Some(content) = content else { return Ok(()) };
+            if path != CONFIG {
+                return Ok(());
+            }
+
             match serde_json::from_slice::<EntryConfig>(&read_up_to(content, TEXT_MAX_BYTES as u64)?) {
-                Ok(config) => apps.extend(config.is_offered().then(|| config.line(id))),
+                Ok(config) if config.is_offered() => apps.push(config.line(id)),
+                Ok(_) => {}
                 Err(_) => apps.push(StoreApp {
                     id: id.into(),
                     title: id.into(),
@@ -59,6 +64,7 @@ impl Store {
             }
             Ok(())
         })?;
+
         apps.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(apps)
     }
@@ -70,10 +76,12 @@ impl Store {
             if id != wanted || !is_needed(path) {
                 return Ok(());
             }
+
             let is_plain = |step: &str| !matches!(step, "" | "." | "..") && !step.contains(char::is_control);
             let Some(content) = content.filter(|_| path.split('/').all(is_plain)) else {
                 return Err(io::Error::other(format!("{id}/{path} is not a plain file within its entry")));
             };
+
             let bytes = read_up_to(content, room + 1)?;
             if bytes.len() as u64 > room || files.len() == ENTRY_FILES_MAX {
                 return Err(io::Error::other(format!(
@@ -84,7 +92,11 @@ impl Store {
             files.insert(path.to_owned(), bytes);
             Ok(())
         })?;
-        (!files.is_empty()).then(|| StoreEntry::of(wanted, &self.name, files)).transpose()
+
+        if files.is_empty() {
+            return Ok(None);
+        }
+        StoreEntry::of(wanted, &self.name, files).map(Some)
     }
 
     fn visit(&self, visitor: Visitor<'_>) -> Result<(), StoreError> {
@@ -97,11 +109,13 @@ impl Store {
             let is_id = is_compose_name(id) && id.len() <= ID_MAX_BYTES;
             if is_id { visitor(id, path, content) } else { Ok(()) }
         };
+
         let visited = if self.path.is_dir() {
             visit_folder(&self.path.join("apps"), &mut counting)
         } else {
             visit_archive(&self.path, &mut counting)
         };
+
         let why = match visited {
             Ok(()) if count > 0 => return Ok(()),
             Ok(()) => io::Error::other("it has no entries in a folder `apps`"),
@@ -118,14 +132,14 @@ fn read_up_to(content: &mut dyn Read, limit: u64) -> io::Result<Vec<u8>> {
 }
 
 fn visit_folder(apps: &Path, visitor: Visitor<'_>) -> io::Result<()> {
-    let mut open = Vec::from_iter((apps.is_dir() && !apps.is_symlink()).then(PathBuf::new));
-    while let Some(folder) = open.pop() {
+    let mut pending = Vec::from_iter((apps.is_dir() && !apps.is_symlink()).then(PathBuf::new));
+    while let Some(folder) = pending.pop() {
         for file in fs::read_dir(apps.join(&folder))? {
             let file = file?;
             let below = folder.join(file.file_name());
             let kind = file.file_type()?;
             if kind.is_dir() {
-                open.push(below);
+                pending.push(below);
             } else if let Some((id, path)) = below.to_string_lossy().split_once('/') {
                 if kind.is_file() {
                     visitor(id, path, Some(&mut File::open(file.path())?))?
@@ -147,6 +161,7 @@ fn visit_archive(file: &Path, visitor: Visitor<'_>) -> io::Result<()> {
         if record.raw_file_position().saturating_add(record.size()) > UNPACKED_MAX_MIB << 20 {
             return Err(io::Error::other(format!("it unpacks to more than {UNPACKED_MAX_MIB} MiB")));
         }
+
         let kind = record.header().entry_type();
         if kind.is_gnu_longname() {
             long_name = Some(read_up_to(&mut record, PATH_MAX_BYTES)?);

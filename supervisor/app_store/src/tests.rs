@@ -83,6 +83,7 @@ fn the_three_formats_give_the_same_app() {
         "environment": [{ "key": "URL", "value": "https://${APP_DOMAIN}" }, { "key": "TZ", "value": "${TZ}" }],
         "addPorts": [{ "hostPort": 53, "containerPort": 53, "udp": true }],
     }] });
+
     let app = |files: &[(&str, &str)]| {
         let store = store_with(json!([]), files);
         declared(&project(&store, &choices(&[])).unwrap(), store.path())
@@ -108,10 +109,12 @@ fn secrets_are_sealed_answers_stay_text_and_the_shell_stays_private() {
         fields,
         &[(YAML, &compose), ("data/a.conf.template", "{{TITLE}} {{other}}"), ("data/db/.gitkeep", "")],
     );
+
     let odd = r#"é "a': ${OF_SHELL} \n #"#;
     let project = project(&store, &choices(&[("TITLE", odd), ("PASS", odd)])).unwrap();
     let service = declared(&project, store.path());
     let part = main_part(&service);
+
     let key = &project.secrets["apps/notes/key"];
     assert_eq!((key.len(), &project.secrets["apps/notes/db"]), (40, &format!("pg://a:{key}@db")));
     assert!(matches!(&part.environment["DB"], EnvValue::Secret(name) if name.0 == "apps/notes/db"));
@@ -121,6 +124,7 @@ fn secrets_are_sealed_answers_stay_text_and_the_shell_stays_private() {
         (&EnvValue::Plain(odd.into()), &Some(vec![odd.to_owned()]))
     );
     assert!(!serde_json::to_string(part).unwrap().contains("private"));
+
     let folder = store.path().join("notes");
     assert_eq!(fs::read_to_string(folder.join("data/a.conf")).unwrap(), format!("{odd} {{{{other}}}}"));
     assert_eq!(
@@ -165,6 +169,7 @@ fn whatever_reaches_beyond_a_container_needs_consent() {
     let demands = |compose: &str| {
         project(&store_with(fields.clone(), &[(YAML, compose)]), &choices(&[])).unwrap().demands.len()
     };
+
     for keys in [
         "privileged: true",
         "pid: host",
@@ -181,6 +186,7 @@ fn whatever_reaches_beyond_a_container_needs_consent() {
     ] {
         assert_eq!(demands(&with_keys(keys)), 1, "{keys}");
     }
+
     assert_eq!(demands(&(with_keys("networks: [ n ]") + "\nnetworks: { n: { external: true } }")), 1);
     assert_eq!(demands(&(with_keys("volumes: [ 'v:/v' ]") + "\nvolumes: { v: { name: other } }")), 1);
     assert_eq!(
@@ -205,6 +211,7 @@ fn an_entry_stays_within_its_folder() {
         let store = store_with(json!([]), &[(YAML, &with_keys(keys))]);
         assert!(matches!(project(&store, &choices(&[])), Err(StoreError::Refused(_))), "{keys}");
     }
+
     let store = store_with(json!([]), &[(YAML, PLAIN), ("data/a", "")]);
     symlink("../config.json", store.path().join("apps/notes/data/link")).unwrap();
     assert!(matches!(project(&store, &choices(&[])), Err(StoreError::Unreadable { .. })));
@@ -221,6 +228,7 @@ fn taken_ports_move_and_media_stay_on_the_radiator() {
         taken_ports: [443, 8100].into(),
         ..choices(&[])
     };
+
     let project = project(&store, &choices).unwrap();
     assert!(project.demands.is_empty());
     assert_eq!(project.lines[1..], ["ports: { 443: 8443 }", "host: [ /mnt/nas ]"]);
@@ -277,7 +285,7 @@ fn a_network_with_the_name_of_another_apps_needs_consent() {
     }
 }
 
-/// The entry with one more file, whose path the archive's writer does not check.
+/// Packs the entry with one more file, whose path the archive's writer does not check.
 fn archive(store: &TempDir, path: &str, size: u64) -> Vec<u8> {
     let mut tar = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast()));
     tar.append_dir_all("store-main", store.path()).unwrap();
@@ -296,6 +304,7 @@ fn an_archive_is_downloaded_once_and_its_paths_and_size_are_checked() {
     let store = store_with(json!([]), &[(YAML, PLAIN), (&long, "x")]);
     let cache = tempfile::tempdir().unwrap();
     let packed = archive(&store, "data/a", 0);
+
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/store.tar.gz", server.local_addr().unwrap());
     std::thread::spawn(move || {
@@ -303,14 +312,16 @@ fn an_archive_is_downloaded_once_and_its_paths_and_size_are_checked() {
         BufReader::new(&client).lines().find(|line| line.as_ref().unwrap().is_empty());
         client.write_all(&[b"HTTP/1.0 200 OK\r\n\r\n", &packed[..]].concat()).unwrap();
     });
+
     let open = |given: &str| Store::open(given, cache.path(), cache.path()).unwrap();
     assert_eq!(open(&url).apps().unwrap()[0].title, "Notes [2J services:");
     assert_eq!(open(&url).entry("notes").unwrap().unwrap().files[&long], b"x");
-    for (path, size, why) in
+
+    for (path, size, reason) in
         [("data/../../a", 0, "not a plain file"), ("data/a", 2 << 30, "more than 1024 MiB")]
     {
         fs::write(cache.path().join("bad"), archive(&store, path, size)).unwrap();
-        assert!(open("bad").entry("notes").err().unwrap().to_string().contains(why), "{why}");
+        assert!(open("bad").entry("notes").err().unwrap().to_string().contains(reason), "{reason}");
     }
 }
 
@@ -331,9 +342,11 @@ fn an_app_without_pages_publishes_its_port_unless_it_needs_a_web_server() {
         let entry = Store::open(".", store.path(), store.path()).unwrap().entry("notes").unwrap().unwrap();
         assert_eq!(entry.offer.has_site, needs_site);
         assert_eq!(entry.has_site_and_port_in_scripts(), !needs_site);
+
         let both = project(&store, &AppChoices { keeps_port: true, ..choices(&[]) }).unwrap();
         let both = declared(&both, tempfile::tempdir().unwrap().path());
         assert_eq!((both.web[0].port, main_part(&both).ports[0].published), (6167, 6167));
+
         let choices = AppChoices { site: needs_site.then(|| "notes.lan".into()), ..choices(&[]) };
         let service = declared(&project(&store, &choices).unwrap(), store.path());
         let port = if needs_site { service.web[0].port } else { main_part(&service).ports[0].target };

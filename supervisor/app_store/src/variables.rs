@@ -11,6 +11,7 @@ const MARK: char = '\0';
 
 /// Leaves room for the app's name in the name of a sealed secret.
 const SECRET_NAME_MAX: usize = 48;
+
 const SECRETS_MAX: usize = 100;
 
 /// Values by the name of their variable.
@@ -18,14 +19,14 @@ pub(crate) type Values = BTreeMap<String, String>;
 
 #[derive(Default)]
 pub(crate) struct Substitution {
-    /// A secret has its marked name here.
+    /// The value of each variable. A secret has its marked name here instead.
     marked: Values,
     secrets: Values,
     /// The variables that the result needs from sealed secrets.
     pub sealed: Values,
-    /// For each of them, the entry's secret variables that it contains.
+    /// For each sealed variable, the entry's secret variables that it contains.
     pub sealed_from: BTreeMap<String, BTreeSet<String>>,
-    /// Those that it needs from `.env`, because they are used where no sealed secret can be.
+    /// The variables that the result needs from `.env`, because they are used where no sealed secret can be.
     pub unsealed: Values,
     /// Whether a template has got a secret in clear.
     pub has_rendered_secret: bool,
@@ -64,32 +65,34 @@ impl Substitution {
 
     fn revealed(&mut self, marked: &str) -> Result<String, StoreError> {
         let mut whole = String::new();
-        for (index, piece) in marked.split(MARK).enumerate() {
-            let piece = if index % 2 == 0 { piece.to_owned() } else { self.secrets[piece].clone() };
-            self.count(&piece)?;
-            whole.push_str(&piece);
+        for (index, segment) in marked.split(MARK).enumerate() {
+            let segment = if index % 2 == 0 { segment.to_owned() } else { self.secrets[segment].clone() };
+            self.count(&segment)?;
+            whole.push_str(&segment);
         }
         Ok(whole)
     }
 
     /// Fills in a `.template` file, which has its variables as `{{NAME}}`.
     pub fn rendered(&mut self, template: &str) -> Result<String, StoreError> {
-        let mut pieces = template.split("{{");
-        let mut whole = pieces.next().unwrap_or_default().to_owned();
-        for piece in pieces {
-            match piece.split_once("}}").and_then(|(name, rest)| Some((self.marked.get(name)?.clone(), rest)))
+        let mut segments = template.split("{{");
+        let mut whole = segments.next().unwrap_or_default().to_owned();
+        for segment in segments {
+            match segment
+                .split_once("}}")
+                .and_then(|(name, rest)| Some((self.marked.get(name)?.clone(), rest)))
             {
                 Some((value, rest)) => {
                     self.has_rendered_secret |= value.contains(MARK);
                     whole.extend([self.revealed(&value)?.as_str(), rest]);
                 }
-                None => whole.extend(["{{", piece]),
+                None => whole.extend(["{{", segment]),
             }
         }
         Ok(whole)
     }
 
-    /// `path` has the keys above `value`.
+    /// Replaces the variables in `value` and everything below it. `path` has the keys above `value`.
     pub fn apply(&mut self, value: &mut Value, path: &[&str]) -> Result<(), StoreError> {
         match value {
             Value::String(text) => {
@@ -103,6 +106,7 @@ impl Substitution {
                 entries.retain(|key, value| {
                     !is_environment || !value.is_null() || self.marked.contains_key(key)
                 });
+
                 for (key, value) in entries {
                     refuse_controls(key, &[])?;
                     if key == "<<" {
@@ -121,24 +125,25 @@ impl Substitution {
 
     /// A value as the Compose file has it. A container's variable that contains a secret is sealed whole.
     fn written(&mut self, marked: &str, path: &[&str]) -> Result<String, StoreError> {
-        let pieces: Vec<&str> = marked.split(MARK).collect();
+        let segments: Vec<&str> = marked.split(MARK).collect();
         if let (["services", _, "environment", _], ["", name, ""])
-        | (["services", _, "environment", name], [_, _, ..]) = (path, &pieces[..])
+        | (["services", _, "environment", name], [_, _, ..]) = (path, &segments[..])
         {
             let value = self.revealed(marked)?;
             let variable = add_value(&mut self.sealed, name, "", value);
-            let secrets = pieces.iter().skip(1).step_by(2).map(|secret| (*secret).to_owned());
+            let secrets = segments.iter().skip(1).step_by(2).map(|secret| (*secret).to_owned());
             self.sealed_from.entry(variable.clone()).or_default().extend(secrets);
             return Ok(format!("${{{variable}}}"));
         }
-        let piece = |(index, piece): (usize, &&str)| match index % 2 {
-            0 => piece.replace('$', "$$"),
+
+        let segment = |(index, segment): (usize, &&str)| match index % 2 {
+            0 => segment.replace('$', "$$"),
             _ => format!(
                 "${{{}}}",
-                add_value(&mut self.unsealed, piece, "__UNSEALED", self.secrets[*piece].clone())
+                add_value(&mut self.unsealed, segment, "__UNSEALED", self.secrets[*segment].clone())
             ),
         };
-        Ok(pieces.iter().enumerate().map(piece).collect())
+        Ok(segments.iter().enumerate().map(segment).collect())
     }
 }
 
@@ -151,6 +156,7 @@ fn add_value(values: &mut Values, wanted: &str, suffix: &str, value: String) -> 
         stem.insert_str(0, "APP_");
     }
     stem.truncate(SECRET_NAME_MAX);
+
     let mut name = format!("{stem}{suffix}");
     let mut number = 1;
     while values.get(&name).is_some_and(|other| *other != value) {

@@ -8,7 +8,7 @@ const LEADING: [&str; 2] = ["services", "image"];
 /// YAML takes these for something other than text.
 const RESERVED: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
 
-/// A text as a YAML string, in quotes unless it is a simple word or path.
+/// Returns a text as a YAML string, in quotes unless it is a simple word or path.
 pub fn quoted(text: &str) -> String {
     let is_plain = (text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '/')
         || text.starts_with("./"))

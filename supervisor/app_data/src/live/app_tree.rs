@@ -1,4 +1,4 @@
-//! An app's files as the rule about databases reads them, across the line.
+//! Shows an app's files as a [`FileTree`] over the connection to its radiator, so that databases can be recognised.
 
 use super::asking::{UnexpectedAnswer, entry_at, list_folder};
 use super::container_paths::PartView;
@@ -11,24 +11,26 @@ use std::path::{Path, PathBuf};
 use thermidor_backup::volume_files::databases::{FileTree, TreeEntry, TreeListing};
 
 pub(super) struct AppTree<'a> {
-    pub line: &'a mut dyn Destination,
-    /// With it, paths are those in a container; without, those in the volume.
+    pub connection: &'a mut dyn Destination,
+    /// With a view, paths are those in a container. Without one, they are those in the volume.
     pub view: Option<&'a PartView>,
 }
 
 impl AppTree<'_> {
-    /// `None` if the path is not in the volume.
+    /// Returns the place of a path in the volume, or `None` if it is not in the volume.
     fn place(&self, path: &Path) -> Option<PathBuf> {
-        self.view.map_or(Some(path.to_owned()), |view| view.place(path).ok())
+        let Some(view) = self.view else { return Some(path.to_owned()) };
+        view.place(path).ok()
     }
 
     fn entry(&mut self, path: &Path) -> anyhow::Result<Option<ListedEntry>> {
-        self.place(path).map_or(Ok(None), |place| entry_at(self.line, &place))
+        let Some(place) = self.place(path) else { return Ok(None) };
+        entry_at(self.connection, &place)
     }
 
-    /// It is none if a link or a file is on the way to it.
+    /// Whether `place` is a folder, with no link or file on the way to it.
     fn is_folder(&mut self, place: &Path) -> anyhow::Result<bool> {
-        match LiveOrder::Versions(vec![RawPath::of(place)]).ask(self.line, &[])? {
+        match LiveOrder::Versions(vec![RawPath::of(place)]).ask(self.connection, &[])? {
             LiveAnswer::Versions(versions) => Ok(versions == [EntryVersion::Folder]),
             _ => Err(UnexpectedAnswer.into()),
         }
@@ -41,7 +43,7 @@ impl AppTree<'_> {
         {
             let mut position = Some(0);
             while let Some(from) = position {
-                let (entries, next) = list_folder(self.line, &place, from)?;
+                let (entries, next) = list_folder(self.connection, &place, from)?;
                 listing.extend(entries.iter().map(|entry| (entry.name.as_path().into(), tree_entry(entry))));
                 position = next;
             }
@@ -61,7 +63,7 @@ impl AppTree<'_> {
 
     fn first_bytes(&mut self, file: &Path) -> anyhow::Result<Vec<u8>> {
         let Some(place) = self.place(file) else { return Ok(Vec::new()) };
-        match LiveOrder::Head(RawPath::of(place)).ask(self.line, &[])? {
+        match LiveOrder::Head(RawPath::of(place)).ask(self.connection, &[])? {
             LiveAnswer::Head(bytes) => Ok(bytes),
             _ => Err(UnexpectedAnswer.into()),
         }

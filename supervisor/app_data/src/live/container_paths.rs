@@ -23,7 +23,7 @@ fn listed(paths: &BTreeSet<PathBuf>) -> String {
     if all.is_empty() { "no mounts".into() } else { all.join(", ") }
 }
 
-/// Absolute, and without `.` and `..`.
+/// Makes a path absolute, and resolves its `.` and `..`.
 pub fn rooted(path: impl AsRef<Path>) -> PathBuf {
     let mut whole = PathBuf::from("/");
     for step in path.as_ref().components() {
@@ -36,7 +36,7 @@ pub fn rooted(path: impl AsRef<Path>) -> PathBuf {
     whole
 }
 
-/// `Path::join`, but nothing adds no slash.
+/// Like `Path::join`, but an empty `below` adds no slash.
 pub(super) fn joined(folder: &Path, below: &Path) -> PathBuf {
     if below.as_os_str().is_empty() { folder.to_owned() } else { folder.join(below) }
 }
@@ -44,9 +44,9 @@ pub(super) fn joined(folder: &Path, below: &Path) -> PathBuf {
 /// What one part sees of one volume.
 #[derive(Debug, Default)]
 pub struct PartView {
-    /// Whose volume it is, if not the app's own.
+    /// The shared folder that owns the volume, or `None` for the app's own volume.
     pub shared_folder: Option<ServiceName>,
-    /// By path in the container; `None`: a mount that is not in the volume.
+    /// The place in the volume of each mount point in the container, or `None` for a mount outside the volume.
     mounts: BTreeMap<PathBuf, Option<PathBuf>>,
     /// The files of the volume that any part mounts singly.
     files: BTreeSet<PathBuf>,
@@ -67,20 +67,24 @@ impl PartView {
             let mounts = BTreeMap::from([(PathBuf::from("/"), Some(PathBuf::from(FOLDER_CONTENT)))]);
             return Ok(Self { mounts, ..Self::default() });
         }
+
         if let Some(part) = part.filter(|part| !app.parts.contains_key(*part)) {
             let parts = app.parts.keys().cloned().collect();
             return Err(ContainerPathError::UnknownPart { part: part.to_owned(), parts });
         }
-        let meant = app.parts.keys().filter(|name| part.is_none_or(|part| part == *name));
-        let mut views: Vec<_> = meant.map(|name| (name, Self::of(app, images, name, path))).collect();
+
+        let candidates = app.parts.keys().filter(|name| part.is_none_or(|part| part == *name));
+        let mut views: Vec<_> = candidates.map(|name| (name, Self::of(app, images, name, path))).collect();
         let mounted = views.iter().flat_map(|(_, view)| view.reachable.iter().cloned()).collect();
         views.retain(|(_, view)| view.place(path).is_ok());
+
         let differ =
             |a: &Self, b: &Self| a.shared_folder != b.shared_folder || a.place(path) != b.place(path);
         if views.windows(2).any(|pair| differ(&pair[0].1, &pair[1].1)) {
             let parts = views.into_iter().map(|(name, _)| name.clone()).collect();
             return Err(ContainerPathError::Ambiguous { path: path.to_owned(), parts });
         }
+
         let fullest =
             views.into_iter().map(|(_, view)| view).max_by_key(|view| view.mounts_below(path).count());
         fullest.ok_or_else(|| ContainerPathError::Outside { path: path.to_owned(), mounted })
@@ -97,6 +101,7 @@ impl PartView {
         let all = of_image.chain(declared).chain(part.options.tmpfs.keys().map(|path| (path, None, None)));
         let all: BTreeMap<PathBuf, (Option<&ServiceName>, Option<&String>)> =
             all.map(|(path, folder, at)| (rooted(path), (folder, at))).collect();
+
         let shared = wanted.ancestors().find_map(|point| all.get(point)).and_then(|(folder, _)| *folder);
         Self {
             shared_folder: shared.cloned(),
@@ -131,7 +136,7 @@ impl PartView {
         self.mounts.iter().filter(|(_, at)| at.is_some()).map(|(path, _)| path.clone())
     }
 
-    /// By the innermost mount that contains it.
+    /// Returns the place of a path in the volume, according to the innermost mount that contains it.
     pub fn place(&self, path: &Path) -> Result<PathBuf, ContainerPathError> {
         match self.mounts.iter().rev().find_map(|(point, at)| Some((at, path.strip_prefix(point).ok()?))) {
             Some((Some(at), below)) => Ok(joined(at, below)),

@@ -18,10 +18,10 @@ use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
 use thermidor_host::advised::Advised;
 
-/// A file is taken from an inbox once it has not changed for so long, s.
+/// A file is taken from an inbox once it has not changed for this many seconds.
 pub const QUIET_S: i64 = 30;
 
-/// What programs call a file until it is complete.
+/// The extensions that programs give a file until it is complete.
 const UNFINISHED: [&str; 5] = ["tmp", "part", "partial", "filepart", "crdownload"];
 
 /// What a `cp` has done.
@@ -29,11 +29,11 @@ const UNFINISHED: [&str; 5] = ["tmp", "part", "partial", "filepart", "crdownload
 pub struct CopyTally {
     pub files: u64,
     pub bytes: u64,
-    /// Not copied, because they changed meanwhile.
+    /// The files that were not copied, because they changed meanwhile.
     pub changing: SomePaths,
-    /// Not moved, because the app still has files of these names.
+    /// The files that were not moved, because the app still has files of these names.
     pub in_the_way: SomePaths,
-    /// Not moved, because an inbox delivers file by file.
+    /// The databases that were not moved, because an inbox delivers file by file.
     pub databases: SomePaths,
     /// Sockets, pipes, devices, links that lead out of a copy, and mounts that are not in the volume.
     pub skipped: SomePaths,
@@ -56,7 +56,8 @@ impl CopyEnds<'_> {
     ) -> anyhow::Result<&Path> {
         let ends_with =
             |path: &Path, end: &str| path.as_os_str().as_encoded_bytes().ends_with(end.as_bytes());
-        let (to, must_be_folder) = (self.to.display(), ends_with(self.to, "/") || ends_with(self.to, "/."));
+        let to = self.to.display();
+        let must_be_folder = ends_with(self.to, "/") || ends_with(self.to, "/.");
         match is_to_folder {
             Some(true) if is_from_folder && ends_with(self.from, "/.") => Ok(Path::new("")),
             Some(true) => Ok(Path::new(self.from.file_name().unwrap_or_default())),
@@ -70,7 +71,7 @@ impl CopyEnds<'_> {
 /// What is to be copied from this machine.
 pub struct Outgoing {
     source: DataSource,
-    /// For an inbox: a file must not have changed since this time (s), nor be among those that are being written.
+    /// The rule of an inbox: a file must not have changed since this Unix time, nor be among these open files.
     inbox: Option<(i64, HashSet<PathBuf>)>,
     pub entries: u64,
     pub bytes: u64,
@@ -86,19 +87,20 @@ impl Outgoing {
         let open = source.open()?;
         let inbox =
             quiet_since.map(|since| open_for_writing(origin).map(|open| (since, open))).transpose()?;
-        let mut all =
+        let mut outgoing =
             Self { source: source.clone(), inbox, entries: 0, bytes: 0, unfinished: SomePaths::default() };
+
         open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
-            if all.takes(&open, entry) {
-                all.entries += 1;
-                all.bytes += if entry.about.is_file() { open.data_bytes(entry)? } else { 0 };
+            if outgoing.takes(&open, entry) {
+                outgoing.entries += 1;
+                outgoing.bytes += if entry.about.is_file() { open.data_bytes(entry)? } else { 0 };
             } else if entry.about.is_file() && !is_hidden(&entry.at) {
-                all.unfinished.add(&open.shown(entry));
+                outgoing.unfinished.add(&open.shown(entry));
             }
             Ok(())
         })?;
-        Ok(all)
+        Ok(outgoing)
     }
 
     fn takes(&self, open: &OpenSource<'_>, entry: &SourceEntry) -> bool {
@@ -116,12 +118,12 @@ impl Outgoing {
 
     pub fn send(
         &self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         view: &PartView,
         ends: &CopyEnds<'_>,
     ) -> anyhow::Result<CopyTally> {
-        let (target, is_new) = self.target(line, view, ends)?;
-        let (free_bytes, _) = volume_facts(line)?;
+        let (target, is_new) = self.target(connection, view, ends)?;
+        let (free_bytes, _) = volume_facts(connection)?;
         // Files that replace others free their space batch by batch.
         ensure!(
             self.bytes <= free_bytes || (!is_new && ends.from.is_dir()),
@@ -130,39 +132,24 @@ impl Outgoing {
                 "raise its `size:` in home.yaml"
             )
         );
+
         let open = self.source.open()?;
         let mut tally = CopyTally::default();
 
         let source = CopyEnd { tree: &mut open.parent(), path: &open.below_parent(Path::new(""))? };
-        let destination = CopyEnd { tree: &mut AppTree { line, view: Some(view) }, path: &target };
+        let destination = CopyEnd { tree: &mut AppTree { connection, view: Some(view) }, path: &target };
         let databases = DatabaseCopies::plan(source, ends.from.is_dir(), destination, Path::new(""))?;
         let is_inbox = self.inbox.is_some();
         if !is_inbox {
-            databases.iter().try_for_each(|database| database.ensure_unused(line))?;
+            databases.iter().try_for_each(|database| database.ensure_unused(connection))?;
         }
         let is_in_database = |entry: &SourceEntry| {
             let database = databases.around(&open.below_parent(&entry.at)?);
             anyhow::Ok(database.is_some_and(|database| !(is_inbox && database.is_plain_file())))
         };
 
-        let mut count = |entry: &SourceEntry, outcome| {
-            match outcome {
-                UploadOutcome::Placed if entry.about.is_dir() => {}
-                UploadOutcome::Placed => {
-                    (tally.files, tally.bytes) = (tally.files + 1, tally.bytes + entry.about.len());
-                    if self.inbox.is_some() {
-                        let undeleted =
-                            || format!("can't delete {:?}, which the app has now", open.shown(entry));
-                        open.delete_if_unchanged(entry).with_context(undeleted)?;
-                    }
-                }
-                UploadOutcome::InTheWay => tally.in_the_way.add(&open.shown(entry)),
-                UploadOutcome::Changing => tally.changing.add(&open.shown(entry)),
-                UploadOutcome::Special => tally.skipped.add(&open.shown(entry)),
-            }
-            Ok(())
-        };
-        Upload::run(line, &open, &mut count, |upload| {
+        let mut count = |entry: &SourceEntry, outcome| self.record_outcome(&open, entry, outcome, &mut tally);
+        Upload::run(connection, &open, &mut count, |upload| {
             open.walk(&mut |step| match step {
                 WalkStep::Enter(entry, _) | WalkStep::Other(entry)
                     if self.takes(&open, entry) && !is_in_database(entry)? =>
@@ -183,7 +170,7 @@ impl Outgoing {
 
         for database in databases.iter() {
             if !is_inbox {
-                database.upload(line, view, &open, ends.keeps_owners, &mut tally)?;
+                database.upload(connection, view, &open, ends.keeps_owners, &mut tally)?;
             } else if !database.is_plain_file() {
                 tally.databases.add(&open.parent_path().join(database.source_path()));
             }
@@ -191,16 +178,41 @@ impl Outgoing {
         Ok(tally)
     }
 
+    /// Counts an uploaded entry, and deletes a file from the inbox once the app has it.
+    fn record_outcome(
+        &self,
+        open: &OpenSource<'_>,
+        entry: &SourceEntry,
+        outcome: UploadOutcome,
+        tally: &mut CopyTally,
+    ) -> anyhow::Result<()> {
+        match outcome {
+            UploadOutcome::Placed if entry.about.is_dir() => {}
+            UploadOutcome::Placed => {
+                tally.files += 1;
+                tally.bytes += entry.about.len();
+                if self.inbox.is_some() {
+                    let undeleted = || format!("can't delete {:?}, which the app has now", open.shown(entry));
+                    open.delete_if_unchanged(entry).with_context(undeleted)?;
+                }
+            }
+            UploadOutcome::InTheWay => tally.in_the_way.add(&open.shown(entry)),
+            UploadOutcome::Changing => tally.changing.add(&open.shown(entry)),
+            UploadOutcome::Special => tally.skipped.add(&open.shown(entry)),
+        }
+        Ok(())
+    }
+
     /// The path that the source gets in the container, and whether nothing is there yet.
     fn target(
         &self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         view: &PartView,
         ends: &CopyEnds<'_>,
     ) -> anyhow::Result<(PathBuf, bool)> {
         let mut is_folder = |path: &Path| {
             let place = view.place(path)?;
-            match entry_at(line, &place)?.map(|entry| entry.kind) {
+            match entry_at(connection, &place)?.map(|entry| entry.kind) {
                 Some(ListedKind::Link(to)) => {
                     bail!(Advised::new(
                         format!("{} is a link to {:?}", path.display(), to.as_path()),
@@ -212,13 +224,17 @@ impl Outgoing {
                 None => Ok(view.is_mount_point(path).then(|| !view.is_mounted_file(&place))),
             }
         };
+
         let to = super::container_paths::rooted(ends.to);
-        let found = is_folder(&to)?;
-        if let Some(above) = to.parent().filter(|_| found.is_none()) {
+        let is_to_folder = is_folder(&to)?;
+        if let Some(above) = to.parent()
+            && is_to_folder.is_none()
+        {
             ensure!(is_folder(above)? == Some(true), "there is no folder {}", above.display());
         }
-        let target = joined(&to, ends.name_inside(ends.from.is_dir(), found)?);
-        let is_new = entry_at(line, &view.place(&target)?)?.is_none();
+
+        let target = joined(&to, ends.name_inside(ends.from.is_dir(), is_to_folder)?);
+        let is_new = entry_at(connection, &view.place(&target)?)?.is_none();
         Ok((target, is_new))
     }
 }

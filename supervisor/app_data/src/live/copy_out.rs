@@ -21,25 +21,25 @@ use tempfile::NamedTempFile;
 use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::advised::Advised;
 
-/// Most levels of folders.
+/// The most levels of folders that are copied.
 pub(super) const DEPTH_MAX: usize = 200;
 
 /// How often a file is read that the app is changing.
-const ATTEMPTS: usize = 3;
+const READ_ATTEMPTS_MAX: usize = 3;
 
 #[derive(Debug, thiserror::Error)]
 #[error("it has nothing at {}", .0.display())]
 pub struct NothingThere(PathBuf);
 
-/// `owner` gets the copies, unless they keep their own.
+/// Copies a file or folder out of an app. `owner` gets the copies, unless they keep their owners.
 pub fn fetch(
-    line: &mut dyn Destination,
+    connection: &mut dyn Destination,
     view: &PartView,
     ends: &CopyEnds<'_>,
     owner: (u32, u32),
 ) -> anyhow::Result<CopyTally> {
     let from = rooted(ends.from);
-    let top = entry_at(line, &view.place(&from)?)?.ok_or_else(|| NothingThere(from.clone()))?;
+    let top = entry_at(connection, &view.place(&from)?)?.ok_or_else(|| NothingThere(from.clone()))?;
     match &top.kind {
         ListedKind::Link(to) => {
             bail!(Advised::new(
@@ -50,6 +50,7 @@ pub fn fetch(
         ListedKind::Special => bail!("{} is a socket, a pipe or a device", from.display()),
         _ => {}
     }
+
     let is_to_folder = ends.to.exists().then(|| ends.to.is_dir());
     let inside = ends.name_inside(top.kind == ListedKind::Folder, is_to_folder)?;
     ensure!(
@@ -57,6 +58,7 @@ pub fn fetch(
         "{} is neither a file nor a folder",
         ends.to.display()
     );
+
     let to = if is_to_folder.is_some() { ends.to.canonicalize()? } else { std::path::absolute(ends.to)? };
     let (folder, name) = match is_to_folder {
         Some(true) => (to.as_path(), inside),
@@ -68,15 +70,22 @@ pub fn fetch(
     // The destination may be inside a database's folder, so it is looked at from the top.
     let machine = OpenFolder::open(Path::new("/"))?;
     let folder = folder.canonicalize()?;
-    let source = CopyEnd { tree: &mut AppTree { line, view: Some(view) }, path: &from };
+    let source = CopyEnd { tree: &mut AppTree { connection, view: Some(view) }, path: &from };
     let destination = CopyEnd { tree: &mut &machine, path: &joined(folder.strip_prefix("/")?, name) };
     let databases =
         DatabaseCopies::plan(source, top.kind == ListedKind::Folder, destination, Path::new("/"))?;
     ensure_closed(&databases, &folder)?;
 
-    let mut tally = Download::new(line, view, &from, (root, name), owner, &databases).run(top)?;
+    let mut tally = Download::new(connection, view, &from, (root, name), owner, &databases).run(top)?;
     for database in databases.iter() {
-        fetch_database(&mut AppTree { line, view: Some(view) }, view, database, &machine, owner, &mut tally)?;
+        fetch_database(
+            &mut AppTree { connection, view: Some(view) },
+            view,
+            database,
+            &machine,
+            owner,
+            &mut tally,
+        )?;
     }
     Ok(tally)
 }
@@ -107,18 +116,21 @@ fn fetch_database(
 ) -> anyhow::Result<()> {
     let unwritable = || unwritable(&database.source_path());
     let folder = make_folder(machine, &database.to).with_context(unwritable)?;
-    for _ in 0..ATTEMPTS {
+
+    for _ in 0..READ_ATTEMPTS_MAX {
         let scratch = tempfile::tempdir_in(folder.entry("")).with_context(unwritable)?;
         let hidden = folder.existing_folder(scratch.path().file_name().unwrap_or_default())?;
         let mut files = 0;
         let mut bytes = 0;
+
         let read = database.read_at_rest(app, |app, state| {
             for (number, (member, _)) in state.members.iter().enumerate() {
-                let Some(entry) = entry_at(app.line, &view.place(member)?)? else { return Ok(false) };
+                let Some(entry) = entry_at(app.connection, &view.place(member)?)? else { return Ok(false) };
                 let name = PathBuf::from(number.to_string());
-                let none = DatabaseCopies::default();
+                let no_databases = DatabaseCopies::default();
                 let into = (hidden.existing_folder("")?, name.as_path());
-                let done = Download::new(app.line, view, member, into, owner, &none).run(entry)?;
+                let done =
+                    Download::new(app.connection, view, member, into, owner, &no_databases).run(entry)?;
                 if !done.changing.is_empty() {
                     return Ok(false);
                 }
@@ -143,15 +155,15 @@ fn fetch_database(
 
 /// Reads a file of the volume into an empty one. Returns `false` if it is not as it was listed.
 pub(super) fn read_file(
-    line: &mut dyn Destination,
+    connection: &mut dyn Destination,
     place: &Path,
     entry: &ListedEntry,
     into: &File,
 ) -> anyhow::Result<bool> {
     let Some(whole) = whole_file(place, entry) else { return Ok(false) };
     for offset in (0..whole.length).step_by(BYTES_MAX as usize) {
-        let piece = WantedPiece { offset, length: BYTES_MAX.min(whole.length - offset), ..whole.clone() };
-        let Some(bytes) = read_pieces(line, vec![piece])?.pop().flatten() else { return Ok(false) };
+        let chunk = WantedPiece { offset, length: BYTES_MAX.min(whole.length - offset), ..whole.clone() };
+        let Some(bytes) = read_pieces(connection, vec![chunk])?.pop().flatten() else { return Ok(false) };
         write_sparsely(into, offset, &bytes)?;
     }
     Ok(true)
@@ -175,16 +187,16 @@ fn stays_inside(target: &Path, depth: usize) -> bool {
     ups <= depth && steps().skip(ups).all(|step| matches!(step, Component::Normal(_)))
 }
 
-/// Its paths are those in the container.
+/// A copy out of the volume that is in progress. Its paths are those in the container.
 struct Download<'a> {
-    line: &'a mut dyn Destination,
+    connection: &'a mut dyn Destination,
     view: &'a PartView,
     from: &'a Path,
     /// The copy of `from` has this name in this folder.
     root: OpenFolder,
     name: &'a Path,
     owner: Option<(u32, u32)>,
-    /// Their files are left out.
+    /// The databases whose files are left out, because they are copied separately.
     databases: &'a DatabaseCopies,
     /// Files that will be read together.
     small: Vec<((PathBuf, FileAttributes), WantedPiece)>,
@@ -194,7 +206,7 @@ struct Download<'a> {
 
 impl<'a> Download<'a> {
     fn new(
-        line: &'a mut dyn Destination,
+        connection: &'a mut dyn Destination,
         view: &'a PartView,
         from: &'a Path,
         (root, name): (OpenFolder, &'a Path),
@@ -202,7 +214,18 @@ impl<'a> Download<'a> {
         databases: &'a DatabaseCopies,
     ) -> Self {
         let tally = CopyTally::default();
-        Self { line, view, from, root, name, owner, databases, small: Vec::new(), small_bytes: 0, tally }
+        Self {
+            connection,
+            view,
+            from,
+            root,
+            name,
+            owner,
+            databases,
+            small: Vec::new(),
+            small_bytes: 0,
+            tally,
+        }
     }
 
     /// `top` is the entry at `from`.
@@ -210,7 +233,11 @@ impl<'a> Download<'a> {
         self.take(self.from, top)?;
         for point in self.view.mounts_below(self.from) {
             match self.view.place(point) {
-                Ok(place) => entry_at(self.line, &place)?.map_or(Ok(()), |entry| self.take(point, entry))?,
+                Ok(place) => {
+                    if let Some(entry) = entry_at(self.connection, &place)? {
+                        self.take(point, entry)?;
+                    }
+                }
                 Err(_) => self.tally.skipped.add(point),
             }
         }
@@ -228,6 +255,7 @@ impl<'a> Download<'a> {
         }
         let depth = path.strip_prefix(self.from)?.iter().count();
         ensure!(depth <= DEPTH_MAX, "{} has more than {DEPTH_MAX} levels of folders", self.from.display());
+
         let place = self.view.place(path)?;
         match (&entry.kind, whole_file(&place, &entry)) {
             (_, Some(whole)) if whole.length > BYTES_MAX => self.take_singly(path)?,
@@ -254,7 +282,7 @@ impl<'a> Download<'a> {
     fn take_entries(&mut self, folder: &Path, place: &Path) -> anyhow::Result<()> {
         let mut position = Some(0);
         while let Some(from) = position {
-            let (entries, next) = list_folder(self.line, place, from)?;
+            let (entries, next) = list_folder(self.connection, place, from)?;
             for entry in entries {
                 let path = folder.join(entry.name.as_path());
                 if !self.view.is_mount_point(&path) {
@@ -269,12 +297,13 @@ impl<'a> Download<'a> {
     fn flush(&mut self) -> anyhow::Result<()> {
         let (files, wanted): (Vec<_>, Vec<_>) = take(&mut self.small).into_iter().unzip();
         self.small_bytes = 0;
-        for ((path, attributes), bytes) in files.into_iter().zip(read_pieces(self.line, wanted)?) {
+        for ((path, attributes), bytes) in files.into_iter().zip(read_pieces(self.connection, wanted)?) {
             match bytes {
                 Some(bytes) => {
-                    _ = self.write(&path, &attributes, |_, file| {
-                        Ok(write_sparsely(file, 0, &bytes).map(|()| true)?)
-                    })?
+                    self.write(&path, &attributes, |_, file| {
+                        write_sparsely(file, 0, &bytes)?;
+                        Ok(true)
+                    })?;
                 }
                 None => self.take_singly(&path)?,
             }
@@ -284,9 +313,11 @@ impl<'a> Download<'a> {
 
     fn take_singly(&mut self, path: &Path) -> anyhow::Result<()> {
         let place = self.view.place(path)?;
-        for _ in 0..ATTEMPTS {
-            let Some(entry) = entry_at(self.line, &place)? else { break };
-            if self.write(path, &entry.attributes, |line, file| read_file(line, &place, &entry, file))? {
+        for _ in 0..READ_ATTEMPTS_MAX {
+            let Some(entry) = entry_at(self.connection, &place)? else { break };
+            if self.write(path, &entry.attributes, |connection, file| {
+                read_file(connection, &place, &entry, file)
+            })? {
                 return Ok(());
             }
         }
@@ -305,10 +336,11 @@ impl<'a> Download<'a> {
         let unwritable = || unwritable(path);
         let (folder, name) = parent_of(&self.root, &local).with_context(unwritable)?;
         let next = NamedTempFile::new_in(folder.entry("")).with_context(unwritable)?;
-        if !fill(self.line, next.as_file()).with_context(unwritable)? {
+        if !fill(self.connection, next.as_file()).with_context(unwritable)? {
             return Ok(false);
         }
-        self.give(next.as_file(), attributes).with_context(unwritable)?;
+
+        self.set_attributes(next.as_file(), attributes).with_context(unwritable)?;
         let file = next.persist(folder.entry(name)).map_err(|e| e.error).with_context(unwritable)?;
         self.tally.files += 1;
         self.tally.bytes += file.metadata()?.len();
@@ -318,7 +350,7 @@ impl<'a> Download<'a> {
     fn make_folder(&self, path: &Path, attributes: &FileAttributes) -> anyhow::Result<()> {
         let local = self.local(path)?;
         if self.root.folder(&local)?.is_none() {
-            self.give(make_folder(&self.root, &local)?.as_file(), attributes)?;
+            self.set_attributes(make_folder(&self.root, &local)?.as_file(), attributes)?;
         }
         Ok(())
     }
@@ -330,15 +362,17 @@ impl<'a> Download<'a> {
             fs::remove_file(folder.entry(name))?;
         }
         std::os::unix::fs::symlink(target, folder.entry(name))?;
+
         let (user, group) = self.owner.unwrap_or(attributes.owner);
         self.tally.files += 1;
-        Ok(where_possible(std::os::unix::fs::lchown(folder.entry(name), Some(user), Some(group)))?)
+        Ok(ignore_denied(std::os::unix::fs::lchown(folder.entry(name), Some(user), Some(group)))?)
     }
 
-    fn give(&self, file: &File, attributes: &FileAttributes) -> io::Result<()> {
+    fn set_attributes(&self, file: &File, attributes: &FileAttributes) -> io::Result<()> {
         let (user, group) = self.owner.unwrap_or(attributes.owner);
-        where_possible(std::os::unix::fs::fchown(file, Some(user), Some(group)))?;
-        where_possible(file.set_permissions(Permissions::from_mode(attributes.mode & 0o777)))?;
+        ignore_denied(std::os::unix::fs::fchown(file, Some(user), Some(group)))?;
+        ignore_denied(file.set_permissions(Permissions::from_mode(attributes.mode & 0o777)))?;
+
         let time =
             rustix::fs::Timespec { tv_sec: attributes.modified.0, tv_nsec: attributes.modified.1 as _ };
         Ok(rustix::fs::futimens(
@@ -348,8 +382,8 @@ impl<'a> Download<'a> {
     }
 }
 
-/// A USB stick or a NAS may have no owners and modes.
-fn where_possible(given: io::Result<()>) -> io::Result<()> {
+/// Ignores a denied permission, because a USB stick or a NAS may have no owners and modes.
+fn ignore_denied(given: io::Result<()>) -> io::Result<()> {
     given.or_else(|e| if e.kind() == io::ErrorKind::PermissionDenied { Ok(()) } else { Err(e) })
 }
 

@@ -17,7 +17,7 @@ use thermidor_backup::volume_files::databases::{database_around, database_with, 
 /// More than the step in which the kernel counts the times of files, so that a later write gets a later time.
 const FILE_TIME_STEP: Duration = Duration::from_millis(20);
 
-/// In the hidden folder: says that the former files are out of the way.
+/// A marker in the hidden folder, which says that the former files are out of the way.
 const CLEARED: &str = "cleared";
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -49,13 +49,13 @@ pub(super) struct DatabaseCopy {
     pub from: PathBuf,
     pub to: PathBuf,
     database: Database,
-    /// Its anchor at the source.
+    /// The name of the database's anchor at the source.
     anchor: OsString,
-    /// Only for a database of one file: all names that it may have, with those of their copies.
+    /// For a database of one file, all names that its files may have, with the names of their copies. Otherwise empty.
     renamed: BTreeMap<OsString, OsString>,
     /// The paths that give way at the destination, the anchor first. They need not exist.
     pub replaced: Vec<PathBuf>,
-    /// Whether any of them does.
+    /// Whether any of the `replaced` paths exists.
     pub is_there: bool,
 }
 
@@ -72,7 +72,7 @@ pub(super) struct DatabaseState {
 pub(super) struct DatabaseCopies(BTreeMap<PathBuf, Vec<DatabaseCopy>>);
 
 impl DatabaseCopies {
-    /// Changes nothing. Paths at the destination are shown below `shown_root`.
+    /// Finds the databases of a copy, and changes nothing. Paths at the destination are shown below `shown_root`.
     pub fn plan(
         source: CopyEnd<'_>,
         is_folder: bool,
@@ -87,6 +87,7 @@ impl DatabaseCopies {
             shown_root,
             copies: Self::default(),
         };
+
         let top = if to.has_root() { Path::new("/") } else { Path::new("") };
         let around = database_around(planner.destination, top, to)?;
         match around {
@@ -96,6 +97,7 @@ impl DatabaseCopies {
             _ if is_folder => planner.plan_folder(from, to, true)?,
             present => planner.plan_file(from, to, present.map(|(_, database)| database))?,
         }
+
         planner.ensure_no_half()?;
         Ok(planner.copies)
     }
@@ -135,6 +137,7 @@ impl Planner<'_, '_> {
                 halves.push(copy);
             }
         }
+
         let is_alone =
             |half: &DatabaseCopy| halves.iter().filter(|it| it.engine() == half.engine()).count() == 1;
         match halves.iter().find(|half| is_alone(half)) {
@@ -152,6 +155,7 @@ impl Planner<'_, '_> {
             "{} has more than {DEPTH_MAX} levels of folders",
             from.display()
         );
+
         let source = CopySide::read(self.source, from)?;
         let mut entries = source.entries.clone();
         let destination = if may_exist {
@@ -159,6 +163,7 @@ impl Planner<'_, '_> {
         } else {
             CopySide::missing(self.destination, to)
         };
+
         let mut sides = [source, destination];
         let databases = databases_among(&mut sides, entries.keys().map(OsString::as_os_str))?;
         let [_, CopySide { entries: present_entries, .. }] = sides;
@@ -204,12 +209,14 @@ impl Planner<'_, '_> {
         let (to_folder, new_name) = split(to);
         let copied = database_with(&mut [CopySide::read(self.source, from_folder)?], name)?;
         let listing = self.destination.list(to_folder)?;
+
         // The destination's other files may not show what they are, as with an encrypted database.
         if let Some(copied) = copied.as_ref().filter(|it| !it.is_anchor(name) && it.has(new_name))
             && listing.keys().any(|other| other != new_name && copied.has(other))
         {
             return Err(self.mixed(to, copied, to_folder).into());
         }
+
         // One file of a folder's database stands for the whole only if there is no other, as with a dump of Redis.
         let copied =
             copied.filter(|it| it.is_anchor(name) && (it.is_file() || it.sides[0].members.len() == 1));
@@ -261,11 +268,13 @@ impl DatabaseCopy {
         let mut names: BTreeSet<&OsString> = renamed.values().collect();
         names.extend(present.iter().flat_map(|present| &present.sides[0].members));
         let mut names = Vec::from_iter(names);
+
         let is_anchor = |name: &OsString| {
             renamed.get(&anchor) == Some(name) || present.as_ref().is_some_and(|it| it.is_anchor(name))
         };
         names.sort_by_key(|name| !is_anchor(name));
         let replaced = names.into_iter().map(|name| to.join(name)).collect();
+
         let is_there = present.is_some_and(|present| !present.sides[0].members.is_empty());
         Self { from: from.into(), to: to.into(), database, anchor, renamed, replaced, is_there }
     }
@@ -274,12 +283,12 @@ impl DatabaseCopy {
         self.database.engine()
     }
 
-    /// Its own folder at the source, or else its anchor.
+    /// Returns the database's own folder at the source, or else its anchor.
     pub fn source_path(&self) -> PathBuf {
         if self.has_own_folder() { self.from.clone() } else { self.from.join(&self.anchor) }
     }
 
-    /// The same at the destination.
+    /// Returns the database's own folder at the destination, or else its anchor.
     pub fn destination_path(&self) -> PathBuf {
         let anchor = self.renamed.get(&self.anchor).unwrap_or(&self.anchor);
         if self.has_own_folder() { self.to.clone() } else { self.to.join(anchor) }
@@ -310,7 +319,7 @@ impl DatabaseCopy {
         Ok(is_whole.then_some(before))
     }
 
-    /// Without members if the database is gone.
+    /// Lists the database's files. The state has no members if the database is gone.
     fn state(&self, source: &mut dyn FileTree) -> io::Result<DatabaseState> {
         let mut stamps =
             Vec::from_iter(source.list(&self.from)?.into_iter().filter(|(name, _)| self.has(name)));
@@ -321,9 +330,11 @@ impl DatabaseCopy {
         if !stamps.last().is_some_and(|(name, _)| is_anchor(name)) {
             stamps.clear();
         }
+
         let with_copy = |name| (self.from.join(name), self.to.join(self.renamed.get(name).unwrap_or(name)));
         let members = stamps.iter().map(|(name, _)| with_copy(name)).collect();
 
+        // A change anywhere below a folder of the database counts too.
         let mut stamps =
             Vec::from_iter(stamps.into_iter().map(|(name, entry)| (self.from.join(name), entry)));
         let mut next = 0;

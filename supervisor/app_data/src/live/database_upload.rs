@@ -18,16 +18,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use thermidor_backup::volume_files::OpenFolder;
 
-/// In the folder of an upload: the database's files until they are complete.
+/// The folder, within that of an upload, that has the database's files until they are complete.
 pub(super) const HIDDEN: &str = "database";
 
 impl DatabaseCopy {
     /// Fails if it would replace a database while the app runs, which would go on with the former log.
-    pub(super) fn ensure_unused(&self, line: &mut dyn Destination) -> anyhow::Result<()> {
+    pub(super) fn ensure_unused(&self, connection: &mut dyn Destination) -> anyhow::Result<()> {
         if !self.is_there {
             return Ok(());
         }
-        match LiveOrder::IsStopped.ask(line, &[])? {
+        match LiveOrder::IsStopped.ask(connection, &[])? {
             LiveAnswer::IsStopped(true) => Ok(()),
             LiveAnswer::IsStopped(false) => bail!(self.app_runs()),
             _ => bail!(UnexpectedAnswer),
@@ -38,10 +38,10 @@ impl DatabaseCopy {
         DatabaseRefusal::AppRuns { path: self.destination_path(), engine: self.engine() }
     }
 
-    /// Sends it from the folder that has the `source`.
+    /// Sends the database from the folder that has the `source`.
     pub(super) fn upload(
         &self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         view: &PartView,
         source: &OpenSource<'_>,
         keeps_owners: bool,
@@ -62,7 +62,8 @@ impl DatabaseCopy {
             }
             Ok(())
         };
-        Upload::run(line, source, &mut count, |upload| {
+
+        Upload::run(connection, source, &mut count, |upload| {
             let hidden = upload.folder().join(HIDDEN);
             let read = self.read_at_rest(&mut source.parent(), |_, state| {
                 for (number, (member, _)) in state.members.iter().enumerate() {
@@ -77,6 +78,7 @@ impl DatabaseCopy {
                 upload.flush()?;
                 Ok(!is_torn.get())
             })?;
+
             let Some(state) = read else {
                 tally.changing.add(&source.parent_path().join(self.source_path()));
                 return Ok(());
@@ -109,6 +111,7 @@ pub(super) fn place_database(
     let replaced = paths(&placement.replaced);
     let places = paths(&placement.places);
     let hidden = upload.existing_folder(HIDDEN)?;
+
     if !has_begun(&hidden)? {
         let mut present = None;
         for path in replaced.iter().chain(&places) {
@@ -122,12 +125,15 @@ pub(super) fn place_database(
         let above = places.last().and_then(|anchor| anchor.parent()).unwrap_or(Path::new(""));
         let folder = folder_like_parent(root, above)?.as_file().metadata()?;
         let model = present.or((folder.uid() != 0).then_some(folder));
-        if let Some(model) = model.filter(|_| !placement.keeps_owners) {
+        if let Some(model) = model
+            && !placement.keeps_owners
+        {
             for number in 0..places.len() {
-                give_to(&hidden, number.to_string().as_ref(), (model.uid(), model.gid()))?;
+                chown_recursively(&hidden, number.to_string().as_ref(), (model.uid(), model.gid()))?;
             }
         }
     }
+
     put_in_place(root, &hidden, &replaced, &places)?;
     Ok(true)
 }
@@ -140,11 +146,11 @@ fn metadata_at(root: &OpenFolder, path: &Path) -> io::Result<Option<std::fs::Met
 }
 
 /// Changes the owner of an entry and of everything in it.
-fn give_to(folder: &OpenFolder, name: &OsStr, (user, group): (u32, u32)) -> io::Result<()> {
+fn chown_recursively(folder: &OpenFolder, name: &OsStr, (user, group): (u32, u32)) -> io::Result<()> {
     if folder.about(name)?.is_none() {
         return Ok(());
     }
     std::os::unix::fs::lchown(folder.entry(name), Some(user), Some(group))?;
     let Some(inside) = folder.folder(name)? else { return Ok(()) };
-    inside.names()?.iter().try_for_each(|name| give_to(&inside, name, (user, group)))
+    inside.names()?.iter().try_for_each(|name| chown_recursively(&inside, name, (user, group)))
 }

@@ -14,17 +14,17 @@ pub(super) struct EditedDatabases(HashMap<PathBuf, Vec<Database>>);
 
 /// The database of an edited file.
 pub(super) struct EditedDatabase {
-    /// In the volume.
+    /// The database's path in the volume.
     pub path: PathBuf,
-    /// It has no other file on either side.
+    /// Whether the database has no other file on either side.
     pub is_single_file: bool,
 }
 
 impl EditedDatabases {
-    /// `top` is the source's own path in the volume, and `at` that of a file in it.
+    /// Returns the database to which the file at `at` belongs. `top` is the source's own path in the volume.
     pub fn around(
         &mut self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         source: &OpenSource<'_>,
         top: &Path,
         at: &Path,
@@ -32,8 +32,9 @@ impl EditedDatabases {
         let mut folder = top.to_owned();
         for name in at.strip_prefix(top)? {
             if !self.0.contains_key(&folder) {
-                self.0.insert(folder.clone(), databases_in(line, source, &folder)?);
+                self.0.insert(folder.clone(), databases_in(connection, source, &folder)?);
             }
+
             if let Some(database) = self.0[&folder].iter().find(|database| database.has(name)) {
                 let has_no_other =
                     database.sides.iter().flat_map(|side| &side.members).all(|other| other == name);
@@ -47,12 +48,12 @@ impl EditedDatabases {
 }
 
 fn databases_in(
-    line: &mut dyn Destination,
+    connection: &mut dyn Destination,
     source: &OpenSource<'_>,
     folder: &Path,
 ) -> anyhow::Result<Vec<Database>> {
     let mut here = source.parent();
-    let mut in_app = AppTree { line, view: None };
+    let mut in_app = AppTree { connection, view: None };
     let below = source.below_parent(folder)?;
     let here = CopySide::read(&mut here, &below)?;
     let names: Vec<OsString> = here.entries.keys().cloned().collect();

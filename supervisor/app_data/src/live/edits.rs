@@ -9,7 +9,7 @@ use super::followed::{FolderBeginning, FollowedFolder};
 use super::upload::{Upload, UploadOutcome};
 use super::writers::WrittenFiles;
 use crate::archive::FileArchive;
-use crate::attributes::{FileAttributes, RawPath};
+use crate::attributes::{FileAttributes, FileTime, RawPath};
 use crate::delivery::hash_of;
 use crate::entry_version::{EntryVersion, modified};
 use crate::live_orders::{ENTRIES_MAX, LiveAnswer, LiveOrder, PlacingTerms};
@@ -30,7 +30,8 @@ use thermidor_model::spec::APP_RECORDS;
 struct SentEntry {
     path: RawPath,
     version: EntryVersion,
-    /// It was missing at the last `apply`. It is remembered, so that another copy of the folder does not send it again.
+    /// Whether the entry was missing at the last `apply`. It is remembered, so that another copy of the folder does
+    /// not send it again.
     is_gone: bool,
     /// The mode that it had here when it was sent.
     #[serde(default)]
@@ -57,15 +58,16 @@ struct PlannedEdit {
 pub struct EditSummary {
     pub added: SomePaths,
     pub changed: SomePaths,
-    /// The app's version is not the one that was sent, or this machine's is older than that.
+    /// The files whose version in the app is not the one that was sent, or whose version here is older than that.
     pub conflicts: SomePaths,
-    /// One of those is not text. Then a program has used the folder, and its files only make sense together.
+    /// Whether a file in conflict is binary. Then a program has used the folder, whose files only make sense together.
     pub has_diverged: bool,
-    /// Edited here, and not sent: the app uses them, or they have several files. `cp` copies one as a whole.
+    /// The databases that were edited here and are not sent, because the app uses them or they have several files.
+    /// `cp` copies a database as a whole.
     pub databases: SomePaths,
-    /// Deleted here. They stay in the app.
+    /// The entries that were deleted here. They stay in the app.
     pub deleted: SomePaths,
-    /// Open for writing here, and left for the next time.
+    /// The files that are open for writing here, and are left for the next `apply`.
     pub busy: SomePaths,
     pub bytes: u64,
     /// By how much the app's files grow, and the room for that.
@@ -78,12 +80,12 @@ pub struct FolderEdits {
     pub summary: EditSummary,
     plan: File,
     scratch: PathBuf,
-    /// The record changes even if nothing is sent.
+    /// Whether the record must be rewritten even if nothing is sent.
     is_record_stale: bool,
     /// For a settings file in conflict: the hash by which deliveries know this machine's version.
     settings_hash: Option<String>,
     databases: EditedDatabases,
-    /// The paths of those that are not sent.
+    /// The paths of the databases that are not sent.
     withheld: HashSet<PathBuf>,
 }
 
@@ -94,8 +96,8 @@ fn record_place(folder: &FollowedFolder) -> PathBuf {
 
 fn lines<T: DeserializeOwned>(mut file: &File) -> anyhow::Result<impl Iterator<Item = anyhow::Result<T>>> {
     file.rewind()?;
-    let parsed = |line: String| serde_json::from_str(&line).context("the record of what was sent is damaged");
-    Ok(BufReader::new(file).lines().map(move |line| parsed(line?)))
+    let parse = |text: String| serde_json::from_str(&text).context("the record of what was sent is damaged");
+    Ok(BufReader::new(file).lines().map(move |text| parse(text?)))
 }
 
 fn write_line(to: &mut impl Write, value: &impl Serialize) -> anyhow::Result<()> {
@@ -114,26 +116,30 @@ fn version_here(open: &OpenSource<'_>, entry: &SourceEntry) -> anyhow::Result<En
 }
 
 impl FolderEdits {
-    /// Changes nothing. `scratch` is a folder on a disk.
+    /// Plans the edits of a folder, and changes nothing. `scratch` is a folder on a disk.
     pub fn find(
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         folder: FollowedFolder,
         scratch: &Path,
         written: &WrittenFiles,
     ) -> anyhow::Result<Self> {
-        let (free_bytes, filled) = volume_facts(line)?;
+        let (free_bytes, filled) = volume_facts(connection)?;
         let record = tempfile::tempfile_in(scratch)?;
         let place = record_place(&folder);
-        let sent_until = match (folder.beginning, entry_at(line, &place)?) {
+        let sent_until = match (folder.beginning, entry_at(connection, &place)?) {
             (FolderBeginning::CopiedAt(time), _) => Some(time),
             (FolderBeginning::Delivered, _) => None,
             (_, Some(entry)) => {
-                ensure!(read_file(line, &place, &entry, &record)?, "another `apply` is sending its files");
+                ensure!(
+                    read_file(connection, &place, &entry, &record)?,
+                    "another `apply` is sending its files"
+                );
                 None
             }
             (FolderBeginning::Copied, None) => Some(filled.unwrap_or((i64::MAX, 0))),
             (FolderBeginning::Empty, None) => None,
         };
+
         let source = folder.source.clone();
         let summary = EditSummary { free_bytes, ..EditSummary::default() };
         let plan = tempfile::tempfile_in(scratch)?;
@@ -147,12 +153,28 @@ impl FolderEdits {
             databases: EditedDatabases::default(),
             withheld: HashSet::new(),
         };
+
         let open = source.open()?;
         if edits.folder.beginning == FolderBeginning::Delivered {
-            edits.plan_settings_file(line, &open)?;
+            edits.plan_settings_file(connection, &open)?;
             return Ok(edits);
         }
-        let mut recorded = lines::<SentEntry>(&record)?.peekable();
+
+        edits.plan_folder(connection, &open, &record, sent_until, written)?;
+        Ok(edits)
+    }
+
+    /// Compares the folder with the record. Entries that were not modified after `sent_until` count as sent.
+    fn plan_folder(
+        &mut self,
+        connection: &mut dyn Destination,
+        open: &OpenSource<'_>,
+        record: &File,
+        sent_until: Option<FileTime>,
+        written: &WrittenFiles,
+    ) -> anyhow::Result<()> {
+        // The record is in the order of the walk, so a recorded entry that the walk passes is absent here.
+        let mut recorded = lines::<SentEntry>(record)?.peekable();
         let mut batch = Vec::new();
         open.walk(&mut |step| {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
@@ -168,32 +190,35 @@ impl FolderEdits {
             {
                 match next? {
                     next if next.path == sent.path => sent = next,
-                    next => edits.add(line, &mut batch, next, EntryVersion::Absent)?,
+                    next => self.add(connection, &mut batch, next, EntryVersion::Absent)?,
                 }
             }
+
             let is_copied = sent_until.is_some_and(|until| modified(&entry.about) <= until);
             let here = if sent.version.describes(&entry.about) {
                 sent.version.clone()
             } else if !is_copied && entry.about.is_file() && written.contains(&open.shown(entry))? {
-                edits.summary.busy.add(&edits.folder.shown(&entry.at));
+                self.summary.busy.add(&self.folder.shown(&entry.at));
                 sent.version.clone()
             } else {
-                version_here(&open, entry)?
+                version_here(open, entry)?
             };
+
             sent.mode_now = FileAttributes::plain(&entry.about).mode;
             if is_copied {
-                (sent.version, sent.mode) = (here.clone(), Some(sent.mode_now));
+                sent.version = here.clone();
+                sent.mode = Some(sent.mode_now);
             }
-            edits.add(line, &mut batch, sent, here)
+            self.add(connection, &mut batch, sent, here)
         })?;
-        recorded.try_for_each(|rest| edits.add(line, &mut batch, rest?, EntryVersion::Absent))?;
-        edits.plan_batch(line, &mut batch)?;
-        Ok(edits)
+
+        recorded.try_for_each(|rest| self.add(connection, &mut batch, rest?, EntryVersion::Absent))?;
+        self.plan_batch(connection, &mut batch)
     }
 
     fn plan_settings_file(
         &mut self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         open: &OpenSource<'_>,
     ) -> anyhow::Result<()> {
         let at = Path::new(&self.folder.source.at);
@@ -201,14 +226,17 @@ impl FolderEdits {
         let here = version_here(open, &entry)?;
         let archive = FileArchive::read(&self.folder.source, CONTEXT_MAX_BYTES, &mut Vec::new())?;
         let Some(file) = archive.and_then(|mut archive| archive.0.remove(at)) else { return Ok(()) };
+
         let path = RawPath::of(at);
         let hash = hash_of(&file.body)?;
         let mode_now = file.attributes.mode;
         let order = LiveOrder::Conflict { path: path.clone(), source: hash.clone() };
-        let LiveAnswer::Conflict(conflict) = order.ask(line, &[])? else { bail!(UnexpectedAnswer) };
+        let LiveAnswer::Conflict(conflict) = order.ask(connection, &[])? else { bail!(UnexpectedAnswer) };
         let Some((in_app, mode)) = conflict else { return Ok(()) };
+
         self.summary.conflicts.add(&self.folder.shown(at));
-        (self.summary.bytes, self.settings_hash) = (here.size(), Some(hash));
+        self.summary.bytes = here.size();
+        self.settings_hash = Some(hash);
         let sent = SentEntry { path, version: EntryVersion::Absent, is_gone: false, mode, mode_now };
         let edit = Some(PlannedEdit { here, in_app, is_conflict: true, mode: mode_now });
         write_line(&mut self.plan, &PlannedEntry { sent, edit })
@@ -216,7 +244,7 @@ impl FolderEdits {
 
     fn add(
         &mut self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         batch: &mut Vec<(SentEntry, Option<EntryVersion>)>,
         mut sent: SentEntry,
         here: EntryVersion,
@@ -228,35 +256,40 @@ impl FolderEdits {
             batch.push((sent, None));
         } else if here.is_same(&sent.version) {
             self.is_record_stale |= sent.is_gone || sent.version != here;
-            (sent.version, sent.is_gone) = (here, false);
+            sent.version = here;
+            sent.is_gone = false;
             batch.push((sent, None));
         } else {
             batch.push((sent, Some(here)));
         }
-        if batch.len() == ENTRIES_MAX { self.plan_batch(line, batch) } else { Ok(()) }
+
+        if batch.len() == ENTRIES_MAX { self.plan_batch(connection, batch) } else { Ok(()) }
     }
 
     /// Asks for the app's versions of those entries that have changed here.
     fn plan_batch(
         &mut self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         batch: &mut Vec<(SentEntry, Option<EntryVersion>)>,
     ) -> anyhow::Result<()> {
         let paths: Vec<_> =
             batch.iter().filter(|(_, here)| here.is_some()).map(|(sent, _)| sent.path.clone()).collect();
-        let mut in_app =
-            match (!paths.is_empty()).then(|| LiveOrder::Versions(paths).ask(line, &[])).transpose()? {
-                Some(LiveAnswer::Versions(all)) => all.into_iter(),
-                Some(_) => bail!(UnexpectedAnswer),
-                None => Vec::new().into_iter(),
-            };
+        let mut in_app = if paths.is_empty() {
+            Vec::new().into_iter()
+        } else {
+            match LiveOrder::Versions(paths).ask(connection, &[])? {
+                LiveAnswer::Versions(all) => all.into_iter(),
+                _ => bail!(UnexpectedAnswer),
+            }
+        };
+
         let source = self.folder.source.clone();
         let open = source.open()?;
         let mut text = Vec::new();
         for (mut sent, here) in batch.drain(..) {
             let edit = match here {
                 Some(here) => {
-                    self.decide(line, &open, &mut sent, here, in_app.next().ok_or(UnexpectedAnswer)?)?
+                    self.decide(connection, &open, &mut sent, here, in_app.next().ok_or(UnexpectedAnswer)?)?
                 }
                 None => None,
             };
@@ -267,7 +300,7 @@ impl FolderEdits {
 
     fn decide(
         &mut self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         open: &OpenSource<'_>,
         sent: &mut SentEntry,
         here: EntryVersion,
@@ -284,9 +317,11 @@ impl FolderEdits {
             self.is_record_stale = true;
             return Ok(None);
         }
-        // The second: the app has consumed it, and here it has only got a new time.
+
+        // Nothing is sent if the app has this version, or has consumed a file that has only got a new time here.
         if here.is_same(&in_app) || (is_new && here.resembles(&sent.version)) {
-            (sent.version, self.is_record_stale) = (here, true);
+            sent.version = here;
+            self.is_record_stale = true;
             return Ok(None);
         }
         let is_conflict = !is_new && (!in_app.is_same(&sent.version) || here.is_older_than(&sent.version));
@@ -294,7 +329,7 @@ impl FolderEdits {
         // The app runs, so the only database that an edit can replace is a single file that it never writes to.
         let top = Path::new(&self.folder.source.at);
         if let Some(EditedDatabase { path, is_single_file }) =
-            self.databases.around(line, open, top, sent.path.as_path())?
+            self.databases.around(connection, open, top, sent.path.as_path())?
             && (is_conflict || !is_single_file)
         {
             if self.withheld.insert(path.clone()) {
@@ -321,27 +356,30 @@ impl FolderEdits {
     }
 
     /// Sends the edits and records them. Returns those that stay behind because either side has changed since [`Self::find`].
-    pub fn send(&self, line: &mut dyn Destination, overwrites: bool) -> anyhow::Result<SomePaths> {
+    pub fn send(&self, connection: &mut dyn Destination, overwrites: bool) -> anyhow::Result<SomePaths> {
         let mut missed = SomePaths::default();
         if !self.sends_files(overwrites) && !self.is_record_stale {
             return Ok(missed);
         }
+
         let is_due = |edit: &PlannedEdit| overwrites || !(edit.is_conflict || self.summary.has_diverged);
         let open = self.folder.source.open()?;
         let mut outdated = HashSet::new();
         let mut unplaced = HashSet::new();
         let mut reached = PathBuf::new();
-        let mut note = |entry: &SourceEntry, outcome| {
+        let mut record_outcome = |entry: &SourceEntry, outcome| {
             match outcome {
                 UploadOutcome::Placed => reached.clone_from(&entry.at),
                 _ => _ = unplaced.insert(entry.at.clone()),
             }
             Ok(())
         };
-        let uploaded = Upload::run(line, &open, &mut note, |upload| {
+
+        let uploaded = Upload::run(connection, &open, &mut record_outcome, |upload| {
             for planned in lines::<PlannedEntry>(&self.plan)? {
                 let PlannedEntry { sent, edit } = planned?;
-                let (Some(edit), at) = (edit.filter(is_due), sent.path.as_path()) else { continue };
+                let Some(edit) = edit.filter(is_due) else { continue };
+                let at = sent.path.as_path();
                 let is_mounted = at == Path::new(&self.folder.source.at);
                 // Without a record, only an executable's mode counts as intended.
                 let inherits_mode = sent.mode.map_or(edit.mode & 0o111 == 0, |mode| mode == edit.mode);
@@ -361,20 +399,23 @@ impl FolderEdits {
             }
             Ok(())
         });
-        // Also after a failure: the app may consume what has arrived.
-        let recorded = self.record(line, |at, edit| {
+
+        // The record is written after a failure too, because the app may consume what has arrived.
+        let recorded = self.record(connection, |at, edit| {
             let is_missed = outdated.contains(at) || unplaced.contains(at);
             if is_missed {
                 missed.add(&self.folder.shown(at));
             }
             is_due(edit) && !is_missed && at <= reached
         });
-        uploaded.and(recorded).map(|()| missed)
+        uploaded?;
+        recorded?;
+        Ok(missed)
     }
 
     fn record(
         &self,
-        line: &mut dyn Destination,
+        connection: &mut dyn Destination,
         mut has_arrived: impl FnMut(&Path, &PlannedEdit) -> bool,
     ) -> anyhow::Result<()> {
         let file = tempfile::NamedTempFile::new_in(&self.scratch)?;
@@ -383,17 +424,20 @@ impl FolderEdits {
             let PlannedEntry { mut sent, edit } = planned?;
             if let Some(edit) = edit.filter(|edit| has_arrived(sent.path.as_path(), edit)) {
                 if let Some(source) = self.settings_hash.clone() {
-                    LiveOrder::Resolve { path: sent.path.clone(), source }.ask(line, &[])?;
+                    LiveOrder::Resolve { path: sent.path.clone(), source }.ask(connection, &[])?;
                 }
-                (sent.version, sent.mode) = (edit.here, Some(edit.mode));
+                sent.version = edit.here;
+                sent.mode = Some(edit.mode);
             }
             if sent.version != EntryVersion::Absent {
                 write_line(&mut record, &sent)?;
             }
         }
+
         if self.settings_hash.is_some() {
             return Ok(());
         }
+
         record.flush()?;
         let source =
             DataSource { at: String::new(), origin: file.path().into(), left_out: Default::default() };
@@ -402,7 +446,7 @@ impl FolderEdits {
         let entry = open.entry(Path::new(""))?.context(unrecorded)?;
         let mut check =
             |_: &SourceEntry, outcome| (outcome == UploadOutcome::Placed).then_some(()).context(unrecorded);
-        Upload::run(line, &open, &mut check, |upload| {
+        Upload::run(connection, &open, &mut check, |upload| {
             upload.add(&entry, &record_place(&self.folder), PlacingTerms::default())
         })
     }

@@ -10,7 +10,7 @@ use thermidor_model::spec::{AppSpec, Arrival, Origin};
 /// A mounted folder, or a mounted file, that the app has as its data or can change.
 #[derive(Debug, Clone)]
 pub struct FollowedFolder {
-    /// What people call it.
+    /// The folder's name in messages.
     pub name: String,
     pub source: DataSource,
     pub beginning: FolderBeginning,
@@ -19,22 +19,23 @@ pub struct FollowedFolder {
 /// What counts as sent while the volume has no record of a folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FolderBeginning {
-    /// Nothing.
+    /// Nothing counts as sent.
     Empty,
-    /// What is older than the volume's data. So a volume that was lost is not filled from a folder that has grown old.
+    /// Files older than the volume's data count as sent, so that a lost volume is not filled from an outdated folder.
     Copied,
-    /// What is older than this.
+    /// Files older than this time count as sent.
     CopiedAt(FileTime),
     /// It is a settings file, whose edits a start delivers. It is sent only to replace the app's own version.
     Delivered,
 }
 
 impl FollowedFolder {
-    /// Those that have just arrived with a copy of these sources.
+    /// Returns the folders that have just arrived with a copy of these sources.
     pub fn copied(app: &AppSpec, sources: &[DataSource], now: FileTime) -> Vec<Self> {
         let data =
             app.contents.iter().filter(|(_, it)| it.arrival == Arrival::Empty || it.arrival.is_copied_once());
         let mounted = data.filter(|(_, it)| matches!(it.origin, Origin::Path(_)));
+
         let copied = mounted.filter_map(|(at, content)| {
             let outer = sources.iter().rfind(|outer| is_within(at, &outer.at))?;
             let origin = joined(&outer.origin, Path::new(at).strip_prefix(&outer.at).ok()?);
@@ -45,7 +46,7 @@ impl FollowedFolder {
         copied.filter(|it| it.source.origin.exists()).collect()
     }
 
-    /// What people call the entry with this path in the volume.
+    /// Returns the name in messages of the entry with this path in the volume.
     pub(super) fn shown(&self, at: &Path) -> PathBuf {
         joined(Path::new(&self.name), at.strip_prefix(&self.source.at).unwrap_or(at))
     }

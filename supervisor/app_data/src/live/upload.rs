@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 /// linear, a batch grows by one entry for this many that were sent before. Starting large would overfill small volumes.
 const SENT_PER_BATCH_ENTRY: usize = 8;
 
-/// What an entry counts beside its paths, so that a batch has at most 4096 of them and fits into a request.
+/// The weight of an entry beside its paths, so that a batch has at most 4096 entries and fits into a request.
 const ENTRY_BYTES: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub enum UploadOutcome {
 type OutcomeListener<'a> = dyn FnMut(&SourceEntry, UploadOutcome) -> anyhow::Result<()> + 'a;
 
 pub struct Upload<'a> {
-    line: &'a mut dyn Destination,
+    connection: &'a mut dyn Destination,
     source: &'a OpenSource<'a>,
     listener: &'a mut OutcomeListener<'a>,
     id: u64,
@@ -65,33 +65,33 @@ fn weight(placement: &Placement) -> usize {
 }
 
 impl<'a> Upload<'a> {
-    /// Sends what `fill` adds. The listener hears once of each entry.
+    /// Sends the entries that `fill` adds. The listener is notified once for each entry.
     pub fn run(
-        line: &'a mut dyn Destination,
+        connection: &'a mut dyn Destination,
         source: &'a OpenSource<'a>,
         listener: &'a mut OutcomeListener<'a>,
         fill: impl FnOnce(&mut Self) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let id = RandomState::new().hash_one(std::process::id());
-        let (pieces, bytes, complete) = Default::default();
         let mut upload = Self {
-            line,
+            connection,
             source,
             listener,
             id,
             step: 0,
             files: 0,
             sent_bytes: 0,
-            pieces,
-            bytes,
-            complete,
+            pieces: Vec::new(),
+            bytes: Vec::new(),
+            complete: Vec::new(),
             complete_weight: 0,
             sent_entries: 0,
         };
+
         let sent = fill(&mut upload).and_then(|()| upload.flush());
         if upload.step > 0 {
             let _discarded_later_as_abandoned =
-                upload.line.ask(CopyOrder::Live(LiveOrder::Discard { upload: id }), &[]);
+                upload.connection.ask(CopyOrder::Live(LiveOrder::Discard { upload: id }), &[]);
         }
         sent
     }
@@ -106,22 +106,25 @@ impl<'a> Upload<'a> {
             _ => return (self.listener)(entry, UploadOutcome::Special),
         };
         let Some(body) = body else { return (self.listener)(entry, UploadOutcome::Changing) };
+
         let attributes = FileAttributes::plain(&entry.about);
         let placement = Placement { path: RawPath::of(to), body, attributes, terms };
         self.complete_weight += weight(&placement);
         self.complete.push((entry.clone(), placement));
+
         let is_full = self.complete.len() >= ENTRIES_MAX.max(self.sent_entries / SENT_PER_BATCH_ENTRY)
             || self.complete_weight as u64 >= BYTES_MAX;
         if is_full { self.flush() } else { Ok(()) }
     }
 
-    /// `None`: it has changed meanwhile.
+    /// Adds a file's bytes to the batch. Returns `None` if the file has changed meanwhile.
     fn stage(&mut self, entry: &SourceEntry) -> anyhow::Result<Option<PlacedBody>> {
         let source = self.source;
         let unreadable = || source.unreadable(entry);
         let Some(held) = source.hold(entry)? else { return Ok(None) };
         let file = open_file(&held).with_context(unreadable)?;
         let size = entry.about.len();
+
         self.files += 1;
         for offset in (0..size.max(1)).step_by(PIECE_MAX as usize) {
             let bytes = read_piece(&file, offset, PIECE_MAX.min(size - offset)).with_context(unreadable)?;
@@ -137,7 +140,7 @@ impl<'a> Upload<'a> {
         Ok(Some(PlacedBody::Staged(self.files)))
     }
 
-    /// Its own folder in the volume, which no part sees.
+    /// Returns the upload's own folder in the volume, which no part sees.
     pub fn folder(&self) -> PathBuf {
         uploads().join(self.id.to_string())
     }
@@ -145,7 +148,7 @@ impl<'a> Upload<'a> {
     /// Returns whether the database was placed.
     pub fn place_database(&mut self, placement: DatabasePlacement) -> anyhow::Result<bool> {
         match (LiveOrder::PlaceDatabase { upload: self.id, step: self.step, placement })
-            .ask(self.line, &[])?
+            .ask(self.connection, &[])?
         {
             LiveAnswer::Placed(placed) => Ok(placed == [true]),
             _ => bail!(UnexpectedAnswer),
@@ -156,20 +159,24 @@ impl<'a> Upload<'a> {
         if self.pieces.is_empty() && self.complete.is_empty() {
             return Ok(());
         }
+
         self.step += 1;
         let upload = self.id;
         let step = self.step;
-        LiveOrder::Stage { upload, step, pieces: take(&mut self.pieces) }.ask(self.line, &self.bytes)?;
+        LiveOrder::Stage { upload, step, pieces: take(&mut self.pieces) }
+            .ask(self.connection, &self.bytes)?;
         self.sent_bytes += self.bytes.len() as u64;
-        self.line.show_progress(self.sent_bytes);
+        self.connection.show_progress(self.sent_bytes);
         self.bytes.clear();
+
         if self.complete.is_empty() {
             return Ok(());
         }
+
         self.sent_entries += self.complete.len();
         self.complete_weight = 0;
         let (sources, entries): (Vec<_>, Vec<_>) = take(&mut self.complete).into_iter().unzip();
-        let placed = match (LiveOrder::Place { upload, step, entries }).ask(self.line, &[])? {
+        let placed = match (LiveOrder::Place { upload, step, entries }).ask(self.connection, &[])? {
             LiveAnswer::Placed(placed) if placed.len() == sources.len() => placed,
             _ => bail!(UnexpectedAnswer),
         };

@@ -26,22 +26,23 @@ use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::APP_RECORDS;
 
-/// Among the records: a folder for each upload.
+/// The folder, among the records, that has a folder for each upload.
 const UPLOADS: &str = "uploads";
 
-/// In such a folder: its length is the last step. So an upload notices if a restore has taken its files away.
+/// A file in an upload's folder whose length is the last step. It shows if a restore has taken staged files away.
 const STEP: &str = "step";
 
 /// An upload that has been idle for so long has lost its command.
-const ABANDONED: Duration = Duration::from_secs(900);
+const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// So many files are requested from the disk at once. A large folder is not in the page cache.
 const READ_AHEAD_FILES: usize = 64;
 
-/// So much of a file is written between two flushes, bytes. The app's replies wait for all that is unwritten.
+/// The most bytes of a file that are written between two flushes. The app's replies wait for all that is unwritten.
 const UNFLUSHED_MAX: u64 = 32 << 20;
 
-/// `is_stopped`: nothing of the app runs, or will start by itself.
+/// Carries out an order. `is_stopped` says that nothing of the app runs, or will start by itself.
+#[deprecated = "answer=>handle_order"]
 pub fn answer(
     mut root: &OpenFolder,
     order: LiveOrder,
@@ -114,7 +115,7 @@ fn discard_abandoned(root: &OpenFolder) -> io::Result<()> {
     let Some(all) = root.folder(uploads())? else { return Ok(()) };
     for name in all.names()? {
         let last = all.hold(Path::new(&name).join(STEP)).or_else(|_| all.hold(&name))?;
-        if last.about.modified()?.elapsed().is_ok_and(|idle| idle > ABANDONED) {
+        if last.about.modified()?.elapsed().is_ok_and(|idle| idle > UPLOAD_IDLE_TIMEOUT) {
             remove(&all.entry(name))?;
         }
     }
@@ -126,6 +127,7 @@ fn filled(root: &OpenFolder) -> io::Result<Option<FileTime>> {
     if let Some(about) = records.about(placing::RECORD)? {
         return Ok(Some(modified(&about)));
     }
+
     // Not every file system knows when a folder was created.
     let created =
         records.as_file().metadata()?.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
@@ -142,6 +144,7 @@ fn entry(folder: &OpenFolder, path: &Path) -> io::Result<Option<ListedEntry>> {
         }
         held => held?.about,
     };
+
     let kind = match about.file_type() {
         kind if kind.is_dir() => ListedKind::Folder,
         kind if kind.is_file() => ListedKind::File { size: about.len(), inode: about.ino() },
@@ -152,19 +155,20 @@ fn entry(folder: &OpenFolder, path: &Path) -> io::Result<Option<ListedEntry>> {
     Ok(Some(ListedEntry { name, kind, attributes: FileAttributes::plain(&about) }))
 }
 
-/// Goes on at the file system's own position, so a large folder is read only once.
+/// Lists a folder from the file system's own position, so that a large folder is read only once.
 fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveAnswer> {
     rustix::fs::seek(folder.as_file(), SeekFrom::Start(from))?;
     let mut buffer = [MaybeUninit::uninit(); 8192];
     let mut names = RawDir::new(folder.as_file(), &mut buffer);
+
     let mut entries = Vec::new();
-    while let Some(found) = names.next().transpose()? {
-        let name = found.file_name().to_bytes();
+    while let Some(dir_entry) = names.next().transpose()? {
+        let name = dir_entry.file_name().to_bytes();
         if !matches!(name, b"." | b"..") {
             entries.extend(entry(folder, Path::new(OsStr::from_bytes(name)))?);
         }
         if entries.len() == ENTRIES_MAX {
-            return Ok(LiveAnswer::Listed { entries, next: Some(found.next_entry_cookie()) });
+            return Ok(LiveAnswer::Listed { entries, next: Some(dir_entry.next_entry_cookie()) });
         }
     }
     Ok(LiveAnswer::Listed { entries, next: None })
@@ -172,9 +176,9 @@ fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveAnswer> {
 
 fn read_all(root: &OpenFolder, pieces: &[WantedPiece]) -> io::Result<Vec<Option<SharedBytes>>> {
     let mut all = Vec::new();
-    for some in pieces.chunks(READ_AHEAD_FILES) {
-        let files: Vec<_> = some.iter().map(|piece| open_ahead(root, piece)).collect::<io::Result<_>>()?;
-        for (file, piece) in files.iter().zip(some) {
+    for batch in pieces.chunks(READ_AHEAD_FILES) {
+        let files: Vec<_> = batch.iter().map(|piece| open_ahead(root, piece)).collect::<io::Result<_>>()?;
+        for (file, piece) in files.iter().zip(batch) {
             all.push(file.as_ref().map_or(Ok(None), |file| read(file, piece))?);
         }
     }
@@ -190,6 +194,7 @@ fn open_ahead(root: &OpenFolder, piece: &WantedPiece) -> io::Result<Option<File>
     if !held.about.is_file() || held.about.ino() != piece.inode {
         return Ok(None);
     }
+
     let file = open_file(&held)?;
     rustix::fs::fadvise(&file, piece.offset, NonZeroU64::new(piece.length), rustix::fs::Advice::WillNeed)?;
     Ok(Some(file))
@@ -201,7 +206,7 @@ fn read(file: &File, piece: &WantedPiece) -> io::Result<Option<SharedBytes>> {
     Ok(is_whole.then(|| bytes.into()))
 }
 
-/// The folder of an upload that must have come so far.
+/// Opens the folder of an upload, and fails unless the upload has reached `step`.
 fn staging(root: &OpenFolder, upload: u64, step: u64) -> anyhow::Result<OpenFolder> {
     let folder = make_folder(root, &uploads().join(upload.to_string()))?;
     rustix::fs::fchmod(folder.as_file(), rustix::fs::Mode::RWXU).map_err(io::Error::from)?;
@@ -230,6 +235,7 @@ pub(super) fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Resu
     if let Some(folder) = root.folder(path)? {
         return Ok(folder);
     }
+
     let (above, name) = path.parent().zip(path.file_name()).context("it has no name")?;
     let above = folder_like_parent(root, above)?;
     ensure!(above.about(name)?.is_none(), "{name:?} is a file or a link there, not a folder");
@@ -239,7 +245,7 @@ pub(super) fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Resu
     Ok(folder)
 }
 
-/// Returns the length. The last part is not flushed.
+/// Copies a file and returns its length. The last part is not flushed.
 fn copy_with_flushes(from: &File, to: &mut File) -> io::Result<u64> {
     let mut length = 0;
     loop {
@@ -252,9 +258,10 @@ fn copy_with_flushes(from: &File, to: &mut File) -> io::Result<u64> {
     }
 }
 
-fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Result<bool> {
-    let path = it.path.as_path();
-    let staged = match &it.body {
+/// Moves a staged entry to its place. Returns `false` if what the app has there must stay.
+fn place(root: &OpenFolder, staging: &OpenFolder, placement: &Placement) -> anyhow::Result<bool> {
+    let path = placement.path.as_path();
+    let staged = match &placement.body {
         PlacedBody::Staged(number) => number.to_string(),
         PlacedBody::Folder if root.folder(path)?.is_some() => return Ok(true),
         body => {
@@ -267,38 +274,37 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
             "next".to_owned()
         }
     };
+
+    // A file that is no longer staged was placed by an earlier attempt.
     let new = match staging.hold(&staged) {
-        Err(e) if e.kind() == ErrorKind::NotFound && matches!(it.body, PlacedBody::Staged(_)) => {
+        Err(e) if e.kind() == ErrorKind::NotFound && matches!(placement.body, PlacedBody::Staged(_)) => {
             return Ok(true);
         }
         held => held?,
     };
-    if let Some(expected) = &it.terms.expected
+
+    if let Some(expected) = &placement.terms.expected
         && !EntryVersion::at(root, path)?.is_same(expected)
     {
         return Ok(false);
     }
+
     let (above, name) = path.parent().zip(path.file_name()).context("it has no name")?;
     let folder = folder_like_parent(root, above)?;
     let present = folder.about(name)?;
     if let Some(present) = &present {
         ensure!(!present.is_dir(), "the app has a folder there");
-        ensure!(!matches!(it.body, PlacedBody::Folder), "the app has a file or a link there");
+        ensure!(!matches!(placement.body, PlacedBody::Folder), "the app has a file or a link there");
         // The app may have begun a log since the sender has looked.
         if has_companions(&folder, name)? {
             return Ok(false);
         }
     }
-    let model = present.clone().or(Some(folder.as_file().metadata()?).filter(|about| about.uid() != 0));
-    let owner =
-        model.filter(|_| !it.terms.keeps_owner).map_or(it.attributes.owner, |it| (it.uid(), it.gid()));
-    // As with chown: whoever wrote the file must not get the rights of its new owner.
-    let keeps_set_id = owner == it.attributes.owner || matches!(it.body, PlacedBody::Folder);
-    let replaced = present.as_ref().filter(|about| it.terms.inherits_mode && about.is_file());
-    let mode = replaced.map_or(it.attributes.mode, |about| about.mode() & 0o7777);
-    let mode = if keeps_set_id { mode } else { mode & !0o6000 };
-    let attributes = FileAttributes { owner, mode, ..it.attributes.clone() };
-    if it.terms.is_mounted && present.is_some() {
+
+    let attributes = placed_attributes(placement, present.as_ref(), folder.as_file().metadata()?);
+
+    // A part that mounts this very file would not see a renamed one, so it is overwritten in place.
+    if placement.terms.is_mounted && present.is_some() {
         let held = folder.hold(name)?;
         ensure!(held.about.is_file(), "it is not a file there");
         let mut file = File::options().write(true).open(held.path())?;
@@ -309,14 +315,39 @@ fn place(root: &OpenFolder, staging: &OpenFolder, it: &Placement) -> anyhow::Res
         remove(&staging.entry(staged))?;
         return Ok(true);
     }
+
     attributes.give_to(&new, attributes.modified)?;
-    let is_new = it.terms.expected == Some(EntryVersion::Absent);
+    let is_new = placement.terms.expected == Some(EntryVersion::Absent);
     let flags = if is_new { RenameFlags::NOREPLACE } else { RenameFlags::empty() };
     match rustix::fs::renameat_with(staging.as_file(), staged.as_str(), folder.as_file(), name, flags) {
         Ok(()) => Ok(true),
         Err(Errno::EXIST) => Ok(false),
         Err(e) => Err(io::Error::from(e).into()),
     }
+}
+
+/// Returns the attributes that an entry gets in `folder`, where it replaces `present`.
+fn placed_attributes(
+    placement: &Placement,
+    present: Option<&fs::Metadata>,
+    folder: fs::Metadata,
+) -> FileAttributes {
+    let Placement { attributes, terms, body, .. } = placement;
+    let model = present.or((folder.uid() != 0).then_some(&folder));
+    let owner = match model {
+        Some(model) if !terms.keeps_owner => (model.uid(), model.gid()),
+        _ => attributes.owner,
+    };
+
+    let mode = match present {
+        Some(replaced) if terms.inherits_mode && replaced.is_file() => replaced.mode() & 0o7777,
+        _ => attributes.mode,
+    };
+
+    // As with chown, whoever wrote the file must not get the rights of its new owner.
+    let keeps_set_id = owner == attributes.owner || matches!(body, PlacedBody::Folder);
+    let mode = if keeps_set_id { mode } else { mode & !0o6000 };
+    FileAttributes { owner, mode, ..attributes.clone() }
 }
 
 #[cfg(test)]

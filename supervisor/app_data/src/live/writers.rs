@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-const SCAN_KEPT: Duration = Duration::from_secs(1);
+const SCAN_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// A recent scan that many folders share, because each app adds processes to it. It is made only when it is needed.
 #[derive(Default)]
@@ -17,14 +17,15 @@ pub struct WrittenFiles(Mutex<Option<(HashSet<PathBuf>, Instant)>>);
 impl WrittenFiles {
     pub(super) fn contains(&self, real_path: &Path) -> io::Result<bool> {
         let mut scan = self.0.lock();
-        if scan.as_ref().is_none_or(|(_, ended)| ended.elapsed() > SCAN_KEPT) {
+        if scan.as_ref().is_none_or(|(_, ended)| ended.elapsed() > SCAN_AGE_MAX) {
             *scan = Some((open_for_writing(Path::new("/"))?, Instant::now()));
         }
         Ok(scan.as_ref().is_some_and(|(files, _)| files.contains(real_path)))
     }
 }
 
-/// Those at or below a path, by their real paths. Only `/proc` is read, so a mount that hangs does not hold this up.
+/// Returns the real paths of the files at or below `below` that are open for writing. Only `/proc` is read, so a
+/// mount that hangs does not hold this up.
 pub fn open_for_writing(below: &Path) -> io::Result<HashSet<PathBuf>> {
     let below = below.canonicalize()?;
     // Processes end and close files meanwhile, and not every entry of /proc is a process.

@@ -23,7 +23,7 @@ pub struct AppliedApp {
     pub project: ComposeProject,
 }
 
-/// As it is read from a Compose file with these mounts.
+/// Returns an app as it is read from a Compose file with these mounts.
 pub fn mounting(mounts: &[&str]) -> AppSpec {
     let at = |mount: &str| format!("folder{}", mount.trim_start_matches('.').trim_end_matches(":ro"));
     let paths: Vec<String> = mounts.iter().map(|mount| at(mount)).collect();
@@ -84,6 +84,7 @@ fn usual() -> (TwoEnds, AppliedApp, Arrangement) {
         put(&ends.here, large, vec![1; 2 << 20]);
     }
     fs::create_dir(ends.here.join("empty")).unwrap();
+
     let arranged = home.apply(&ends, mounting(&MOUNTS)).unwrap();
     (ends, home, arranged)
 }
@@ -112,6 +113,7 @@ fn a_later_apply_changes_nothing_whatever_has_become_of_the_folder() {
     let (ends, mut home, _) = usual();
     home.run();
     let first = home.declared().clone();
+
     File::open(ends.here.join("a.conf")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     fs::remove_dir_all(ends.here.join("films")).unwrap();
     put(&ends.here, "films/small", "1");
@@ -147,8 +149,10 @@ fn a_missing_secret_is_refused_until_the_home_has_it() {
     let mut home = AppliedApp::default();
     let secret = || app_with_contents(&[("folder/password", Arrival::File)]);
     assert!(home.apply(&ends, secret()).unwrap_err().to_string().starts_with("./password is missing"));
+
     put(&ends.here, "password", "hunter2");
     home.apply(&ends, secret()).unwrap();
+
     fs::remove_file(ends.here.join("password")).unwrap();
     home.apply(&ends, secret()).unwrap();
     assert_eq!(home.archive.0.len(), 1);
@@ -164,6 +168,7 @@ fn home_yaml_and_git_do_not_restart_an_app_that_reads_their_folder() {
     home.apply(&ends, mounting(&[".:ro"])).unwrap();
     let packed: Vec<_> = home.archive.0.keys().map(|path| path.to_str().unwrap()).collect();
     assert_eq!(packed, ["folder", "folder/index.html"]);
+
     let warnings = AppliedApp::default().apply(&ends, mounting(&["."])).unwrap().warnings;
     assert!(warnings[0].contains("contains home.yaml"), "{warnings:?}");
 }
@@ -177,6 +182,7 @@ fn a_folder_in_another_comes_with_it_unless_a_link_leads_to_it() {
     put(&disk.here, "one", "2");
     std::os::unix::fs::symlink(&disk.here, ends.here.join("data/photos")).unwrap();
     home.apply(&ends, mounting(&["./data", "./data/db", "./data/photos"])).unwrap();
+
     let mut copy = home.origins(&ends).for_apply(home.declared()).unwrap().unwrap();
     assert_eq!(copy.sources.len(), 2);
     copy.at_rest(&mut ends.line(&["folder/data"])).unwrap();
@@ -210,8 +216,10 @@ fn a_machine_with_neither_a_source_nor_the_former_archive_is_refused() {
     home.run();
     home.archive = FileArchive::default();
     fs::remove_file(ends.here.join("conf/site")).unwrap();
+
     let refused = home.apply(&ends, mounting(&MOUNTS)).unwrap_err().to_string();
     assert!(refused.starts_with("./conf is an empty folder, and this machine lacks"), "{refused}");
+
     put(&ends.here, "conf/site", "1");
     home.apply(&ends, mounting(&MOUNTS)).unwrap();
 }
@@ -222,11 +230,13 @@ fn a_volume_from_before_a_copy_shows_what_it_lacks() {
     let mut home = AppliedApp::default();
     let lacking = || never_copied(&ends.root(), &["folder/data", "folder/later"]).unwrap();
     assert!(lacking().is_empty(), "it may not be mounted");
+
     put(&ends.here, "data/page", "1");
     home.apply(&ends, mounting(&["./data"])).unwrap();
     let mut copy = home.origins(&ends).for_apply(home.declared()).unwrap().unwrap();
     copy.at_rest(&mut ends.line(&["folder/data"])).unwrap();
     assert_eq!(lacking(), [("folder/later", true)]);
+
     put(&ends.volume, "folder/later/page", "the app's");
     assert_eq!(lacking(), [("folder/later", false)]);
 }
@@ -237,6 +247,7 @@ fn a_new_mount_is_refused_if_its_disk_is_absent_or_sudo_has_changed_its_meaning(
     fs::create_dir_all(ends.here.join("mnt/disk")).unwrap();
     fs::create_dir_all(ends.here.join("srv/nas")).unwrap();
     put(&ends.here, "mnt/full/film", "1");
+
     for (path, is_refused) in [
         ("./mnt/disk", true),
         ("./mnt/disk/films", true),

@@ -13,19 +13,21 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::PathBuf;
 use thermidor_model::spec::Arrival;
 
-const PIECE: usize = PIECE_MAX as usize;
+const CHUNK: usize = PIECE_MAX as usize;
 
 /// Fills `data` with one entry of each kind.
 fn filled(ends: &TwoEnds) -> PathBuf {
     let data = ends.here.join("data");
-    put(&data, "db/large", (0..9 * PIECE + 5).map(|at| (at % 251) as u8).collect::<Vec<_>>());
+    put(&data, "db/large", (0..9 * CHUNK + 5).map(|at| (at % 251) as u8).collect::<Vec<_>>());
     for name in ["a", "b", "c", "d", "empty/.keep"] {
         put(&data, name, name);
     }
+
     fs::write(data.join(OsStr::from_bytes(b"caf\xe9")), "").unwrap();
     fs::hard_link(data.join("a"), data.join("db/also-a")).unwrap();
     symlink("../../outside", data.join("link")).unwrap();
     rustix::fs::mknodat(CWD, data.join("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
+
     if rustix::process::geteuid().is_root() {
         std::os::unix::fs::chown(data.join("db"), Some(999), Some(998)).unwrap();
     }
@@ -51,6 +53,7 @@ fn everything_about_a_folder_is_kept_but_its_sockets() {
     copy.at_rest(&mut ends.line(&[DATA])).unwrap();
     assert_eq!(described(&copied), expected);
     assert!(copied.join("sparse").metadata().unwrap().blocks() * 512 < 1 << 20);
+
     let mut value = [0; 3];
     let read = rustix::fs::getxattr(copied.join("b"), "user.tag", &mut value[..]);
     assert_eq!(read.is_ok() && value == *b"red", has_attribute);
@@ -62,9 +65,10 @@ fn a_copy_that_is_interrupted_anywhere_shows_nothing_and_is_completed_by_the_nex
     filled(&whole);
     let mut line = whole.line(&[DATA]);
     whole.copy().at_rest(&mut line).unwrap();
-    let large = 9 * PIECE as u64;
+    let large = 9 * CHUNK as u64;
     assert!(line.progress.iter().any(|done| (large / 3..large).contains(done)), "progress within a file");
     assert!(line.progress.iter().any(|done| *done > large));
+
     let requests = line.asked;
     for (number, arrives) in (0..requests).flat_map(|number| [(number, false), (number, true)]) {
         let ends = TwoEnds::new();
@@ -72,6 +76,7 @@ fn a_copy_that_is_interrupted_anywhere_shows_nothing_and_is_completed_by_the_nex
         let mut line = ends.line(&[DATA]);
         let mut copy = ends.copy();
         line.breaks = Some((number, arrives));
+
         copy.at_rest(&mut line).unwrap_err();
         let is_last = number + 1 == requests;
         assert_eq!((ends.volume.join(DATA).exists(), copy.is_undecided), (is_last && arrives, is_last));
@@ -90,12 +95,14 @@ fn bytes_that_were_not_durable_are_not_believed() {
     // The offer, two requests with bytes, and the seal.
     line.breaks = Some((3, false));
     send(&sources, i64::MAX, &mut line).unwrap_err();
+
     let staged = ends.volume.join(".thermidor/incoming").join(DATA).join("db/large");
     File::options().write(true).open(staged).unwrap().write_all_at(&[0; 100], PIECE_MAX).unwrap();
+
     let mut line = ends.line(&[DATA]);
     ends.copy().at_rest(&mut line).unwrap();
     assert_eq!(described(&ends.volume.join(DATA)), described(&data));
-    assert!(line.written_bytes < 2 * PIECE, "{} bytes", line.written_bytes);
+    assert!(line.written_bytes < 2 * CHUNK, "{} bytes", line.written_bytes);
 }
 
 #[test]
@@ -117,9 +124,10 @@ fn a_later_pass_sends_only_the_difference_and_deletes_what_is_gone() {
     fs::remove_dir_all(data.join("empty")).unwrap();
     put(&data, "c/now-a-folder", "x");
     put(&data, "db/also-a", "a file of its own");
+
     ends.copy().at_rest(&mut line).unwrap();
     assert_eq!(described(&ends.volume.join(DATA)), described(&data));
-    assert!((PIECE..2 * PIECE).contains(&line.written_bytes), "{} bytes", line.written_bytes);
+    assert!((CHUNK..2 * CHUNK).contains(&line.written_bytes), "{} bytes", line.written_bytes);
 }
 
 #[test]
@@ -134,6 +142,7 @@ fn a_folder_that_keeps_changing_is_not_given_to_the_app() {
             put(&data, "log", &log);
         }
     });
+
     let refused = ends.copy().at_rest(&mut line).unwrap_err();
     assert!(refused.to_string().contains("keeps changing"), "{refused}");
     assert!(!ends.volume.join(DATA).exists());
@@ -148,6 +157,7 @@ fn an_end_that_was_interrupted_is_completed_without_copying_again() {
     let record =
         CopyRecord { arrived: [DATA.to_owned()].into(), to_place: vec![DATA.into()], ..Default::default() };
     write_record(&ends.root(), RECORD, &record).unwrap();
+
     put(&data, "later", "no longer wanted");
     ends.copy().at_rest(&mut ends.line(&[DATA])).unwrap();
     assert_eq!(described(&ends.volume.join(DATA)), expected);
@@ -190,8 +200,11 @@ fn a_volume_that_is_too_small_is_told_the_size_that_will_do() {
     filled(&ends);
     let mut copy = ends.copy();
     assert_eq!(copy.size_refusal(&wiki, 64 << 20, &[]), None);
+
     copy.surveys[0].stored_bytes = 30 << 30;
     assert!(copy.size_refusal(&wiki, 10 << 30, &[]).unwrap().ends_with("give it `size: 40g` or more"));
-    (copy.surveys[0].stored_bytes, copy.surveys[0].entries) = (0, 1_000_000);
+
+    copy.surveys[0].stored_bytes = 0;
+    copy.surveys[0].entries = 1_000_000;
     assert!(copy.size_refusal(&wiki, 10 << 30, &[]).unwrap().contains("1000000 files"));
 }

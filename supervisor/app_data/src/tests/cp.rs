@@ -64,6 +64,7 @@ fn the_destination_is_chosen_as_docker_does() {
             put(side, "d/f", "copied");
             put(side, "old/file", "old");
         }
+
         let done =
             [copy_in(&ends, from, &format!("/mnt/0/{to}")), copy_out(&ends, &format!("/mnt/0/{from}"), to)];
         assert!(done.iter().all(|it| it.is_ok() == lands.is_some()), "{from} {to}: {done:?}");
@@ -84,6 +85,7 @@ fn the_batches_of_a_long_copy_grow() {
             sender.send(entries.len()).unwrap();
         }
     });
+
     send(&mut line, &ends.here.join("in"), "/mnt/0", None).unwrap();
     assert_eq!(Vec::from_iter(batches.try_iter())[8..], [512, 576, 17]);
     assert_eq!(ends.volume.join(DATA).join("in").read_dir().unwrap().count(), 5200);
@@ -98,6 +100,7 @@ fn a_tree_comes_back_whole_across_batches_and_mounts() {
             .map(|(name, body)| (name.into(), body)),
     );
     files.iter().for_each(|(name, body)| put(&ends.here.join("in"), name, body));
+
     assert_eq!(copy_in(&ends, "in/.", "/mnt/0").unwrap().files, 1103);
     assert!(ends.volume.join("unnamed/web/cache/empty").exists());
     assert_eq!(copy_out(&ends, "/mnt/0", "out").unwrap().files, 1103);
@@ -127,11 +130,13 @@ fn links_and_modes_of_the_app_lead_nowhere_outside() {
     for (target, name) in [("..", "sub/up"), ("sub/up/..", "chained"), ("..", "above")] {
         symlink(target, there.join(name)).unwrap();
     }
+
     for path in ["/mnt/0/door", "/mnt/0/door/key", "/mnt/0/key", "/mnt/0/../../.thermidor"] {
         assert!(copy_in(&ends, "key", path).is_err() && copy_out(&ends, path, "out").is_err(), "{path}");
     }
     assert_eq!(copy_out(&ends, "/mnt/0", "out").unwrap().skipped.count, 4);
     assert_eq!(ends.here.join("out/sub/up/sub/program").metadata().unwrap().mode() & 0o7777, 0o755);
+
     copy_in(&ends, "key", "/mnt/0").unwrap();
     assert_eq!([text(&ends.here, "private/key"), text(&there, "key")], ["secret", "new"]);
 }
@@ -143,6 +148,7 @@ fn an_inbox_gives_up_only_complete_files_and_replaces_none() {
     all.iter().for_each(|name| put(&ends.here, name, "scan"));
     put(&ends.volume.join(DATA), "taken", "earlier");
     let _scanner = File::options().append(true).open(ends.here.join("open")).unwrap();
+
     let moved = |since| send(&mut ends.line(&[]), &ends.here.join("."), "/mnt/0", Some(since)).unwrap().files;
     assert_eq!([moved(0), moved(i64::MAX)], [0, 1]);
     assert_eq!(all.map(|name| ends.here.join(name).exists()), [false, true, true, true, true]);
@@ -157,13 +163,15 @@ fn a_scan_is_consumed_once_and_whole_wherever_the_line_breaks() {
         put(&ends.here, "scan", vec![1; 5 << 20]);
         let mut line = ends.line(&[]);
         let scan = ends.volume.join(DATA).join("scan");
-        (line.breaks, line.is_patient) = (Some(breaks), true);
+        line.breaks = Some(breaks);
+        line.is_patient = true;
         line.before = Box::new(move |_| {
             if let Ok(about) = scan.metadata() {
                 consume.send(about.len()).unwrap();
                 fs::remove_file(&scan).unwrap();
             }
         });
+
         send(&mut line, &ends.here.join("."), "/mnt/0", Some(i64::MAX)).unwrap();
         assert_eq!(Vec::from_iter(consumed.try_iter()), [5 << 20], "{breaks:?}");
     }
@@ -180,6 +188,7 @@ fn a_scan_stays_here_if_the_volume_goes_back_meanwhile() {
             fs::remove_dir_all(&records).unwrap();
         }
     });
+
     assert!(send(&mut line, &ends.here.join("."), "/mnt/0", Some(i64::MAX)).is_err());
     assert_eq!(text(&ends.here, "scan"), "1");
 }
@@ -206,6 +215,7 @@ fn a_path_in_a_shared_folder_leads_to_that_folders_volume() {
         MountSource::Shared { folder: media.clone(), at: DATA.into() };
     let film = Path::new("/mnt/0/film");
     let cache = Path::new("/mnt/0/cache");
+
     let shared = PartView::containing(&app, &images, Some("web"), film).unwrap();
     assert_eq!(shared.shared_folder, Some(media));
     assert_eq!(shared.place(film), Ok("folder/data/film".into()));

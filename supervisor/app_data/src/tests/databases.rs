@@ -70,7 +70,8 @@ fn a_new_database_arrives_whole_while_the_app_runs_wherever_the_line_breaks() {
         let ends = TwoEnds::new();
         add_rows(&ends.here.join("in/db"), 900, true);
         let mut line = ends.line(&[]);
-        (line.breaks, line.is_patient) = (Some(breaks), true);
+        line.breaks = Some(breaks);
+        line.is_patient = true;
         send(&mut line, &ends.here.join("in/."), "/mnt/0", None).unwrap();
         assert!(line.asked <= 21, "some requests were never lost");
         assert_eq!(rows(&ends.volume.join(DATA).join("db")), 900, "{breaks:?}");
@@ -87,6 +88,7 @@ fn a_servers_files_replace_all_of_its_former_ones_and_a_part_of_them_is_refused(
     }
     add_rows(&ends.here.join("db"), 1, true);
     add_rows(&there.join("db"), 1, false);
+
     for (from, to) in [("pg/pg_wal", ""), ("pg/base/1/1", "base/1"), ("pg/PG_VERSION", ""), ("db-wal", "")] {
         let refused =
             send(&mut stopped(&ends), &ends.here.join(from), &format!("/mnt/0/{to}"), None).unwrap_err();
@@ -146,6 +148,7 @@ fn a_database_that_is_written_between_two_of_its_files_is_not_copied() {
                 add_rows(&written, 1, true);
             }
         });
+
         let out = CopyEnds { from: Path::new("/mnt/0/db"), to: &ends.here.join("copy"), keeps_owners: true };
         let done = if is_inward {
             send(&mut line, &db, "/mnt/0/copy", None)

@@ -27,12 +27,13 @@ fn prepared() -> TwoEnds {
     ends
 }
 
-/// Applies and starts. Returns whether anything had to be looked at, and the files that the app keeps.
+/// Applies and starts. Returns whether a delivery was due, and the files that the app keeps.
 fn start(ends: &TwoEnds) -> (bool, Vec<String>) {
     let source = DataSource { at: "folder".into(), origin: ends.here.clone(), left_out: Default::default() };
     let mut archive = FileArchive::read(&source, 1 << 20, &mut Vec::new()).unwrap().unwrap();
     archive.0.pop_first();
     let packed = archive.pack().unwrap();
+
     let mut app = app_with_contents(&CONTENTS);
     app.files_hash = Some(blake3::hash(&packed).to_string());
     let delivery = Delivery::of(&app, BTreeMap::from([("secrets/db".into(), "hunter2".into())])).unwrap();
@@ -46,11 +47,12 @@ fn start(ends: &TwoEnds) -> (bool, Vec<String>) {
 #[test]
 fn changes_and_deletions_follow_and_a_start_without_any_does_nothing() {
     let ends = prepared();
-    // As the engine leaves it for a container that has not run.
+    // The engine leaves such a folder for a container that has not run.
     fs::create_dir_all(ends.volume.join("folder/acme.json")).unwrap();
     assert_eq!(start(&ends), (true, vec![]));
     assert_eq!([text(&ends.volume, "folder/acme.json"), text(&ends.volume, "secrets/db")], ["1", "hunter2"]);
     assert_eq!(start(&ends), (false, vec![]));
+
     put(&ends.here, "conf/a", "22");
     fs::remove_dir_all(ends.here.join("conf/sites")).unwrap();
     assert_eq!(start(&ends), (true, vec![]));
@@ -74,8 +76,10 @@ fn a_file_that_the_app_has_changed_never_goes_back() {
         assert_eq!(start(&ends).1, ["folder/acme.json"]);
         assert_eq!(text(&ends.volume, "folder/acme.json"), "the app's");
     }
+
     put(&ends.here, "acme.json", "the app's");
     assert!(start(&ends).1.is_empty(), "one way out");
+
     put(&ends.volume, "folder/acme.json", "the app's next");
     put(&ends.here, "acme.json", "333");
     assert_eq!(start(&ends).1.len(), 1);
@@ -112,6 +116,7 @@ fn a_delivery_whose_record_was_not_written_is_repeated_without_a_complaint() {
     let record = text(&ends.volume, ".thermidor/delivered.json");
     put(&ends.here, "acme.json", "22");
     start(&ends);
+
     put(&ends.volume, ".thermidor/delivered.json", record);
     put(&ends.volume, ".thermidor/next", "half");
     put(&ends.here, "conf/a", "22");
@@ -127,6 +132,7 @@ fn nothing_is_delivered_through_a_link() {
     put(&outside.here, "b", "1");
     fs::remove_dir_all(ends.volume.join("folder/conf/sites")).unwrap();
     std::os::unix::fs::symlink(&outside.here, ends.volume.join("folder/conf/sites")).unwrap();
+
     put(&ends.here, "conf/sites/b", "22");
     assert!(start(&ends).1.contains(&"folder/conf/sites/b".to_owned()));
     assert_eq!(text(&outside.here, "b"), "1");
@@ -150,6 +156,7 @@ fn an_edit_keeps_the_apps_mode_unless_the_mode_was_changed_here() {
     let here = ends.here.join("acme.json");
     let there = ends.volume.join("folder/acme.json");
     fs::set_permissions(&there, fs::Permissions::from_mode(0o600)).unwrap();
+
     let mode_after = |edit: &str| {
         fs::write(&here, edit).unwrap();
         start(&ends);
@@ -174,14 +181,17 @@ fn a_single_file_that_both_have_changed_is_shown_and_can_be_overwritten() {
         assert!(edits.send(&mut ends.line(&[]), overwrites).unwrap().is_empty());
         edits.summary.conflicts.count
     };
+
     start(&ends);
     put(&ends.here, "acme.json", "mine");
     assert_eq!(conflicts(false), 0);
+
     put(&ends.volume, at, "theirs");
     assert_eq!(conflicts(false), 1);
     assert_eq!(start(&ends).1, [at]);
     assert_eq!((conflicts(true), text(&ends.volume, at).as_str()), (1, "mine"));
     assert!(kept_files(&ends.root()).unwrap().is_empty());
+
     put(&ends.volume, at, "later");
     assert_eq!((conflicts(true), text(&ends.volume, at).as_str()), (0, "later"));
 }

@@ -21,7 +21,7 @@ pub(super) fn apply(ends: &TwoEnds, overwrites: bool) -> EditSummary {
     edits.summary
 }
 
-/// Also returns the folder here and the app's.
+/// Applies a folder with these files. Returns the two ends, the folder here, and the app's folder.
 pub(super) fn applied(files: &[&str]) -> (TwoEnds, PathBuf, PathBuf) {
     let ends = TwoEnds::new();
     let here = ends.here.join("data");
@@ -43,6 +43,7 @@ fn an_edit_arrives_and_what_the_app_has_changed_stays() {
     ["a.theirs", "both"].iter().for_each(|name| put(&there, name, "theirs"));
     touch(&here.join("a.theirs"));
     fs::remove_file(here.join("deleted")).unwrap();
+
     let EditSummary { added, changed, conflicts, deleted, .. } = apply(&ends, false);
     let shown = [added, changed, conflicts, deleted].map(|paths| paths.to_string());
     assert_eq!(shown, ["./data/new", "./data/a/mine", "./data/both", "./data/deleted"]);
@@ -73,6 +74,7 @@ fn a_consumed_file_does_not_come_back_but_another_of_its_name_arrives() {
     touch(&here.join("scan"));
     apply(&ends, true);
     assert!(!there.join("scan").exists());
+
     put(&here, "scan", "second");
     apply(&ends, false);
     assert_eq!(text(&there, "scan"), "second");
@@ -95,6 +97,7 @@ fn without_a_record_old_files_count_as_copied_and_an_edited_one_needs_consent() 
     fs::remove_file(ends.volume.join(DATA).join("consumed")).unwrap();
     put(&ends.here, "data/edited", "mine");
     touch(&ends.here.join("data/edited"));
+
     let edits = find(&ends, FolderBeginning::Copied);
     assert!(!edits.sends_files(false));
     assert_eq!(edits.summary.conflicts.to_string(), "./data/edited");
@@ -131,9 +134,11 @@ fn a_shared_folder_away_from_home_yaml_gets_advice_too() {
     ["data/film", "home/home.yaml"].iter().for_each(|name| put(&ends.here, name, "1"));
     let mut app = super::arrivals::mounting(&["./data"]);
     let mut copy = ends.copy();
-    (app.is_folder, app.folder) = (true, ends.here.join("data").display().to_string());
+    app.is_folder = true;
+    app.folder = ends.here.join("data").display().to_string();
     app.contents.get_mut(&copy.sources[0].at).unwrap().origin = Origin::Path(app.folder.clone());
     copy.surveys[0].bytes = 2 << 30;
+
     let advice = media_advice(&app, &ends.here.join("home"), &copy, Some(1 << 30)).unwrap().concat();
     assert!(advice.contains("`host: [") && advice.contains("remove this `folder:`"), "{advice}");
 }
@@ -144,6 +149,7 @@ fn an_edit_keeps_the_apps_mode_unless_the_mode_was_changed_here() {
     let here = here.join("a");
     let there = there.join("a");
     fs::set_permissions(&there, fs::Permissions::from_mode(0o600)).unwrap();
+
     let mode_after = |edit: &str| {
         fs::write(&here, edit).unwrap();
         apply(&ends, false);

@@ -23,13 +23,14 @@ pub struct TwoEnds {
 }
 
 impl TwoEnds {
-    /// In memory, where writing a file system back costs nothing.
+    /// Creates both ends in memory, where writing a file system back costs nothing.
     pub fn new() -> Self {
         Self::within(tempfile::tempdir_in("/dev/shm").unwrap())
     }
 
     pub fn within(dir: TempDir) -> Self {
-        let [here, volume] = ["here", "volume"].map(|name| dir.path().canonicalize().unwrap().join(name));
+        let here = dir.path().canonicalize().unwrap().join("here");
+        let volume = here.with_file_name("volume");
         fs::create_dir(&here).unwrap();
         fs::create_dir(&volume).unwrap();
         Self { here, volume, _dir: dir }
@@ -39,7 +40,7 @@ impl TwoEnds {
         OpenFolder::open(&self.volume).unwrap()
     }
 
-    /// From `data` to [`DATA`].
+    /// Returns a copy from `data` to [`DATA`].
     pub fn copy(&self) -> DataCopy {
         let source =
             DataSource { at: DATA.into(), origin: self.here.join("data"), left_out: BTreeSet::new() };
@@ -86,24 +87,25 @@ impl Destination for TestLine {
         if arrives == Some(false) {
             return Err(broken());
         }
+
         let message = CopyRequest { app: "wiki".parse().unwrap(), session: 1, order }.encode(bytes)?;
         let (request, from) = CopyRequest::decode(&message)?;
         self.written_bytes += bytes.len();
-        let answered = match request.order {
+        let response = match request.order {
             CopyOrder::Live(order) => {
                 CopyAnswer::Live(volume_end::answer(&self.root, order, &message[from..], self.is_stopped)?)
             }
             order => answer(&self.root, &self.app, order, &message[from..])?,
         };
-        if arrives.is_some() { Err(broken()) } else { Ok(answered) }
+        if arrives.is_some() { Err(broken()) } else { Ok(response) }
     }
 
     fn show_progress(&mut self, bytes: u64) {
         self.progress.push(bytes);
     }
 
-    fn wait(&mut self, why: &CopyInterrupted) -> anyhow::Result<()> {
-        if self.is_patient { Ok(()) } else { Err(anyhow::anyhow!("{why}")) }
+    fn wait(&mut self, reason: &CopyInterrupted) -> anyhow::Result<()> {
+        if self.is_patient { Ok(()) } else { Err(anyhow::anyhow!("{reason}")) }
     }
 }
 
@@ -119,17 +121,18 @@ pub fn text(folder: &Path, path: &str) -> String {
 /// Everything in and about a folder that a copy keeps, an entry a line.
 pub fn described(folder: &Path) -> Vec<String> {
     let mut lines = Vec::new();
-    let mut left = vec![folder.to_owned()];
-    while let Some(path) = left.pop() {
+    let mut pending = vec![folder.to_owned()];
+    while let Some(path) = pending.pop() {
         let about = path.symlink_metadata().unwrap();
         let body = if about.is_file() {
             format!("{} names, {}", about.nlink(), blake3::hash(&fs::read(&path).unwrap()))
         } else if about.is_dir() {
-            left.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+            pending.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
             String::new()
         } else {
             format!("{:?}", fs::read_link(&path).ok())
         };
+
         let name = path.strip_prefix(folder).unwrap();
         let time = (about.mtime(), about.mtime_nsec());
         lines.push(format!("{name:?} {:o} {}:{} {time:?} {body}", about.mode(), about.uid(), about.gid()));

@@ -13,7 +13,7 @@ use thermidor_services::docker::compose_project::{ProjectContainer, ProjectMount
 
 const AWAITED: [&str; 3] = ["folder/data", UNNAMED, "volumes/db"];
 
-/// Its part `web` depends on `db`.
+/// Returns an app whose part `web` depends on `db`.
 fn wiki() -> AppSpec {
     let mut app = mounting(&["./data", "./wiki.db"]);
     let origin = Origin::DockerVolume("wiki_db".into());
@@ -34,6 +34,7 @@ fn held() -> (TwoEnds, AppliedApp) {
     for name in ["wiki_db", "3f9a"] {
         home.project.volumes.insert(name.into(), Ok(ends.here.join("docker").join(name)));
     }
+
     for part in ["db", "web"] {
         let name = part.to_owned();
         let part = Some(part.to_owned());
@@ -47,11 +48,12 @@ fn held() -> (TwoEnds, AppliedApp) {
     }
     home.project.containers[0].mounts.insert("/var/cache".into(), ProjectMount::Volume("3f9a".into()));
     home.project.containers[0].image_volumes.insert("/var/cache".into());
+
     home.apply(&ends, wiki()).unwrap();
     (ends, home)
 }
 
-/// Its containers write and delete something as they stop.
+/// A project whose containers write and delete something as they stop.
 struct TestProject {
     folder: PathBuf,
     done: RefCell<Vec<String>>,
@@ -85,7 +87,8 @@ fn import(ends: &TwoEnds, home: &AppliedApp, breaks: Option<usize>) -> (usize, S
     let mut copy = home.origins(ends).for_import(home.declared()).unwrap();
     let mut line = ends.line(&AWAITED);
     copy.in_use(&mut line).unwrap();
-    (line.asked, line.breaks) = (0, breaks.map(|number| (number, true)));
+    line.asked = 0;
+    line.breaks = breaks.map(|number| (number, true));
     let old = TestProject { folder: ends.here.clone(), done: RefCell::default() };
     let containers = stop_order(home.declared(), home.project.containers.clone());
     assert_eq!(take_over(&mut copy, &mut line, &old, &containers).is_ok(), breaks.is_none());
@@ -98,6 +101,7 @@ fn an_app_waits_for_its_project_also_after_an_apply_on_another_machine() {
     let first = home.declared().contents.clone();
     let awaited = home.declared().awaited(&home.settled);
     assert!(needs_import(&awaited) && awaited.keys().eq(&AWAITED), "{awaited:?}");
+
     home.project = Default::default();
     let elsewhere = TwoEnds::new();
     home.apply(&elsewhere, wiki()).unwrap();
@@ -150,6 +154,7 @@ fn every_mount_that_would_stay_behind_is_named_and_none_is_copied_to_where_nothi
         image_volumes: ["/var/cache".into()].into(),
         ..Default::default()
     };
+
     let containers = &mut home.project.containers;
     containers[1].mounts.insert("/uploads".into(), volume("wiki_uploads"));
     containers[1].mounts.insert("/var/cache".into(), volume("3f9a"));
@@ -159,6 +164,7 @@ fn every_mount_that_would_stay_behind_is_named_and_none_is_copied_to_where_nothi
         stopped("search", "search", "/var/cache", volume("c0de")),
         stopped("dump", "dump", "/source", volume("3f9a")),
     ]);
+
     let mut app = home.declared().clone();
     app.parts.get_mut("web").unwrap().volumes_from.push(("db".into(), false));
     let named = [
@@ -168,6 +174,7 @@ fn every_mount_that_would_stay_behind_is_named_and_none_is_copied_to_where_nothi
         "the volume c0de at /var/cache in search",
     ];
     assert_eq!(home.origins(&ends).undeclared_mounts(&app), named);
+
     let copy = home.origins(&ends).for_import(&app).unwrap();
     let unnamed = copy.sources.iter().map(|source| source.at.as_str()).filter(|at| at.starts_with(UNNAMED));
     assert_eq!(unnamed.collect::<Vec<_>>(), ["unnamed/db/var/cache"]);
@@ -197,10 +204,12 @@ fn each_instance_gets_its_own_unnamed_volume() {
     let mut second = ProjectContainer { name: "db-2".into(), ..home.project.containers[0].clone() };
     second.mounts.insert("/var/cache".into(), ProjectMount::Volume("77aa".into()));
     home.project.containers.push(second);
+
     let mut app = home.declared().clone();
     assert_eq!(home.origins(&ends).undeclared_mounts(&app), ["the volume 77aa at /var/cache in db-2"]);
     app.parts.insert("db-2".into(), PartSpec::default());
     assert!(home.origins(&ends).undeclared_mounts(&app).is_empty());
+
     let copy = home.origins(&ends).for_import(&app).unwrap();
     for (at, volume) in [("unnamed/db/var/cache", "3f9a"), ("unnamed/db-2/var/cache", "77aa")] {
         assert!(copy.sources.iter().any(|it| it.at == at && it.origin.ends_with(volume)), "{at}");
@@ -219,6 +228,7 @@ fn neighbours_and_names_that_would_be_lost_are_named() {
     project.containers[1].name = "other-web-1".into();
     project.networks.insert("wiki_default".into(), Default::default());
     project.networks.insert("proxy".into(), ["caddy".to_owned()].into());
+
     let lost = lost_connections(&app, &project);
     assert_eq!(lost.len(), 2, "{lost:?}");
     assert!(lost[0].contains("caddy on the network proxy") && lost[1].contains("other-web-1"), "{lost:?}");
