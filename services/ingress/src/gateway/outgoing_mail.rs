@@ -26,7 +26,9 @@ pub(crate) fn connect_outgoing(
     mail: std::net::TcpStream,
     from: SocketAddr,
 ) {
-    let used = match shared.gateway.borrow().clone() {
+    // `senders` reads the gateway too, so this borrow must have ended: a writer between the two would block both.
+    let gateway = shared.gateway.borrow().clone();
+    let used = match gateway {
         Some(used) if senders(shared).contains(&from.ip()) => Some(used),
         _ => None,
     };
