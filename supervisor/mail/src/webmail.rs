@@ -82,7 +82,7 @@ fn running_here(parts: &MailParts) -> Vec<(ServiceName, SocketAddr)> {
     let found = parts.shared.lock();
     let mut all = Vec::new();
     for (service, _) in state.mail_services().filter(|(_, settings)| settings.features.webmail) {
-        let ip = found.backend(service).filter(|_| !found.services.of(service).is_paused());
+        let ip = found.backend(service).filter(|_| !found.service(service).is_paused());
         all.extend(ip.map(|ip| (service.clone(), SocketAddr::new(ip, WEBMAIL_PORT))));
     }
     all

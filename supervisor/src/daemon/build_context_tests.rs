@@ -17,6 +17,7 @@ use thermidor_model::name::HomeName;
 use thermidor_model::spec::BuildSpec;
 use thermidor_model::testing::{RADIATORS, home_spec, mail};
 use thermidor_model::{RadiatorName, State};
+use thermidor_radiator::images::build_contexts::BuildContextKeeper;
 use thermidor_radiator::images::build_contexts::*;
 use thermidor_raft::{InitOptions, JoinOptions, Node, StartOptions};
 
@@ -55,7 +56,7 @@ impl TestMember {
             data: paths.data.clone(),
             listen,
             advertise: None,
-            handlers: handlers(&here),
+            handlers: member_calls::handlers(&here),
             snapshot_every: None,
         };
         let node = Node::start(start).await.unwrap();
@@ -167,7 +168,8 @@ async fn a_radiator_that_missed_apply_fetches_the_context_from_any_that_has_it_u
     assert!(!is_planned());
 
     std::fs::write(salon.parts.paths.data.join(context_files::FOLDER).join(&hash), "rot").unwrap();
-    tokio::spawn(cave.contexts().clone().run(cave.parts.shared.clone()));
+    let workers = thermidor_worker::Workers::default();
+    workers.spawn(BuildContextKeeper::new(cave.contexts().clone(), cave.parts.shared.clone()));
     wait_until("its container can be configured", is_planned).await;
     assert!(cave.has(&site));
 }
@@ -181,7 +183,8 @@ async fn a_lost_context_is_reported_until_it_is_applied_again_and_stops_no_backu
     let state = salon.state().await;
     assert!(salon.contexts().state_for_export(&state).await.contexts.is_empty());
 
-    tokio::spawn(salon.contexts().clone().run(salon.parts.shared.clone()));
+    let workers = thermidor_worker::Workers::default();
+    workers.spawn(BuildContextKeeper::new(salon.contexts().clone(), salon.parts.shared.clone()));
     let problems = || {
         thermidor_model::problem::sentences_of(
             &salon.parts.shared.lock().problems(&thermidor_model::ProblemSubject::Home),

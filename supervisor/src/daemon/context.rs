@@ -114,8 +114,7 @@ impl Context {
         let config = EngineConfig::new(node.identity().own.home.to_string(), &paths.data);
         let guard_dir = Some(paths.run.clone());
         let engine = Engine::new(EngineConfig { socket: options.engine_socket, guard_dir, ..config })?;
-        let shared = SharedObserved::default();
-        shared.lock().apps = AppRuns::load(&paths.run);
+        let shared = SharedObserved::new(AppRuns::load(&paths.run));
 
         // The engine masks the home's secrets, so it is only complete once the sealed declaration is there.
         let build_contexts = BuildContexts::new(node.clone(), &paths);

@@ -76,7 +76,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
         if let Some(report) = &*parts.reports.borrow() {
             home.add_own_report(state, report);
         }
-        let paused = parts.shared.lock().services.names_where(|it| it.paused_lease.is_some());
+        let paused = parts.shared.lock().services_with_paused_lease();
         home.services.iter_mut().for_each(|line| line.paused = paused.contains(line.name.as_str()));
     }
 

@@ -13,7 +13,7 @@ fn assert_round_trip<B: Body>(bytes: &'static str) {
 #[test]
 fn the_steps_of_an_upgrade_travel_as_in_released_versions() {
     assert_eq!(UpgradeCall::NAME, "upgrade");
-    assert!(handlers(&Arc::default()).contains_key(UpgradeCall::NAME));
+    assert!(member_calls::handlers(&Arc::default()).contains_key(UpgradeCall::NAME));
     assert_round_trip::<UpgradeCall>("\"inspect\"\n");
     assert_round_trip::<UpgradeCall>("{\"receive\":{\"file\":\"/a\",\"offset\":0}}\n!<arch>\n");
     assert_round_trip::<<UpgradeCall as MemberCall>::Answer>(r#"{"later":1}"#);

@@ -51,9 +51,7 @@ pub async fn stop_signal() -> std::io::Result<Stop> {
 /// Returns once this radiator may lose its power, or waiting is of no use.
 pub async fn hand_over(node: &Node, leader: &Leader, shared: &SharedObserved, thermostat: &ThermostatStop) {
     // From now on nothing moves here. Nothing leaves yet, because the heater's plug may need one of the services.
-    shared.lock().shutdown_began = Some(Instant::now() + HANDOVER_TIMEOUT);
-    shared.report_now.notify_one();
-    shared.leases_changed.notify_one();
+    shared.begin_shutdown(Instant::now() + HANDOVER_TIMEOUT);
     thermostat.end_heat().await;
 
     let timeout = stretched(HANDOVER_TIMEOUT);
@@ -78,7 +76,7 @@ async fn wait_for_pauses(shared: &SharedObserved) {
 
 async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved, timeout: Duration) {
     let began = Instant::now();
-    shared.lock().shutdown_began = Some(began);
+    shared.begin_handover(began);
 
     let mut last_response = began;
     let mut last_awaited = String::new();
@@ -108,11 +106,11 @@ async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved
 /// this radiator for lost, and the services would depend on the tie-breaker's place. Does nothing without a
 /// tie-breaker.
 pub async fn disarm(node: &Node, shared: &SharedObserved) {
-    shared.lock().is_ending = true;
+    shared.begin_daemon_exit();
     if node.state().borrow().tie_round.is_none() {
         return;
     }
-    shared.report_now.notify_one();
+    shared.request_report();
 
     let mut states = node.state();
     let mut leadership = node.leadership();

@@ -87,7 +87,7 @@ impl CrawlerController {
             .iter()
             .filter_map(|(name, steering)| Some((name.clone(), steering.report?)))
             .collect();
-        found.services.replace(|it| &mut it.crawler, reports);
+        found.record_crawlers(reports);
         found.set_problems(
             ProblemCode::Crawler,
             self.steerings.iter().flat_map(|(name, it)| it.problems(name)).collect(),
@@ -124,9 +124,9 @@ fn running<'a>(parts: &WorkParts, state: &'a State) -> Vec<RunningYacy<'a>> {
     let found = parts.shared.lock();
     let of = |(name, spec): (&'a ServiceName, &'a ServiceSpec)| {
         let Some(RecipeSpec::Yacy(settings)) = &spec.recipe else { return None };
-        let record = found.services.of(name);
-        record.probe.as_ref().filter(|health| health.healthy() == Some(true) && !record.is_held())?;
-        let pid = found.containers.get(name)?.found.pid?;
+        let record = found.service(name);
+        record.probe().filter(|health| health.healthy() == Some(true) && !record.is_held())?;
+        let pid = found.container(name)?.found.pid?;
         let address = (found.backend(name)?, yacy::http_port(spec)).into();
         let may_crawl = spec.heat == HeatClass::Steady || *crawls.get(name)?;
         Some(RunningYacy { name, settings, pid, address, may_crawl })

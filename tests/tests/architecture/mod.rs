@@ -16,7 +16,8 @@ const EMPTY_WORDS: [&str; 12] =
 
 /// Files of the daemon that put its parts together, start its tasks or pass requests on. Every other file gets the parts
 /// that it uses.
-const COMPOSITION: [&str; 4] = ["api_server.rs", "commands.rs", "context.rs", "mod.rs"];
+const COMPOSITION: [&str; 6] =
+    ["api_server.rs", "commands.rs", "context.rs", "member_calls.rs", "mod.rs", "workers.rs"];
 
 /// People write these requests, and a misspelt field must not be ignored.
 const API_BODIES: &str = "supervisor/page/src/api/table.rs";

@@ -14,7 +14,7 @@ use thermidor_model::backup::BackupMode;
 use thermidor_model::state::{Phase, State};
 use thermidor_model::{NodeId, ServiceName};
 use thermidor_radiator::member_call::{Acknowledged, MemberCall, call};
-use thermidor_radiator::observed::{BackupHold, SharedObserved};
+use thermidor_radiator::observed::SharedObserved;
 use thermidor_radiator::volumes::write_back;
 use thermidor_raft::Node;
 use thermidor_services::docker::cgroup_of;
@@ -209,7 +209,7 @@ impl Holds {
         match self.first_process(service) {
             Some(pid) if mode == BackupMode::Paused => {
                 let cgroup = cgroup_of(pid)?;
-                self.shared.lock().services.edit(service).backup_hold = Some(BackupHold::Paused);
+                self.shared.pause_for_backup(service);
                 *pause = Some(
                     PausedCgroup::begin(Some(&self.paths.run), cgroup.folder(), limit + WRITE_BACK_TIMEOUT)
                         .await?,
@@ -224,9 +224,8 @@ impl Holds {
     }
 
     async fn stop(&self, service: &ServiceName) -> anyhow::Result<()> {
-        let mut changes = self.shared.containers_changed.subscribe();
-        self.shared.lock().services.edit(service).backup_hold = Some(BackupHold::Stopped);
-        self.shared.wake.notify_one();
+        let mut changes = self.shared.watch_containers();
+        self.shared.stop_for_backup(service);
 
         let stop_limit = stop_timeout(&self.node.state().borrow(), service);
         let stopped = async {
@@ -247,8 +246,7 @@ impl Holds {
             None => Ok(!self.may_be_running(service)),
         };
 
-        self.shared.lock().services.edit(service).backup_hold = None;
-        self.shared.wake.notify_one();
+        self.shared.end_backup_hold(service);
         lasted.unwrap_or_else(|e| {
             tracing::error!(%service, "can't end the pause for its backup: {e}");
             false
@@ -257,11 +255,11 @@ impl Holds {
 
     /// A container that was not seen yet may run.
     fn may_be_running(&self, service: &ServiceName) -> bool {
-        self.shared.lock().containers.get(service).is_none_or(|seen| seen.found.running)
+        self.shared.lock().container(service).is_none_or(|seen| seen.found.running)
     }
 
     fn first_process(&self, service: &ServiceName) -> Option<u32> {
-        self.shared.lock().containers.get(service).filter(|seen| seen.found.running)?.found.pid
+        self.shared.lock().container(service).filter(|seen| seen.found.running)?.found.pid
     }
 
     async fn wait_until_leaving(&self, service: &ServiceName) {

@@ -101,12 +101,12 @@ async fn move_covers(shared: &SharedObserved, service: &ServiceName, all: &[Plac
 /// parts mount only folders below the volume's root.
 fn first_process(shared: &SharedObserved, service: &ServiceName) -> anyhow::Result<Option<u32>> {
     let found = shared.lock();
-    if found.containers.get(service).is_some_and(|seen| !seen.found.parts.is_empty()) {
+    if found.container(service).is_some_and(|seen| !seen.found.parts.is_empty()) {
         return Ok(None);
     }
 
-    let pid = found.containers.get(service).filter(|seen| seen.found.running).and_then(|seen| seen.found.pid);
-    match &found.engine_trouble {
+    let pid = found.container(service).filter(|seen| seen.found.running).and_then(|seen| seen.found.pid);
+    match found.engine_error() {
         Some(reason) if pid.is_none() => anyhow::bail!("can't tell whether its container runs: {reason}"),
         _ => Ok(pid),
     }

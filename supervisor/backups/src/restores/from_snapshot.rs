@@ -20,7 +20,7 @@ impl Restores {
         service: &ServiceName,
     ) -> anyhow::Result<OwnedMutexGuard<u64>> {
         let is_still = || {
-            let engine_answers = self.shared.lock().engine_trouble.is_none();
+            let engine_answers = !self.shared.lock().is_engine_down();
             engine_answers && self.is_ready(state, service, RestoreStage::Swapping)
         };
 
@@ -31,7 +31,7 @@ impl Restores {
                 let no_start = self.no_start(state, service).await?;
                 if is_still() {
                     // No epoch is 0: the next version does not inherit the crashes of this one.
-                    self.shared.lock().services.edit(service).reset_backoff(0);
+                    self.shared.lock().reset_backoff(service, 0);
                     return Ok(no_start);
                 }
             }

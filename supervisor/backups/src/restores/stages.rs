@@ -78,9 +78,8 @@ impl Restores {
     /// Whether a stage can be done: the volumes are attached, and the service is stopped if it has to be.
     pub(super) fn is_ready(&self, state: &State, service: &ServiceName, stage: RestoreStage) -> bool {
         let found = self.shared.lock();
-        let attached = state
-            .volumes_of(service)
-            .all(|(name, volume)| found.devices.get(name) == Some(&Device::Attached(volume.epoch)));
+        let attached =
+            state.volumes_of(service).all(|(name, volume)| found.is_attached(name.as_str(), volume.epoch));
         let is_running = found.is_in_use(service);
         attached && !(stage.holds() && is_running)
     }
@@ -92,7 +91,7 @@ impl Restores {
         restore: &Restore,
     ) -> anyhow::Result<()> {
         if restore.stage == RestoreStage::Swapping && restore.wish.path.is_none() {
-            self.shared.lock().services.edit(service).forget_end();
+            self.shared.lock().forget_end(service);
         }
 
         let jobs = jobs_with_inputs(state, service);
@@ -282,7 +281,7 @@ impl Restores {
         let is_there = |place: &Place| {
             let found = self.shared.lock();
             path_on_radiator(&place.volume).is_some()
-                || matches!(found.devices.get(place.volume.as_str()), Some(Device::Attached(_)))
+                || matches!(found.device(place.volume.as_str()), Some(Device::Attached(_)))
         };
         let all = self.places_in_use(state, service, &RestoreOptions::default()).await?;
         for place in all.into_iter().filter(is_there) {

@@ -80,7 +80,7 @@ impl MailHome {
         .await;
 
         std::fs::create_dir_all(home.root()).unwrap();
-        home.restores.shared.lock().devices.insert(box_volume(), Device::Attached(1));
+        home.restores.shared.record_device(&box_volume(), Device::Attached(1), None);
         home
     }
 

@@ -103,9 +103,7 @@ impl TieBreaker {
         let mut findings = self.findings.lock();
         change(&mut findings);
         let report = situation.report(&findings);
-        if std::mem::replace(&mut self.shared.lock().tie, report.clone()) != report {
-            self.shared.report_now.notify_one();
-        }
+        self.shared.record_tie_report(report);
     }
 }
 

@@ -205,18 +205,17 @@ impl HeatSources {
 
     fn running(&self, state: &State) -> Vec<RunningService> {
         let found = self.shared.lock();
-        let containers = found.containers.iter().filter(|(_, container)| container.found.running);
+        let containers = found.containers().iter().filter(|(_, container)| container.found.running);
         let running = containers.filter_map(|(name, container)| {
             let here = state.services.get(name).filter(|service| service.active == Some(self.node.id()));
-            let health =
-                found.services.of(name).probe.as_ref().filter(|health| health.is_about(&container.found));
+            let health = found.service(name).probe().filter(|health| health.is_about(&container.found));
             Some(RunningService {
                 name: name.clone(),
                 pid: container.found.pid?,
                 // During a start a probe that fails has no verdict.
                 healthy: health.map(|health| health.healthy() == Some(true)),
                 // A stop for a backup or for a new container leaves the phase as it is.
-                stopping: found.services.of(name).is_stopping
+                stopping: found.service(name).is_stopping()
                     || here.is_none_or(|service| service.phase != Phase::Run),
             })
         });
@@ -242,7 +241,7 @@ impl HeatSources {
         };
 
         // Workers are confined as services are, so none runs while the rules for that are missing.
-        let rules_error = self.shared.lock().missing_rules.as_ref().map(|missing| missing.failure().text);
+        let rules_error = self.shared.lock().missing_rules().map(|missing| missing.failure().text);
         let workers = home.heating.filler.iter().filter_map(work);
         workers.map(|(name, work)| (name, rules_error.clone().map_or(work, Err))).collect()
     }

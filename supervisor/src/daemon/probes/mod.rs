@@ -107,7 +107,7 @@ impl Worker for ProbeScheduler {
     async fn work(&mut self) -> anyhow::Result<()> {
         if let Some(FinishedProbe { service, instance, probed }) = self.finished.take() {
             self.under_way.remove(&service);
-            self.probes.record_probe(&service, &instance, probed);
+            self.probes.shared.record_probe(&service, &instance, probed);
         }
 
         let state = self.probes.node.state().borrow();
@@ -157,7 +157,7 @@ impl Probes {
         let me = self.node.id();
         let mut found = self.shared.lock();
         let running: Vec<(ServiceName, docker::ContainerStatus, ProbeSchedule)> = found
-            .containers
+            .containers()
             .iter()
             .filter_map(|(name, seen)| {
                 let service = state.services.get(name)?;
@@ -167,45 +167,7 @@ impl Probes {
             })
             .collect();
 
-        for (name, record) in found.services.iter_mut() {
-            record.probe.take_if(|health| !running.iter().any(|(n, f, _)| n == name && health.is_about(f)));
-        }
-
-        let mut due = Vec::new();
-        for (name, instance, schedule) in running {
-            let is_paused = found.services.of(&name).is_paused();
-            let health =
-                found.services.edit(&name).probe.get_or_insert_with(|| Health::new(&instance, schedule, now));
-            health.set_schedule(schedule, now);
-            if health.is_due(now) && !is_paused {
-                due.push((name, instance));
-            }
-        }
-        due
-    }
-
-    fn record_probe(&self, service: &ServiceName, instance: &docker::ContainerStatus, probed: Probed) {
-        let mut found = self.shared.lock();
-        if found.services.of(service).is_paused() {
-            return;
-        }
-
-        // If a different instance runs by now, the result says nothing about it.
-        let Some(health) = found.services.edit(service).probe.as_mut().filter(|h| h.is_about(instance))
-        else {
-            return;
-        };
-
-        let before = health.healthy();
-        match (before, &probed.healthy) {
-            (Some(true), Some(true)) => debug!(%service, "{probed}"),
-            _ => info!(%service, "{probed}"),
-        }
-
-        health.record(probed, Instant::now());
-        if health.healthy() != before {
-            self.shared.report_now.notify_one();
-        }
+        found.schedule_probes(running, now)
     }
 
     /// Probes an instance. If mail has taken a new certificate during a failed probe, it is probed again.

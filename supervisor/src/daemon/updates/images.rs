@@ -81,8 +81,7 @@ impl Updates {
         };
 
         let is_active = state.is_active_on(service, self.containers.node.id());
-        let stands_by =
-            self.containers.shared.lock().containers.get(service).is_some_and(|seen| seen.current);
+        let stands_by = self.containers.shared.lock().container(service).is_some_and(|seen| seen.current);
         if !is_active && !stands_by {
             return ImageProgress::Done;
         }

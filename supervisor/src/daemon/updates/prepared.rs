@@ -33,8 +33,8 @@ impl Updates {
     async fn is_prepared(&self, service: &ServiceName) -> bool {
         let seems_prepared = || {
             let observed = self.containers.shared.lock();
-            let seen = observed.containers.get(service);
-            observed.engine_trouble.is_none()
+            let seen = observed.container(service);
+            !observed.is_engine_down()
                 && seen.is_some_and(|seen| seen.current && !seen.awaits_image && !seen.found.running)
         };
         if !seems_prepared() {
@@ -71,7 +71,7 @@ impl Updates {
                 return StageResult::Done;
             }
 
-            let readiness = self.containers.shared.lock().services.of(service).readiness.clone();
+            let readiness = self.containers.shared.lock().service(service).readiness().cloned();
             if let Some(Readiness::Failed(error)) = readiness
                 && update.rolls_back()
                 && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
@@ -93,7 +93,7 @@ impl Updates {
         }
 
         let here = state.name_of(self.containers.node.id());
-        let readiness = self.containers.shared.lock().services.of(service).readiness.clone();
+        let readiness = self.containers.shared.lock().service(service).readiness().cloned();
         Some(match readiness {
             Some(Readiness::Failed(error)) => format!("{here} is not ready for {service}: {error}"),
             _ => format!("{here} gets the images that the project ran"),

@@ -121,7 +121,7 @@ impl Updates {
         let passed = Duration::from_millis(unix_ms().saturating_sub(update.since_ms));
         let mut judge = Judge::new(&update.wish, passed);
         let began = Instant::now();
-        let paused_time = || self.containers.shared.lock().services.of(service).paused_time(boottime_ns());
+        let paused_time = || self.containers.shared.lock().service(service).paused_time(boottime_ns());
         let paused_before = paused_time();
 
         loop {
@@ -216,19 +216,19 @@ impl Updates {
         epoch: u64,
     ) -> Result<ContainerStatus, Wellness> {
         let observed = self.containers.shared.lock();
-        if observed.services.of(service).is_paused() {
+        if observed.service(service).is_paused() {
             return Err(Wellness::Paused);
         }
-        if let Some(reason) = &observed.engine_trouble {
-            return Err(Wellness::Unseen(reason.clone()));
+        if let Some(reason) = observed.engine_error() {
+            return Err(Wellness::Unseen(reason.to_owned()));
         }
-        if observed.containers.get(service).is_some_and(|seen| seen.awaits_image && seen.found.running) {
+        if observed.container(service).is_some_and(|seen| seen.awaits_image && seen.found.running) {
             return Err(Wellness::Unseen(
                 "the old version runs until this radiator has the new image".into(),
             ));
         }
 
-        let seen = observed.containers.get(service).filter(|seen| seen.current && !seen.awaits_image);
+        let seen = observed.container(service).filter(|seen| seen.current && !seen.awaits_image);
         // The new version may have completed before a move.
         if let Some(seen) = seen
             && state.completed_services.contains(service)
@@ -238,15 +238,14 @@ impl Updates {
 
         let instance = observed.instance(service, Instant::now()).filter(|instance| instance.epoch == epoch);
         let (Some(seen), Some(instance)) = (seen, instance) else {
-            let reason = observed.services.of(service).step_error.as_ref();
+            let reason = observed.service(service).step_error();
             return Err(Wellness::Unwell(reason.map_or("it has not started", |it| &it.text).to_owned()));
         };
 
         let is_well = if seen.found.parts.is_empty() {
             let is_job = state.declared_service(service).is_some_and(|spec| !spec.restart);
             let has_completed = is_job && instance.ended_by_itself && seen.found.exit_code == Some(0);
-            let passes_probe =
-                observed.services.of(service).probe.is_none() || instance.healthy == Some(true);
+            let passes_probe = observed.service(service).probe().is_none() || instance.healthy == Some(true);
             has_completed || (instance.running && passes_probe && seen.found.healthy != Some(false))
         } else {
             instance.healthy == Some(true)
