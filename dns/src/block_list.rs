@@ -5,29 +5,35 @@ use std::net::Ipv4Addr;
 
 const SPAMHAUS: &str = "zen.spamhaus.org";
 const SPAMCOP: &str = "bl.spamcop.net";
+
 pub const ADDRESS_LISTS: [&str; 2] = [SPAMHAUS, SPAMCOP];
 pub const DOMAIN_LIST: &str = "dbl.spamhaus.org";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Listing {
     Clean,
-    /// Only as the address of a home line, which should send through its provider.
+    /// The address is listed only as that of a home line, which should send through its provider.
     HomeLine,
     Listed,
 }
 
 pub async fn of_address(resolver: &Resolver, list: &str, address: Ipv4Addr) -> Result<Listing, DnsError> {
     let [a, b, c, d] = address.octets();
-    ask(resolver, list, &format!("{d}.{c}.{b}.{a}"), "2.0.0.127").await
+    query(resolver, list, &format!("{d}.{c}.{b}.{a}"), "2.0.0.127").await
 }
 
 pub async fn of_domain(resolver: &Resolver, domain: &str) -> Result<Listing, DnsError> {
-    ask(resolver, DOMAIN_LIST, domain, "dbltest.com").await
+    query(resolver, DOMAIN_LIST, domain, "dbltest.com").await
 }
 
 /// A list that refuses a resolver, and a router that drops answers in 127.0.0.0/8, make everything look clean. So an
 /// entry that is always listed is asked for too.
-async fn ask(resolver: &Resolver, list: &str, entry: &str, always_listed: &str) -> Result<Listing, DnsError> {
+async fn query(
+    resolver: &Resolver,
+    list: &str,
+    entry: &str,
+    always_listed: &str,
+) -> Result<Listing, DnsError> {
     let refused = || DnsError::new(format!("{list} does not answer through this resolver"));
     let codes = async |entry: &str| {
         let values = resolver.values(&format!("{entry}.{list}"), Kind::A).await?;
@@ -37,9 +43,11 @@ async fn ask(resolver: &Resolver, list: &str, entry: &str, always_listed: &str) 
         };
         values.iter().map(code).collect::<Option<Vec<u8>>>().ok_or_else(refused)
     };
+
     if codes(always_listed).await?.is_empty() {
         return Err(refused());
     }
+
     Ok(match codes(entry).await?.as_slice() {
         [] => Listing::Clean,
         codes if list == SPAMHAUS && codes.iter().all(|code| matches!(code, 10 | 11)) => Listing::HomeLine,
@@ -58,6 +66,7 @@ mod tests {
                     3.2.0.192.zen A 127.0.0.4\n*.dbl A 127.255.255.254";
         let knot = Knot::start(&[("spamhaus.org", zone), ("spamcop.net", "")]).await;
         let resolver = knot.resolver();
+
         let listings =
             [("192.0.2.1", Listing::Clean), ("192.0.2.2", Listing::HomeLine), ("192.0.2.3", Listing::Listed)];
         for (address, listing) in listings {
@@ -67,6 +76,7 @@ mod tests {
                 "{address}"
             );
         }
+
         for refused in [
             of_domain(&resolver, "example.org").await,
             of_address(&resolver, SPAMCOP, [192, 0, 2, 1].into()).await,

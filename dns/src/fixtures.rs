@@ -21,6 +21,7 @@ impl Knot {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let at = folder.path().display();
         let port = server.port();
+
         let mut config = format!(
             "server:\n  rundir: {at}\n  listen: 127.0.0.1@{port}\n  udp-workers: 1\n  tcp-workers: 1\n\
              \x20 background-workers: 1\n\
@@ -39,10 +40,12 @@ impl Knot {
         }
         let path = folder.path().join("knot.conf");
         std::fs::write(&path, config).unwrap();
+
         let mut command = tokio::process::Command::new("/usr/sbin/knotd");
         command.arg("-c").arg(path).stdin(Stdio::null()).kill_on_drop(true);
         let process = command.spawn().expect("no knotd: run scripts/setup");
         let knot = Self { server, _process: process, _folder: folder };
+
         let loaded = async {
             for (zone, _) in zones {
                 while knot.resolver().zone_of(zone).await.is_err() {
@@ -59,7 +62,7 @@ impl Knot {
     }
 }
 
-/// Returns its port. `page` gets a request's path and body; `None` is answered with 404.
+/// Starts a web server and returns its port. `page` gets a request's path and body, and returns `None` for a 404.
 pub async fn web_server(page: impl Fn(&str, &str) -> Option<String> + Send + Sync + 'static) -> u16 {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -81,10 +84,11 @@ pub async fn answer_http(
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     stream.read_exact(&mut body).await.unwrap();
+
     let page = page(head.split(' ').nth(1).unwrap(), &String::from_utf8(body).unwrap());
     let (status, text) = page.map_or((404, String::new()), |text| (200, text));
-    let answer =
+    let response =
         format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{text}", text.len());
-    stream.write_all(answer.as_bytes()).await.unwrap();
+    stream.write_all(response.as_bytes()).await.unwrap();
     stream.shutdown().await.unwrap();
 }

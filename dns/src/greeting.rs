@@ -1,6 +1,6 @@
 //! The first line of a mail server. No message is sent.
 
-use crate::error::{printable, within};
+use crate::error::{printable, with_timeout};
 use crate::{DnsError, Kind, Resolver};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::TcpStream;
 
 pub const SMTP_PORT: u16 = 25;
-const GREETING_MAX: Duration = Duration::from_secs(8);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(8);
 const LINE_MAX_BYTES: u64 = 512;
 
 /// Domains whose mail servers always answer.
@@ -18,25 +18,27 @@ pub async fn of(server: SocketAddr) -> Result<String, DnsError> {
     over(server, TcpStream::connect(server)).await
 }
 
-/// The same over a connection that takes another way to the server.
+/// Like [`of`], over a connection that takes another way to the server.
 pub async fn over<S: AsyncRead + AsyncWrite + Unpin>(
     server: SocketAddr,
     connecting: impl Future<Output = std::io::Result<S>>,
 ) -> Result<String, DnsError> {
-    let talk = async {
+    let read_greeting = async {
         let mut stream = connecting.await?;
         let mut line = Vec::new();
         BufReader::new((&mut stream).take(LINE_MAX_BYTES)).read_until(b'\n', &mut line).await?;
         if line.is_empty() {
             return Err(std::io::Error::other("it closes the connection"));
         }
+
         let _gone_server = stream.write_all(b"QUIT\r\n").await;
         Ok(printable(&String::from_utf8_lossy(&line)))
     };
-    within(GREETING_MAX, server, talk).await
+    with_timeout(GREETING_TIMEOUT, server, read_greeting).await
 }
 
-/// The name of a large provider's server that greets on this port. The outer error: none could be looked up.
+/// Returns the name of a large provider's server that greets on this port. The outer error means that no server could
+/// be looked up, and the inner one that none has greeted.
 pub async fn of_large_provider<F: Future<Output = Result<String, DnsError>>>(
     resolver: &Resolver,
     port: u16,
@@ -44,13 +46,14 @@ pub async fn of_large_provider<F: Future<Output = Result<String, DnsError>>>(
 ) -> Result<Result<String, DnsError>, DnsError> {
     let mut result = Err(DnsError::new("no server was tried"));
     for domain in LARGE_DOMAINS {
-        let found = async {
+        let lookup = async {
             let records = resolver.values(domain, Kind::MX).await?;
             let host = records.first().and_then(|record| record.rsplit(' ').next());
             let host = host.ok_or_else(|| DnsError::new(format!("{domain} has no MX record")))?;
             Ok((host.to_owned(), resolver.address(host).await?))
         };
-        match found.await {
+
+        match lookup.await {
             Ok((host, address)) => match greeting(SocketAddr::new(address, port)).await {
                 Ok(_) => return Ok(Ok(host)),
                 Err(e) => result = Ok(Err(e)),
@@ -76,12 +79,14 @@ mod tests {
             }
         });
         assert_eq!(of(server).await.unwrap(), "220 mx [0m ESMTP");
+
         let knot = Knot::start(&[("outlook.com", "@ MX 5 ns")]).await;
         assert_eq!(
             of_large_provider(&knot.resolver(), server.port(), of).await,
             Ok(Ok("ns.outlook.com".into()))
         );
         assert!(matches!(of_large_provider(&knot.resolver(), server.port(), of).await, Ok(Err(_))));
+
         let knot = Knot::start(&[("example.org", "")]).await;
         assert!(of_large_provider(&knot.resolver(), server.port(), of).await.is_err());
     }

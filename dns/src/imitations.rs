@@ -1,5 +1,6 @@
-//! The library's own clients for Infomaniak and netcup, against imitations of these providers. A client's address can't be
-//! changed, so each test runs again in a process whose HTTPS proxy is the imitation. That proxy passes nothing on.
+//! The library's own clients for Infomaniak and netcup, against imitations of these providers. A client's address
+//! can't be changed, so each test runs again in a process whose HTTPS proxy is the imitation. That proxy passes
+//! nothing on.
 
 use crate::fixtures::{Knot, answer_http};
 use crate::{Kind, Writer};
@@ -11,7 +12,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 const ZONE: &str = "example.org";
 const IS_CLIENT: &str = "THERMIDOR_TEST_IS_CLIENT";
 
-/// A provider's records in its own form. It is given a request's path and body, and returns the answer.
+/// Imitates a provider: it gets the records in the provider's own form and a request's path and body, and returns the
+/// response.
 type Provider = fn(&mut Vec<Value>, &str, &str) -> Value;
 
 fn with_new_id(mut record: Value, records: &[Value], id_of: fn(u64) -> Value) -> Value {
@@ -20,7 +22,7 @@ fn with_new_id(mut record: Value, records: &[Value], id_of: fn(u64) -> Value) ->
     record
 }
 
-/// It lists the zone's own name as `.`, and the priority of an MX record within its target.
+/// Infomaniak lists the zone's own name as `.`, and the priority of an MX record within its target.
 fn infomaniak(records: &mut Vec<Value>, path: &str, body: &str) -> Value {
     if let Ok(id) = path.rsplit('/').next().unwrap().parse::<u64>() {
         records.retain(|record| record["id"] != id);
@@ -36,7 +38,7 @@ fn infomaniak(records: &mut Vec<Value>, path: &str, body: &str) -> Value {
     json!({ "result": "success", "data": true })
 }
 
-/// It lists all four fields of an SRV record as the destination, and knows no TTL of a record.
+/// netcup lists all four fields of an SRV record as the destination, and knows no TTL of a record.
 fn netcup(records: &mut Vec<Value>, _: &str, body: &str) -> Value {
     let request: Value = serde_json::from_str(body).unwrap();
     for record in request["param"]["dnsrecordset"]["dnsrecords"].as_array().into_iter().flatten() {
@@ -50,6 +52,7 @@ fn netcup(records: &mut Vec<Value>, _: &str, body: &str) -> Value {
             records.push(record);
         }
     }
+
     let data = json!({ "apisessionid": "session", "dnsrecords": records });
     json!({ "status": "success", "statuscode": 2000, "responsedata": data })
 }
@@ -84,8 +87,8 @@ async fn serve_client(test: &str, host: &str, provider: Provider, records: Vec<V
     client.env("SSL_CERT_FILE", roots.path()).kill_on_drop(true);
     tokio::select! {
         ended = client.output() => {
-            let said = String::from_utf8(ended.unwrap().stdout).unwrap();
-            assert!(said.contains("ok. 1 passed"), "{said}");
+            let output = String::from_utf8(ended.unwrap().stdout).unwrap();
+            assert!(output.contains("ok. 1 passed"), "{output}");
         }
         () = proxy => {}
     }
@@ -143,6 +146,7 @@ async fn netcup_takes_an_srv_record_and_it_is_read_whole() {
     let name = "_imaps._tcp.example.org";
     let old = writer.values(ZONE, name, Kind::SRV).await.unwrap();
     assert_eq!(old, ["0 1 993 old.example.net"]);
+
     // The name server is not updated, so the second change finds the zone as netcup publishes it for some minutes.
     for _ in 0..2 {
         writer

@@ -1,5 +1,20 @@
-//! Reading and writing the DNS, and asking how the internet sees the home. Names are in lower case and have no final
-//! dot. A value is written as in a zone file, but a text is whole and has no quotes.
+//! Reading and writing the DNS, and asking how the internet sees the home.
+//!
+//! [`Resolver`] looks records up, and [`Writer`] changes them at a provider. [`router`] keeps port forwards, and
+//! [`public_address`], [`block_list`] and [`greeting`] check the home's line. Names are in lower case and have no
+//! final dot. A value is written as in a zone file, but a text is whole and has no quotes.
+//!
+//! ```no_run
+//! use thermidor_dns::{DnsError, Kind, Resolver};
+//!
+//! # async fn example() -> Result<(), DnsError> {
+//! let resolver = Resolver::new(None).await?;
+//! for value in resolver.values("example.org", Kind::MX).await? {
+//!     println!("{value}");
+//! }
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

@@ -2,13 +2,13 @@
 
 use crate::Kind;
 
-/// These providers refuse a lower TTL.
+/// The lowest TTL that a provider accepts.
 pub(crate) fn ttl_min_s(provider: &str) -> u32 {
     if matches!(provider, "godaddy" | "porkbun") { 600 } else { 0 }
 }
 
-/// Whether the library replaces a set and its TTL without a moment in which the name has no value. Elsewhere it deletes
-/// first, or changes only values. At netcup the TTL belongs to the whole zone.
+/// Whether the library replaces a set and its TTL without a moment in which the name has no value. Elsewhere it
+/// deletes first, or changes only values. At netcup the TTL belongs to the whole zone.
 pub(crate) fn can_change_ttl(provider: &str) -> bool {
     matches!(provider, "desec" | "gandi" | "godaddy" | "hetzner" | "hostinger" | "powerdns")
 }
@@ -19,7 +19,7 @@ pub(crate) fn may_miss_apex(provider: &str) -> bool {
     matches!(provider, "infomaniak" | "scaleway")
 }
 
-/// The library lists a name server's records by an ordinary query.
+/// Whether a listing includes what a wildcard gives. The library lists a name server's records by an ordinary query.
 pub(crate) fn follows_wildcards(provider: &str) -> bool {
     provider == "rfc2136"
 }
@@ -41,7 +41,7 @@ pub(crate) fn numbers_of_written(value: &str) -> Vec<&str> {
     value.split(' ').take(3).collect()
 }
 
-/// The same of a value whose fields are shifted. Its port has become the first label of a host.
+/// The priority, weight and port of a value whose fields are shifted. Its port has become the first label of a host.
 pub(crate) fn numbers_of_shifted(value: &str) -> Vec<&str> {
     value.split([' ', '.']).skip(1).take(3).collect()
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 const REGISTRIES: &str = "https://data.iana.org/rdap/dns.json";
 
-/// Times are since 1970. Not every registry publishes both.
+/// The dates of a domain, counted from 1970. Not every registry publishes both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Registration {
     pub registered_ms: Option<u64>,
@@ -13,10 +13,10 @@ pub struct Registration {
 }
 
 pub async fn of(resolver: &Resolver, domain: &str) -> Result<Registration, DnsError> {
-    ask(resolver, REGISTRIES, domain).await
+    query(resolver, REGISTRIES, domain).await
 }
 
-async fn ask(resolver: &Resolver, registries: &str, domain: &str) -> Result<Registration, DnsError> {
+async fn query(resolver: &Resolver, registries: &str, domain: &str) -> Result<Registration, DnsError> {
     let client = web_client::client(resolver, Kind::A)?;
     let json = async |url: &str| {
         let body =
@@ -24,12 +24,16 @@ async fn ask(resolver: &Resolver, registries: &str, domain: &str) -> Result<Regi
                 .await?;
         body.map(|text| serde_json::from_str::<Value>(&text).map_err(|e| DnsError::at(url, &e))).transpose()
     };
+
+    // IANA lists the registry of each top-level domain.
     let top = domain.rsplit('.').next().unwrap_or(domain);
     let all = json(registries).await?.unwrap_or_default();
     let registry = items(&all["services"]).find(|service| items(&service[0]).any(|name| name == top));
     let urls = registry.into_iter().flat_map(|service| items(&service[1])).filter_map(Value::as_str);
     let base = urls.max_by_key(|url| url.starts_with("https:"));
     let base = base.ok_or_else(|| DnsError::new(format!("the registry of .{top} does not publish it")))?;
+
+    // The registered domain is this name or one above it.
     let mut name = domain;
     while let Some((_, parent)) = name.split_once('.') {
         if let Some(entry) = json(&format!("{}/domain/{name}", base.trim_end_matches('/'))).await? {
@@ -61,7 +65,8 @@ mod tests {
         let registry = web_server(move |path, _| (path == "/domain/example.org").then(|| entry.into())).await;
         let list = format!(r#"{{"services":[[["net","org"],["http://ns.iana.org:{registry}/"]]]}}"#);
         let url = format!("http://ns.iana.org:{}/", web_server(move |_, _| Some(list.clone())).await);
-        let dates = async |domain| ask(&knot.resolver(), &url, domain).await.map_err(|e| e.to_string());
+
+        let dates = async |domain| query(&knot.resolver(), &url, domain).await.map_err(|e| e.to_string());
         assert_eq!(
             dates("home.example.org").await,
             Ok(Registration { registered_ms: Some(86_400_000), expires_ms: None })

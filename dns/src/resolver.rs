@@ -1,6 +1,6 @@
 //! Asks a resolver: by UDP, and by TCP if the answer is long. It has no cache and adds no search domain.
 
-use crate::error::within;
+use crate::error::with_timeout;
 use crate::values::{of_answer, of_name};
 use crate::{DnsError, Kind};
 use hickory_proto::op::{Message, MessageType, Query, ResponseCode};
@@ -12,25 +12,26 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
 pub(crate) const DNS_PORT: u16 = 53;
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-const REPEAT_AFTER: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
+
 const ALIASES_MAX: usize = 8;
 const SERVERS_MAX: usize = 3;
 const SOURCES_MAX: usize = 8;
 
 #[derive(Debug, Clone)]
 pub struct Resolver {
-    /// The next is asked if one fails.
+    /// The servers in the order in which they are tried.
     servers: Vec<SocketAddr>,
-    /// Whether a person has named it: then no other server is asked for a record.
+    /// Whether a person has chosen this resolver. If so, no other server is asked for a record.
     is_chosen: bool,
 }
 
 impl Resolver {
-    /// `chosen` is `HOST` or `HOST:PORT`; `None`: this machine's resolver.
+    /// `chosen` is `HOST` or `HOST:PORT`, or `None` for this machine's resolver.
     pub async fn new(chosen: Option<&str>) -> Result<Self, DnsError> {
         let Some(chosen) = chosen else { return Self::of_machine() };
-        let server = match literal(chosen) {
+        let server = match parse_server(chosen) {
             Some(server) => server,
             None => Self::of_machine()?.server(chosen).await?,
         };
@@ -52,9 +53,10 @@ impl Resolver {
 
     /// The address of a name server that is given as `HOST` or `HOST:PORT`.
     pub(crate) async fn server(&self, given: &str) -> Result<SocketAddr, DnsError> {
-        if let Some(server) = literal(given) {
+        if let Some(server) = parse_server(given) {
             return Ok(server);
         }
+
         let (host, port) = match given.rsplit_once(':') {
             Some((host, port)) => {
                 (host, port.parse().map_err(|_| DnsError::new(format!("`{given}` has no valid port")))?)
@@ -84,8 +86,8 @@ impl Resolver {
         None
     }
 
-    /// One resolver for each name server of a zone that can be reached, since they may get a change at different times.
-    /// Without any, or if a person has named this resolver, it is only this one.
+    /// One resolver for each name server of a zone that can be reached, since they may get a change at different
+    /// times. Without any, or if a person has named this resolver, it is only this one.
     pub async fn at_each_source(&self, zone: &str) -> Result<Vec<Self>, DnsError> {
         let hosts = if self.is_chosen { Vec::new() } else { self.values(zone, Kind::NS).await? };
         let mut all = Vec::new();
@@ -98,8 +100,8 @@ impl Resolver {
     /// The address of a host, if it answers for the zone.
     async fn name_server(&self, zone: &str, host: &str, port: u16) -> Option<SocketAddr> {
         let server = SocketAddr::new(self.address(host).await.ok()?, port);
-        let answer = Self::at(server).ask(zone, RecordType::SOA).await.ok()?;
-        answer.metadata.authoritative.then_some(server)
+        let response = Self::at(server).query(zone, RecordType::SOA).await.ok()?;
+        response.metadata.authoritative.then_some(server)
     }
 
     /// The values at a name, or at the name for which it is an alias; none if the name does not exist.
@@ -110,7 +112,7 @@ impl Resolver {
     /// The TTL of the records at exactly this name; `None` if it has none.
     pub async fn ttl_s(&self, name: &str, kind: Kind) -> Result<Option<u32>, DnsError> {
         let kind = RecordType::from(kind);
-        let answers = self.ask(name, kind).await?.answers;
+        let answers = self.query(name, kind).await?.answers;
         let here = answers.iter().filter(|r| r.record_type() == kind && of_name(&r.name) == name);
         Ok(here.map(|r| r.ttl).max())
     }
@@ -133,7 +135,7 @@ impl Resolver {
     pub async fn zone_of(&self, name: &str) -> Result<String, DnsError> {
         let mut zone = name;
         while let Some((_, parent)) = zone.split_once('.') {
-            let answers = self.ask(zone, RecordType::SOA).await?.answers;
+            let answers = self.query(zone, RecordType::SOA).await?.answers;
             if answers.iter().any(|r| r.record_type() == RecordType::SOA && of_name(&r.name) == zone) {
                 return Ok(zone.to_owned());
             }
@@ -147,35 +149,45 @@ impl Resolver {
     async fn follow(&self, name: &str, kind: RecordType) -> Result<Vec<String>, DnsError> {
         let mut owner = name.to_ascii_lowercase();
         for _ in 0..ALIASES_MAX {
-            let answers = self.ask(&owner, kind).await?.answers;
+            let answers = self.query(&owner, kind).await?.answers;
             let here: Vec<&RData> =
                 answers.iter().filter(|r| of_name(&r.name) == owner).map(|r| &r.data).collect();
             let of =
                 |kind| here.iter().filter(move |data| data.record_type() == kind).map(|data| of_answer(data));
-            match of(RecordType::CNAME).next().filter(|_| kind != RecordType::CNAME) {
-                Some(target) => owner = target,
-                None => {
-                    let mut values: Vec<String> = of(kind).collect();
-                    values.sort();
-                    return Ok(values);
-                }
+
+            if let Some(target) = of(RecordType::CNAME).next()
+                && kind != RecordType::CNAME
+            {
+                owner = target;
+                continue;
             }
+
+            let mut values: Vec<String> = of(kind).collect();
+            values.sort();
+            return Ok(values);
         }
         Err(DnsError::new(format!("the aliases of {name} do not end")))
     }
 
-    async fn ask(&self, name: &str, kind: RecordType) -> Result<Message, DnsError> {
-        let whole = Name::from_ascii(format!("{name}.")).map_err(|e| DnsError::at(name, &e))?;
-        let mut question = Message::query();
-        question.metadata.recursion_desired = true;
-        question.add_query(Query::query(whole, kind));
+    async fn query(&self, name: &str, kind: RecordType) -> Result<Message, DnsError> {
+        let absolute_name = Name::from_ascii(format!("{name}.")).map_err(|e| DnsError::at(name, &e))?;
+        let mut request = Message::query();
+        request.metadata.recursion_desired = true;
+        request.add_query(Query::query(absolute_name, kind));
+
         let mut failure = DnsError::new("there is no resolver");
         for &server in &self.servers {
-            let answer = within(ANSWER_MAX, format!("the name server {server}"), exchange(server, &question));
-            failure = match answer.await {
-                Ok(answer) => match why_useless(&answer) {
-                    None => return Ok(answer),
-                    Some(why) => DnsError::new(format!("the name server {server} answers for {name}: {why}")),
+            let response = with_timeout(
+                RESPONSE_TIMEOUT,
+                format!("the name server {server}"),
+                exchange(server, &request),
+            );
+            failure = match response.await {
+                Ok(response) => match rejection_reason(&response) {
+                    None => return Ok(response),
+                    Some(reason) => {
+                        DnsError::new(format!("the name server {server} answers for {name}: {reason}"))
+                    }
                 },
                 Err(e) => e,
             };
@@ -184,12 +196,12 @@ impl Resolver {
     }
 }
 
-/// A failure must never look like a name without records.
-fn why_useless(answer: &Message) -> Option<String> {
-    let head = &answer.metadata;
+/// Why a response is of no use, if it is not. A failure must never look like a name without records.
+fn rejection_reason(response: &Message) -> Option<String> {
+    let head = &response.metadata;
     match head.response_code {
         ResponseCode::NoError
-            if answer.answers.is_empty() && !head.authoritative && !head.recursion_available =>
+            if response.answers.is_empty() && !head.authoritative && !head.recursion_available =>
         {
             Some("ask another server".into())
         }
@@ -198,17 +210,17 @@ fn why_useless(answer: &Message) -> Option<String> {
     }
 }
 
-fn literal(server: &str) -> Option<SocketAddr> {
+fn parse_server(server: &str) -> Option<SocketAddr> {
     server.parse().ok().or_else(|| Some(SocketAddr::new(server.parse().ok()?, DNS_PORT)))
 }
 
 fn listed_servers(resolv_conf: &str) -> Vec<SocketAddr> {
     let listed =
         resolv_conf.lines().filter_map(|line| line.strip_prefix("nameserver")?.split_whitespace().next());
-    listed.filter_map(literal).take(SERVERS_MAX).collect()
+    listed.filter_map(parse_server).take(SERVERS_MAX).collect()
 }
 
-/// A socket that hears only this peer.
+/// Opens a socket that receives only from this peer.
 async fn udp_to(peer: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr =
         if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
@@ -217,31 +229,35 @@ async fn udp_to(peer: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket)
 }
 
-async fn exchange(server: SocketAddr, question: &Message) -> io::Result<Message> {
-    let bytes = question.to_vec().map_err(io::Error::other)?;
-    let fitting = |bytes: &[u8]| {
+async fn exchange(server: SocketAddr, request: &Message) -> io::Result<Message> {
+    let bytes = request.to_vec().map_err(io::Error::other)?;
+    let parse_response = |bytes: &[u8]| {
         let is_reply = |m: &Message| {
-            m.metadata.message_type == MessageType::Response && m.metadata.id == question.metadata.id
+            m.metadata.message_type == MessageType::Response && m.metadata.id == request.metadata.id
         };
-        Message::from_vec(bytes).ok().filter(|m| is_reply(m) && m.queries == question.queries)
+        Message::from_vec(bytes).ok().filter(|m| is_reply(m) && m.queries == request.queries)
     };
+
     let socket = udp_to(server).await?;
     let mut buffer = vec![0; 4096];
     let count = loop {
         socket.send(&bytes).await?;
-        if let Ok(count) = tokio::time::timeout(REPEAT_AFTER, socket.recv(&mut buffer)).await {
+        if let Ok(count) = tokio::time::timeout(RESEND_INTERVAL, socket.recv(&mut buffer)).await {
             break count?;
         }
     };
     // Some routers cut a long answer anywhere, so that it can't be read.
-    if let Some(answer) = fitting(&buffer[..count]).filter(|answer| !answer.metadata.truncation) {
-        return Ok(answer);
+    if let Some(response) = parse_response(&buffer[..count]).filter(|response| !response.metadata.truncation)
+    {
+        return Ok(response);
     }
+
+    // The response was cut, so the query is repeated by TCP.
     let mut stream = TcpStream::connect(server).await?;
     stream.write_all(&[&(bytes.len() as u16).to_be_bytes()[..], &bytes].concat()).await?;
     buffer.resize(stream.read_u16().await?.into(), 0);
     stream.read_exact(&mut buffer).await?;
-    fitting(&buffer).ok_or_else(|| io::Error::other("its answer does not fit the question"))
+    parse_response(&buffer).ok_or_else(|| io::Error::other("its answer does not fit the question"))
 }
 
 #[cfg(test)]
@@ -268,6 +284,7 @@ mod tests {
         ];
         let knot = Knot::start(&zones).await;
         let resolver = Resolver::new(Some(&knot.server.to_string())).await.unwrap();
+
         assert_eq!(resolver.values("example.org", Kind::MX).await.unwrap(), ["10 mail.example.org"]);
         assert_eq!(resolver.values("mail.example.org", Kind::A).await.unwrap(), ["192.0.2.7"]);
         assert_eq!(resolver.values("mail.example.org", Kind::CNAME).await.unwrap(), ["box.example.net"]);
@@ -276,6 +293,7 @@ mod tests {
         assert_eq!(resolver.reverse_names([192, 0, 2, 7].into()).await.unwrap(), ["mail.example.org"]);
         assert_eq!(resolver.zone_of("a.mail.example.org").await.unwrap(), "example.org");
         assert_eq!(resolver.source("example.org", knot.server.port()).await, Some(knot.server));
+
         let failure = async |name| resolver.values(name, Kind::A).await.unwrap_err().to_string();
         assert!(failure("example.com").await.contains("Refused"));
         assert!(failure("loop.example.org").await.contains("do not end"));

@@ -7,8 +7,8 @@ use hickory_proto::rr::{Name, RData};
 /// The type of a record.
 pub use dns_update::DnsRecordType as Kind;
 
-/// The root is `.`.
-fn plain(name: &str) -> String {
+/// Returns a name in lower case and without its final dot. The root is `.`.
+fn normalized(name: &str) -> String {
     match name.trim_end_matches('.') {
         "" => ".".into(),
         name => name.to_ascii_lowercase(),
@@ -16,7 +16,7 @@ fn plain(name: &str) -> String {
 }
 
 pub(crate) fn of_name(name: &Name) -> String {
-    plain(&name.to_ascii())
+    normalized(&name.to_ascii())
 }
 
 pub(crate) fn of_answer(data: &RData) -> String {
@@ -27,7 +27,7 @@ pub(crate) fn of_answer(data: &RData) -> String {
         RData::MX(mx) => format!("{} {}", mx.preference, of_name(&mx.exchange)),
         RData::SRV(srv) => format!("{} {} {} {}", srv.priority, srv.weight, srv.port, of_name(&srv.target)),
         RData::TXT(txt) => String::from_utf8_lossy(&txt.txt_data.concat()).into_owned(),
-        // As the providers' library writes it, without spaces between the parameters.
+        // The providers' library writes the parameters without spaces between them.
         RData::CAA(caa) => caa.to_string().replace("; ", ";"),
         other => other.to_string(),
     }
@@ -36,16 +36,16 @@ pub(crate) fn of_answer(data: &RData) -> String {
 /// Some providers list a target as a zone file may have it: `@`, or one label.
 fn in_zone(zone: &str, name: &str) -> String {
     match name {
-        "@" => plain(zone),
-        _ if name.is_empty() || name.contains('.') => plain(name),
-        _ => plain(&format!("{name}.{zone}")),
+        "@" => normalized(zone),
+        _ if name.is_empty() || name.contains('.') => normalized(name),
+        _ => normalized(&format!("{name}.{zone}")),
     }
 }
 
-/// Some providers list a text as it was entered, which may be in quoted pieces.
+/// Some providers list a text as it was entered, which may be in quoted chunks.
 fn unquoted(text: &str) -> String {
     match text.strip_circumfix('"', '"') {
-        Some(pieces) => pieces.replace("\" \"", "").replace("\"\"", ""),
+        Some(chunks) => chunks.replace("\" \"", "").replace("\"\"", ""),
         None => text.into(),
     }
 }
@@ -63,9 +63,9 @@ pub(crate) fn of_record(zone: &str, record: &DnsRecord) -> String {
 }
 
 pub(crate) fn to_record(kind: Kind, value: &str) -> Result<DnsRecord, DnsError> {
-    let words: Vec<&str> = value.split(' ').collect();
+    let fields: Vec<&str> = value.split(' ').collect();
     let parsed = || {
-        Some(match (kind, words.as_slice()) {
+        Some(match (kind, fields.as_slice()) {
             (Kind::A, _) => DnsRecord::A(value.parse().ok()?),
             (Kind::AAAA, _) => DnsRecord::AAAA(value.parse().ok()?),
             (Kind::TXT, _) => DnsRecord::TXT(value.into()),

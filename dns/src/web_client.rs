@@ -6,7 +6,7 @@ use reqwest::{Client, ClientBuilder, RequestBuilder, Response, StatusCode};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-const REQUEST_MAX: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_MAX_BYTES: usize = 1 << 20;
 
 struct HostsOfKind(Resolver, Kind);
@@ -20,14 +20,15 @@ impl Resolve for HostsOfKind {
             if values.is_empty() {
                 return Err(DnsError::new("it has no address").into());
             }
-            let found = values.into_iter().filter_map(|value| Some(SocketAddr::new(value.parse().ok()?, 0)));
-            Ok(Box::new(found) as Addrs)
+            let addresses =
+                values.into_iter().filter_map(|value| Some(SocketAddr::new(value.parse().ok()?, 0)));
+            Ok(Box::new(addresses) as Addrs)
         })
     }
 }
 
 pub(crate) fn builder() -> ClientBuilder {
-    Client::builder().timeout(REQUEST_MAX).no_proxy().user_agent("thermidor")
+    Client::builder().timeout(REQUEST_TIMEOUT).no_proxy().user_agent("thermidor")
 }
 
 /// A client that connects by IPv4 (`Kind::A`) or by IPv6.
@@ -35,7 +36,7 @@ pub(crate) fn client(resolver: &Resolver, kind: Kind) -> Result<Client, DnsError
     builder().dns_resolver(HostsOfKind(resolver.clone(), kind)).build().map_err(|e| DnsError::at("HTTP", &e))
 }
 
-/// The body of the answer; `None` if there is no such page.
+/// Returns the body of the response, or `None` if there is no such page.
 pub(crate) async fn body(request: RequestBuilder) -> Result<Option<String>, DnsError> {
     let (host, response) = send(request).await?;
     match response.status() {
@@ -45,8 +46,8 @@ pub(crate) async fn body(request: RequestBuilder) -> Result<Option<String>, DnsE
     }
 }
 
-/// The answer's status and body, also of a failure.
-pub(crate) async fn answer(request: RequestBuilder) -> Result<(StatusCode, String), DnsError> {
+/// Returns the response's status and body, also of a failure.
+pub(crate) async fn status_and_body(request: RequestBuilder) -> Result<(StatusCode, String), DnsError> {
     let (host, response) = send(request).await?;
     Ok((response.status(), text(&host, response).await?))
 }
@@ -90,6 +91,7 @@ mod tests {
                 .with_single_cert(vec![made.cert.der().clone()], key)
                 .unwrap();
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         tokio::spawn(async move {
@@ -99,6 +101,7 @@ mod tests {
                 }
             }
         });
+
         let sent = "0123456789".repeat(90_000);
         let echo = async |builder: ClientBuilder, host: &str| {
             let client = builder.resolve(host, at).build().unwrap();
@@ -106,6 +109,7 @@ mod tests {
         };
         let trusting =
             || builder().tls_certs_only([reqwest::Certificate::from_der(made.cert.der()).unwrap()]);
+
         assert!(echo(trusting(), "api.test").await.unwrap().unwrap() == sent);
         let other_name = echo(trusting(), "other.test").await.unwrap_err().to_string();
         assert!(other_name.contains("not valid for name"), "{other_name}");

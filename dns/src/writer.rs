@@ -8,11 +8,11 @@ use dns_update::{DnsRecord, DnsUpdater};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// With the pauses that a provider asks for.
-const CALL_MAX: Duration = Duration::from_secs(90);
+/// How long a call to a provider may take, including the delays that the provider asks for.
+const CALL_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The pauses before each reading of what was just written. A provider may take a moment to show it.
-const READ_BACK_PAUSES: [Duration; 4] =
+/// The delays before each reading of what was just written. A provider may take a moment to show it.
+const READ_BACK_DELAYS: [Duration; 4] =
     [Duration::ZERO, Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 
 /// A zone, a name in it, and a type of record.
@@ -35,8 +35,9 @@ impl Writer {
         let secrets =
             SECRET_KEYS.iter().filter_map(|name| keys.get(*name)).map(|value| value.trim().to_owned());
         let secrets: Vec<String> = secrets.filter(|value| !value.is_empty()).collect();
-        let client =
-            providers::client(provider, keys, resolver).await?.map_err(|e| worded(provider, &secrets, &e))?;
+        let client = providers::client(provider, keys, resolver)
+            .await?
+            .map_err(|e| without_secrets(provider, &secrets, &e))?;
         Ok(Self { provider: provider.to_owned(), client, secrets, resolver: resolver.clone() })
     }
 
@@ -87,21 +88,22 @@ impl Writer {
         .await
     }
 
-    /// Fails if the name servers publish these records with a TTL above `ttl_max_s`. That of addresses is first lowered
-    /// to `ttl_s`, if the provider allows it. Records that are not published yet pass.
+    /// Fails if the name servers publish these records with a TTL above `ttl_max_s`. That of addresses is first
+    /// lowered to `ttl_s`, if the provider allows it. Records that are not published yet pass.
     pub async fn limit_ttl(&self, set: RecordSet<'_>, ttl_s: u32, ttl_max_s: u32) -> Result<(), DnsError> {
         let (zone, name, kind) = set;
         let source = self.resolver.at_source(zone).await;
         let mut published_s = source.ttl_s(name, kind).await?.unwrap_or(0);
         if published_s > ttl_max_s && self.lower_ttl(set, ttl_s).await? {
-            for pause in READ_BACK_PAUSES {
-                tokio::time::sleep(pause).await;
+            for delay in READ_BACK_DELAYS {
+                tokio::time::sleep(delay).await;
                 published_s = source.ttl_s(name, kind).await?.unwrap_or(0);
                 if published_s <= ttl_max_s {
                     break;
                 }
             }
         }
+
         if published_s <= ttl_max_s {
             return Ok(());
         }
@@ -112,7 +114,8 @@ impl Writer {
         )))
     }
 
-    /// Returns whether it could try. Other records than addresses may share their set with values that are not ours.
+    /// Lowers the TTL of addresses, and returns whether it could try. Other records may share their set with values
+    /// that are not ours.
     async fn lower_ttl(&self, (zone, name, kind): RecordSet<'_>, ttl_s: u32) -> Result<bool, DnsError> {
         if !matches!(kind, Kind::A | Kind::AAAA) || !quirks::can_change_ttl(&self.provider) {
             return Ok(false);
@@ -144,17 +147,18 @@ impl Writer {
             )));
         }
 
-        let is_doomed = |record: &DnsRecord| remove.contains(&of_record(zone, record));
+        let is_obsolete = |record: &DnsRecord| remove.contains(&of_record(zone, record));
         let is_new = |value: &&String| !before.iter().any(|record| of_record(zone, record) == **value);
         let new =
             add.iter().filter(is_new).map(|value| to_record(kind, value)).collect::<Result<Vec<_>, _>>()?;
-        let (doomed, mut goal): (Vec<_>, Vec<_>) = before.into_iter().partition(is_doomed);
+        let (obsolete, mut goal): (Vec<_>, Vec<_>) = before.into_iter().partition(is_obsolete);
         goal.extend(new.iter().cloned());
 
         // A name has one alias at most.
-        if kind == Kind::CNAME && !new.is_empty() && !doomed.is_empty() {
+        if kind == Kind::CNAME && !new.is_empty() && !obsolete.is_empty() {
             return self.call(self.client.set_rrset(name, kind, ttl_s, goal, zone)).await;
         }
+
         if !new.is_empty()
             && let Err(e) = self.call(self.client.add_to_rrset(name, kind, ttl_s, new, zone)).await
         {
@@ -164,17 +168,19 @@ impl Writer {
                 return Err(e);
             }
         }
-        if !doomed.is_empty() {
-            self.call(self.client.remove_from_rrset(name, kind, doomed, zone)).await?;
-            // A text that is stored in other pieces than ours is not recognised, and stays.
-            if self.records(zone, name, kind).await?.iter().any(is_doomed) {
+
+        if !obsolete.is_empty() {
+            self.call(self.client.remove_from_rrset(name, kind, obsolete, zone)).await?;
+            // A text that is stored in other chunks than ours is not recognised, and stays.
+            if self.records(zone, name, kind).await?.iter().any(is_obsolete) {
                 self.call(self.client.set_rrset(name, kind, ttl_s, goal, zone)).await?;
             }
         }
         Ok(())
     }
 
-    /// Where [`quirks::shifts_fields`] holds, a set is replaced in one request, and all but its hosts can be read back.
+    /// Where [`quirks::shifts_fields`] holds, a set is replaced in one request, and all but its hosts can be read
+    /// back.
     async fn change_shifted(
         &self,
         set: RecordSet<'_>,
@@ -204,13 +210,14 @@ impl Writer {
         is_as_written: impl Fn(&[String]) -> bool,
     ) -> Result<(), DnsError> {
         let mut listed = Vec::new();
-        for pause in READ_BACK_PAUSES {
-            tokio::time::sleep(pause).await;
+        for delay in READ_BACK_DELAYS {
+            tokio::time::sleep(delay).await;
             listed = self.listed(set).await?;
             if is_as_written(&listed) {
                 return Ok(());
             }
         }
+
         let found =
             if listed.is_empty() { "nothing".to_owned() } else { format!("`{}`", listed.join("`, `")) };
         Err(DnsError::new(format!("{} has accepted the change, but then lists {found}", self.provider)))
@@ -245,27 +252,28 @@ impl Writer {
         self.call(self.client.list_rrset(name, kind, zone)).await
     }
 
-    /// The call is boxed, for it has room for that of any provider.
+    /// Awaits a call to the provider with a timeout. The future is boxed, because it is as large as that of any
+    /// provider.
     fn call<T>(
         &self,
         call: impl Future<Output = dns_update::Result<T>>,
     ) -> impl Future<Output = Result<T, DnsError>> {
         let call = Box::pin(call);
         async move {
-            match tokio::time::timeout(CALL_MAX, call).await {
-                Ok(result) => result.map_err(|e| worded(&self.provider, &self.secrets, &e)),
+            match tokio::time::timeout(CALL_TIMEOUT, call).await {
+                Ok(result) => result.map_err(|e| without_secrets(&self.provider, &self.secrets, &e)),
                 Err(_) => Err(DnsError::new(format!("{} does not answer", self.provider))),
             }
         }
     }
 }
 
-/// Some providers take the secret in the URL, and the library's errors quote that.
-fn worded(provider: &str, secrets: &[String], error: &dns_update::Error) -> DnsError {
+/// Describes an error without the secrets. Some providers take one in the URL, which the library's errors quote.
+fn without_secrets(provider: &str, secrets: &[String], error: &dns_update::Error) -> DnsError {
     if matches!(error, dns_update::Error::Unauthorized) || quirks::is_refused_key(error) {
         return DnsError::new(format!("{provider} refuses the login: check the secrets under `dns:`"));
     }
     let text = secrets.iter().fold(error.to_string(), |text, secret| text.replace(secret, "***"));
-    let words: Vec<&str> = text.split(' ').map(|word| word.split('?').next().unwrap_or_default()).collect();
-    DnsError::new(format!("{provider}: {}", words.join(" ")))
+    let parts: Vec<&str> = text.split(' ').map(|word| word.split('?').next().unwrap_or_default()).collect();
+    DnsError::new(format!("{provider}: {}", parts.join(" ")))
 }

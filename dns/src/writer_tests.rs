@@ -22,11 +22,12 @@ async fn knot_takes_each_kind_of_record_and_keeps_what_is_not_named() {
                    mail CAA 0 iodef \"mailto:marie@example.org\"";
     let knot = Knot::start(&[(ZONE, records)]).await;
     let writer = signing(&knot, TSIG_SECRET).await.unwrap();
+
     let key = format!("v=DKIM1; k=rsa; p={}", "A".repeat(700));
     let spf =
         ["v=spf1 include:old.example.net ~all", "v=spf1 a:mail.example.org include:old.example.net ~all"];
     let host = "mail.example.org";
-    // The name, its type, what is added, what is removed, and what else stays.
+    // Each row has the name, its type, what is added, what is removed, and what else stays.
     let changes = [
         (host, Kind::A, Some("192.0.2.1"), None, None),
         (host, Kind::A, Some("192.0.2.2"), Some("192.0.2.1"), None),
@@ -53,8 +54,10 @@ async fn knot_takes_each_kind_of_record_and_keeps_what_is_not_named() {
         ("a._domainkey.example.org", Kind::TXT, Some(&key), None, None),
         ("a._domainkey.example.org", Kind::TXT, None, Some(&key), None),
     ];
+
     for (name, kind, add, remove, stays) in changes {
-        let [added, removed] = [add, remove].map(|value| Vec::from_iter(value.map(String::from)));
+        let added: Vec<_> = add.into_iter().map(String::from).collect();
+        let removed: Vec<_> = remove.into_iter().map(String::from).collect();
         let expected: Vec<&str> = stays.into_iter().chain(add).collect();
         for _ in 0..2 {
             writer.change((ZONE, name, kind), 300, &added, &removed).await.unwrap();
@@ -73,6 +76,7 @@ async fn a_wrong_key_changes_nothing_and_is_told() {
     let failure = writer.change(place, 300, &["192.0.2.2".into()], &old).await.unwrap_err().to_string();
     assert!(failure.starts_with("rfc2136 refuses the login"), "{failure}");
     assert_eq!(knot.resolver().values(place.1, Kind::A).await.unwrap(), old);
+
     let failure = signing(&knot, "hmac-sha256:thermidor:abc").await.err().unwrap();
     assert_eq!(failure.to_string(), "`key` must be the TSIG secret alone, in Base64");
 }
@@ -87,6 +91,7 @@ async fn a_providers_answer_is_read_and_its_errors_show_no_secret() {
     .await;
     let url = format!("http://127.0.0.1:{port}");
     let writer = writer(&knot, "powerdns", &[("url", &url), ("token", "sesame\n")]).await.unwrap();
+
     assert_eq!(writer.values(ZONE, ZONE, Kind::MX).await.unwrap(), ["5 mx.example.net"]);
     let failure = writer.values(ZONE, ZONE, Kind::TXT).await.unwrap_err().to_string();
     assert!(failure.contains("bad token ***") && !failure.contains("sesame"), "{failure}");
@@ -169,6 +174,7 @@ async fn a_set_is_replaced_to_lower_its_ttl() {
         server.change(host, ttl_s, &[], &["192.0.2.1".into()]).await.unwrap();
         server.change(host, ttl_s, &values, &[]).await.unwrap();
     };
+
     let both = async { tokio::join!(writer.limit_ttl(host, 300, 3600), publish) };
     let (limited, ()) = tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
     limited.unwrap();

@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::fmt;
 
-/// A log shows it as one sentence. A command finds it among the causes of its error, and prints the hint apart.
+/// An error with a hint. A log shows both as one sentence. A command finds this error among the causes of its own, and
+/// prints the hint separately.
 ///
 /// ```text
 /// bail!(Advised::new(format!("{name} is a link"), "give the real path"));

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// A control group of a process, as `/proc/PID/cgroup` lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Membership {
-    /// None for version 2.
+    /// The controllers of the group's hierarchy. Empty for version 2.
     pub controllers: Vec<String>,
     /// Path below the root of the hierarchy, without a leading `/`.
     pub path: String,
@@ -48,7 +48,7 @@ pub struct Hierarchy {
 }
 
 impl Hierarchy {
-    /// Whether it is of version 1 and has this controller.
+    /// Whether the hierarchy is of version 1 and has this controller.
     pub fn has(&self, controller: &str) -> bool {
         !self.is_version_2 && self.options.iter().any(|name| name == controller)
     }
@@ -73,32 +73,35 @@ impl Hierarchy {
     }
 }
 
-/// Docker and Podman put the container's id, 64 hexadecimal digits, into the path.
+/// Whether a group's path belongs to a container. Docker and Podman put its id, 64 hexadecimal digits, into the path.
 pub fn is_container(path: &str) -> bool {
     path.split(['/', '-', '.', ':'])
         .any(|part| part.len() == 64 && part.bytes().all(|b| b.is_ascii_hexdigit()))
 }
 
 /// What precedes an app's id in the name of its group. It has no dash, with which systemd would nest slices.
-const APP_GROUP: &str = "thermidor.app.";
+const APP_GROUP_PREFIX: &str = "thermidor.app.";
 
-/// The group for an app's containers, as an engine takes it for their parent: a slice if systemd keeps the groups, else
-/// a path.
+/// The group for an app's containers, as an engine takes it for their parent: a slice if systemd keeps the groups,
+/// else a path.
 pub fn app_group(id: &str, parent: Option<&str>, is_systemd: bool) -> String {
     match (parent, is_systemd) {
-        (None, true) => format!("{APP_GROUP}{id}.slice"),
-        (Some(parent), true) => format!("{}-{APP_GROUP}{id}.slice", parent.trim_end_matches(".slice")),
-        (parent, false) => format!("{}/{APP_GROUP}{id}", parent.unwrap_or_default().trim_end_matches('/')),
+        (None, true) => format!("{APP_GROUP_PREFIX}{id}.slice"),
+        (Some(parent), true) => format!("{}-{APP_GROUP_PREFIX}{id}.slice", parent.trim_end_matches(".slice")),
+        (parent, false) => {
+            format!("{}/{APP_GROUP_PREFIX}{id}", parent.unwrap_or_default().trim_end_matches('/'))
+        }
     }
 }
 
 /// Whether this is the group of an app. It has one below it for each part, and outlives them.
 pub fn is_app(group: &Path) -> bool {
     let name = group.file_name().and_then(|name| name.to_str());
-    name.is_some_and(|name| name.contains(APP_GROUP) && is_container(name))
+    name.is_some_and(|name| name.contains(APP_GROUP_PREFIX) && is_container(name))
 }
 
-/// The group of the app to which a group belongs, else that group itself.
+/// Returns the group of the app to which `group` belongs, or `group` itself if it belongs to no app.
+#[deprecated = "whole=>app_group_or_self"]
 pub fn whole(group: &Path) -> &Path {
     group.ancestors().filter(|above| is_app(above)).last().unwrap_or(group)
 }
@@ -115,6 +118,7 @@ pub fn children(group: &Path) -> io::Result<Vec<PathBuf>> {
         Err(e) if is_gone(&e) => return Ok(Vec::new()),
         Err(e) => return Err(e),
     };
+
     let has_monitors = is_app(group);
     let groups = entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     let own = groups.filter(|entry| !(has_monitors && is_monitor(&entry.file_name().to_string_lossy())));
@@ -180,6 +184,7 @@ mod tests {
             let part = Path::new(&group).join(format!("libpod-{}.scope/container", "f".repeat(64)));
             assert_eq!(whole(&part), Path::new(&group));
         }
+
         let service = Path::new("docker").join(&id);
         assert_eq!(whole(&service), service);
     }
@@ -194,6 +199,7 @@ mod tests {
             fs::create_dir_all(app.join(below)).unwrap();
             fs::write(app.join(below).join("cgroup.procs"), pid).unwrap();
         }
+
         assert_eq!(
             processes(&app).unwrap(),
             [Pid::from_raw(3).unwrap()],
@@ -207,6 +213,7 @@ mod tests {
         fs::create_dir(dir.path().join("below")).unwrap();
         fs::write(dir.path().join("cgroup.procs"), "12\n").unwrap();
         fs::write(dir.path().join("below/cgroup.procs"), "34\n56\n").unwrap();
+
         let pids: Vec<_> = processes(dir.path()).unwrap().into_iter().map(Pid::as_raw_nonzero).collect();
         assert_eq!(pids.iter().map(|pid| pid.get()).collect::<Vec<_>>(), [12, 34, 56]);
         assert_eq!(processes(&dir.path().join("gone")).unwrap(), []);

@@ -8,17 +8,20 @@ use std::path::Path;
 /// The user `nobody` and its group.
 pub const NOBODY: u32 = 65534;
 
-/// Makes this process run as `nobody` with the usual priority, and see only one folder. The kernel changes one thread at a
-/// time, so it fails if there are several.
+/// Makes this process run as `nobody` with the usual priority, and see only one folder. The kernel changes one thread
+/// at a time, so it fails if there are several.
 pub fn confine_to(folder: &Path) -> io::Result<()> {
     if std::fs::read_dir("/proc/self/task")?.count() != 1 {
         return Err(io::Error::other("the process has other threads, which would keep their privileges"));
     }
+
     let user = Uid::from_raw(NOBODY);
     let group = Gid::from_raw(NOBODY);
     setpriority_process(None, 0)?;
+
     chroot(folder)?;
     chdir("/")?;
+
     set_thread_groups(&[])?;
     set_thread_res_gid(group, group, group)?;
     set_thread_res_uid(user, user, user)?;

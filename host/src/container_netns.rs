@@ -12,9 +12,10 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
-const CONNECT_MAX: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A network namespace that is not this radiator's own. It exists as long as this value does, even if the process ends.
+/// A network namespace that is not this radiator's own. It exists as long as this value does, even if the process
+/// ends.
 #[derive(Debug, Clone)]
 pub struct ContainerNetns(Arc<File>);
 
@@ -27,9 +28,9 @@ impl ContainerNetns {
     fn at(path: &Path) -> io::Result<Self> {
         let namespace = File::open(path)?;
         let own = std::fs::metadata("/proc/self/ns/net")?;
-        if is_same(&namespace.metadata()?, &own) {
-            let why = format!("{} is this radiator's own network, not a container's", path.display());
-            return Err(io::Error::other(why));
+        if is_same_file(&namespace.metadata()?, &own) {
+            let message = format!("{} is this radiator's own network, not a container's", path.display());
+            return Err(io::Error::other(message));
         }
         Ok(Self(Arc::new(namespace)))
     }
@@ -37,12 +38,12 @@ impl ContainerNetns {
     /// Connects to a loopback port in the namespace.
     pub async fn connect(&self, port: u16) -> io::Result<TcpStream> {
         let to = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let stream = self.run(move || std::net::TcpStream::connect_timeout(&to, CONNECT_MAX)).await?;
+        let stream = self.run(move || std::net::TcpStream::connect_timeout(&to, CONNECT_TIMEOUT)).await?;
         stream.set_nonblocking(true)?;
         TcpStream::from_std(stream)
     }
 
-    /// A thread enters the namespace, does the work and ends. Sockets that it has opened stay in the namespace.
+    /// Runs `work` on a new thread that enters the namespace. Sockets that it opens stay in the namespace.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -58,7 +59,7 @@ impl ContainerNetns {
     }
 }
 
-fn is_same(one: &Metadata, other: &Metadata) -> bool {
+fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
 }
 

@@ -5,18 +5,19 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-/// The kernel's default period, which the engines keep, and its least quota, µs.
+/// The kernel's default period, which the engines keep.
 const PERIOD_US: f64 = 100_000.0;
+/// The kernel's smallest quota.
 const QUOTA_MIN_US: f64 = 1000.0;
-/// The kernel's longest period, µs.
+/// The kernel's longest period.
 const PERIOD_MAX_US: f64 = 1_000_000.0;
 
 /// A file of version 2 and its counterpart in version 1, each with a value.
 type Setting<'a> = [(&'a str, &'a str); 2];
 
 const USUAL: Setting = [("cpu.weight", "100"), ("cpu.shares", "1024")];
-/// A twentieth of the usual weight, for kernels without idle groups. Like being idle, it also marks a group as throttled
-/// for whoever finds it later.
+/// A twentieth of the usual weight, for kernels without idle groups. Like being idle, it also marks a group as
+/// throttled for whoever finds it later.
 const THROTTLED: Setting = [("cpu.weight", "5"), ("cpu.shares", "51")];
 const LOWEST: Setting = [("cpu.weight", "1"), ("cpu.shares", "2")];
 const IDLE: Setting = [("cpu.idle", "1"); 2];
@@ -33,20 +34,20 @@ impl CpuGroup {
         Self(folder)
     }
 
-    /// The group of a container, from that of one of its processes: in version 2's hierarchy, or in the freezer's.
+    /// Finds a container's group from the group of one of its processes, in version 2's hierarchy or in the freezer's.
     pub fn of_container(folder: &Path) -> Self {
-        let names_it =
+        let is_container_group =
             |group: &&Path| group.file_name().is_some_and(|name| is_container(&name.to_string_lossy()));
         // Podman puts the processes one level lower, where a weight has nothing to compete with.
-        let group = folder.ancestors().find(names_it).unwrap_or(folder);
+        let group = folder.ancestors().find(is_container_group).unwrap_or(folder);
         match group.strip_prefix("/sys/fs/cgroup/freezer") {
             Ok(below) => Self(Path::new("/sys/fs/cgroup/cpu").join(below)),
             Err(_) => Self(group.to_owned()),
         }
     }
 
-    /// The group of this process, if it lies right below the root and its name begins so. Otherwise the process moves
-    /// into such a group, but only in version 1: in version 2 it would leave its unit.
+    /// Returns the group of this process, if it lies right below the root and its name begins with `name`. Otherwise
+    /// the process moves into such a group, but only in version 1: in version 2 it would leave its unit.
     pub fn enter_top_level(name: &str) -> io::Result<Self> {
         let hierarchies = Hierarchy::all()?;
         if let Some(version_1) = hierarchies.iter().find(|hierarchy| hierarchy.has("cpu")) {
@@ -55,6 +56,7 @@ impl CpuGroup {
             fs::write(group.join("cgroup.procs"), "0")?;
             return Ok(Self(group));
         }
+
         let groups = Membership::parse_all(&fs::read_to_string("/proc/self/cgroup")?)?;
         let own = groups.iter().find(|own| own.is_version_2() && own.path.starts_with(name));
         match own.zip(hierarchies.iter().find(|hierarchy| hierarchy.is_version_2)) {
@@ -67,8 +69,8 @@ impl CpuGroup {
         &self.0
     }
 
-    /// Limits it to so many cores, and lets its siblings go first. A low weight is not enough for that: a process that
-    /// wakes would wait for the end of its time slice, and would not be sent to its core.
+    /// Limits the group to `cores`, and lets its siblings go first. A low weight is not enough for that: a process
+    /// that wakes would wait for the end of its time slice, and would not be sent to its core.
     pub fn throttle(&self, cores: f64) -> io::Result<()> {
         self.set(if self.can_be_idle() { IDLE } else { THROTTLED })?;
         self.limit(Some(cores))
@@ -78,11 +80,12 @@ impl CpuGroup {
         THROTTLED.iter().chain(&IDLE).any(|(file, value)| self.has(file, value))
     }
 
-    /// Undoes [`Self::throttle`], leaving this limit. Does nothing to a group that is not throttled.
+    /// Undoes [`Self::throttle`], and leaves `cores` as the limit. Does nothing to a group that is not throttled.
     pub fn release(&self, cores: Option<f64>) -> io::Result<()> {
         if !self.is_throttled() {
             return Ok(());
         }
+
         self.limit(cores)?;
         if self.can_be_idle() {
             self.set(NOT_IDLE)?;
@@ -90,12 +93,12 @@ impl CpuGroup {
         self.set(USUAL)
     }
 
-    /// Lets it run only while its siblings don't; before Linux 5.15, gives it the lowest weight.
+    /// Lets the group run only while its siblings don't. Before Linux 5.15, gives it the lowest weight.
     pub fn make_idle(&self) -> io::Result<()> {
         self.set(if self.can_be_idle() { IDLE } else { LOWEST })
     }
 
-    /// In how many periods it has used up its quota; `None` if the kernel does not say.
+    /// In how many periods the group has used up its quota, or `None` if the kernel does not report that.
     pub fn throttled_periods(&self) -> Option<u64> {
         let counters = fs::read_to_string(self.0.join("cpu.stat")).ok()?;
         counters.lines().find_map(|line| line.strip_prefix("nr_throttled ")?.parse().ok())
@@ -105,7 +108,7 @@ impl CpuGroup {
         self.0.join("cpu.idle").exists()
     }
 
-    /// Makes it idle, and limits it to so many cores.
+    /// Makes the group idle, and limits it to `cores`.
     pub fn idle_within(&self, cores: f64) -> io::Result<()> {
         self.limit(Some(cores))?;
         self.make_idle()
@@ -121,26 +124,30 @@ impl CpuGroup {
         let period_us = |own_us: f64| {
             quota_us.map_or(PERIOD_US, |quota_us| (own_us * PERIOD_US / quota_us).ceil().max(PERIOD_US))
         };
+
+        // Periods that grow are set before the quota, so that no part's limit is ever above the app's.
         for (part, own_us) in &parts {
-            if part.number("cpu.cfs_period_us").is_some_and(|present_us| present_us < period_us(*own_us)) {
+            if part.read_number("cpu.cfs_period_us").is_some_and(|present_us| present_us < period_us(*own_us))
+            {
                 part.set_period(period_us(*own_us))?;
             }
         }
+
         self.set_quota(quota_us)?;
         parts.iter().try_for_each(|(part, own_us)| part.set_period(period_us(*own_us)))
     }
 
-    /// In version 1, the parts of an app that have a quota, each with it.
+    /// Returns the parts of an app that have a quota in version 1, each with its quota in microseconds.
     fn limited_parts(&self) -> io::Result<Vec<(Self, f64)>> {
         let groups = if is_app(&self.0) { children(&self.0)? } else { Vec::new() };
         let limited = groups.into_iter().map(Self).filter_map(|part| {
-            let own_us = part.number("cpu.cfs_quota_us").filter(|own_us| *own_us > 0.0)?;
+            let own_us = part.read_number("cpu.cfs_quota_us").filter(|own_us| *own_us > 0.0)?;
             Some((part, own_us))
         });
         Ok(limited.collect())
     }
 
-    fn number(&self, file: &str) -> Option<f64> {
+    fn read_number(&self, file: &str) -> Option<f64> {
         fs::read_to_string(self.0.join(file)).ok()?.trim().parse().ok()
     }
 
@@ -171,9 +178,10 @@ impl CpuGroup {
                 written => return written,
             }
         }
+
         if self.0.join("cgroup.procs").exists() {
-            let why = "the kernel does not limit processor time by control group";
-            return Err(io::Error::new(ErrorKind::Unsupported, why));
+            let message = "the kernel does not limit processor time by control group";
+            return Err(io::Error::new(ErrorKind::Unsupported, message));
         }
         Ok(())
     }
@@ -207,6 +215,7 @@ mod tests {
             for (file, value) in files.into_iter().zip(own) {
                 fs::write(dir.path().join(file), value).unwrap();
             }
+
             let group = CpuGroup::at(dir.path().to_owned());
             group.release(None).unwrap();
             assert_eq!(read(), own);
@@ -229,12 +238,14 @@ mod tests {
                 fs::write(app.join(group).join(file), value).unwrap();
             }
         }
+
         let limits = || {
             ["", "free", "large", "small"].map(|group| {
                 let read = |file: &str| fs::read_to_string(app.join(group).join(file)).unwrap();
                 format!("{}/{}", read("cpu.cfs_quota_us"), read("cpu.cfs_period_us"))
             })
         };
+
         let own = limits();
         let group = CpuGroup::at(app.clone());
         group.throttle(0.1).unwrap();
@@ -250,10 +261,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let files = ["cpu.max", "cpu.weight", "cpu.idle"];
         let read = || files.map(|file| fs::read_to_string(dir.path().join(file)).unwrap());
-        // As an earlier version left it.
+        // An earlier version has throttled the group by its weight alone.
         for (file, value) in files.into_iter().zip(["7 7", "5", "0"]) {
             fs::write(dir.path().join(file), value).unwrap();
         }
+
         let group = CpuGroup::at(dir.path().to_owned());
         for weight in ["5", "100"] {
             group.throttle(0.25).unwrap();

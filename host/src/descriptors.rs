@@ -2,7 +2,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// For a process that passes connections on: each needs two descriptors.
+/// Raises the limit of open files to its maximum. A process that passes connections on needs two descriptors for each.
 pub fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(e) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {

@@ -11,7 +11,7 @@ pub const FILES_MIN: u64 = 16;
 /// With room for fewer files than this a disk is nearly full.
 pub const FILES_LOW: u64 = 1000;
 
-/// A member needs this much for its log and the log's reserve, bytes.
+/// The space that a member needs for its log and the log's reserve.
 const ROOM_MIN_BYTES: u64 = 64 << 20;
 
 /// A disk is nearly full if less than a twentieth of it and less than this many bytes are free.
@@ -22,23 +22,23 @@ const LOW_MAX_BYTES: u64 = 1 << 30;
 /// because even root cannot use all of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes.
+    /// The bytes that are free.
     pub free: u64,
-    /// Bytes.
+    /// The size of the file system, in bytes.
     pub size: u64,
     /// Bytes that files take. With `free` it is less than `size`, by what is reserved.
     pub used: u64,
-    /// How many more files fit; `None`: only the bytes limit them.
+    /// How many more files fit, or `None` if only the bytes limit them.
     pub free_files: Option<u64>,
 }
 
 impl DiskSpace {
-    /// In the file system of a file or folder.
+    /// Measures the file system that holds a file or folder.
     pub fn of(path: &Path) -> io::Result<Self> {
         Ok(Self::from_statvfs(&statvfs(path)?))
     }
 
-    /// In the file system of an open file.
+    /// Measures the file system that holds an open file.
     pub fn of_file(file: &File) -> io::Result<Self> {
         Ok(Self::from_statvfs(&fstatvfs(file)?))
     }
@@ -47,18 +47,18 @@ impl DiskSpace {
         self.free < (self.size / LOW_SHARE).clamp(ROOM_MIN_BYTES, LOW_MAX_BYTES)
     }
 
-    /// How full it is, as `df` prints that.
+    /// How full the file system is, as `df` prints it.
     pub fn percent_used(&self) -> u64 {
         let usable = u128::from(self.used) + u128::from(self.free);
         (u128::from(self.used) * 100).div_ceil(usable.max(1)) as u64
     }
 
-    fn from_statvfs(found: &StatVfs) -> Self {
+    fn from_statvfs(stats: &StatVfs) -> Self {
         Self {
-            free: found.f_bavail.saturating_mul(found.f_frsize),
-            size: found.f_blocks.saturating_mul(found.f_frsize),
-            used: found.f_blocks.saturating_sub(found.f_bfree).saturating_mul(found.f_frsize),
-            free_files: free_files(found.f_files, found.f_favail),
+            free: stats.f_bavail.saturating_mul(stats.f_frsize),
+            size: stats.f_blocks.saturating_mul(stats.f_frsize),
+            used: stats.f_blocks.saturating_sub(stats.f_bfree).saturating_mul(stats.f_frsize),
+            free_files: free_files(stats.f_files, stats.f_favail),
         }
     }
 }

@@ -33,7 +33,8 @@ pub fn write_if_changed(path: &Path, bytes: &[u8]) -> io::Result<bool> {
     if read_if_there(path)?.is_some_and(|present| present == bytes) {
         return Ok(false);
     }
-    write_atomic(path, bytes).map(|()| true)
+    write_atomic(path, bytes)?;
+    Ok(true)
 }
 
 /// Replaces a file that may be lost with the power: readers see it complete, but nothing waits for the disk.
@@ -103,9 +104,10 @@ fn create_private(path: &Path) -> io::Result<File> {
 }
 
 fn replace(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let new = new_version(path);
+    let new = new_version_path(path);
     remove_if_there(&new)?;
     let mut file = create_private(&new)?;
+
     let replaced = fill(&mut file).and_then(|()| fs::rename(&new, path));
     if replaced.is_err() {
         // If it can't be removed either, the next write tries again.
@@ -114,7 +116,7 @@ fn replace(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::R
     replaced
 }
 
-fn new_version(path: &Path) -> PathBuf {
+fn new_version_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     name.into()
@@ -146,11 +148,13 @@ mod tests {
         let path = dir.path().join("state.json");
         // What a crash has left, longer than the new content and readable by all.
         fs::write(dir.path().join("state.json.new"), "a longer text than the next").unwrap();
+
         for (text, write) in [("one", write_atomic as fn(&Path, &[u8]) -> _), ("two", write_volatile)] {
             write(&path, text.as_bytes()).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
             assert_eq!(mode(&path), 0o600);
         }
+
         write_atomic_with_mode(&path, b"three", 0o755).unwrap();
         assert_eq!((fs::read(&path).unwrap(), mode(&path)), (b"three".to_vec(), 0o755));
         assert_eq!(names(dir.path()), ["state.json"]);
@@ -161,6 +165,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("state");
         write_atomic(&path, b"old").unwrap();
+
         let full = |file: &mut File| {
             file.write_all(b"half")?;
             Err(io::ErrorKind::StorageFull.into())
@@ -168,6 +173,7 @@ mod tests {
         assert_eq!(replace(&path, full).unwrap_err().kind(), io::ErrorKind::StorageFull);
         assert_eq!(fs::read(&path).unwrap(), b"old");
         assert_eq!(names(dir.path()), ["state"]);
+
         // A folder can't be replaced by a file.
         let folder = dir.path().join("folder");
         fs::create_dir(&folder).unwrap();

@@ -4,13 +4,13 @@ use std::error::Error;
 
 /// An error with its causes, in one line.
 pub fn chain(error: &dyn Error) -> String {
-    causes(error).fold(error.to_string(), |words, cause| format!("{words}: {cause}"))
+    causes(error).fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
-/// The same for the errors of a library that may quote their causes themselves.
+/// Like [`chain`], for the errors of a library that may quote their causes themselves.
 pub fn chain_without_repeats(error: &dyn Error) -> String {
-    let add = |words: String, cause: String| {
-        if words.contains(&cause) { words } else { format!("{words}: {cause}") }
+    let add = |text: String, cause: String| {
+        if text.contains(&cause) { text } else { format!("{text}: {cause}") }
     };
     causes(error).fold(error.to_string(), add)
 }

@@ -10,22 +10,27 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 use std::time::Duration;
 
-/// The pause of a thread that has to poll.
+/// How long a thread sleeps if it has to poll.
+#[deprecated = "POLL_EVERY=>POLL_INTERVAL"]
 pub const POLL_EVERY: Duration = Duration::from_millis(500);
-/// Watches of all processes on a machine. Linux usually gives root 128, which systemd and containers need too.
-const WATCHES_MAX: u32 = 16;
-const WAIT_MAX: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 
-/// The kernel's events, and a socket whose name takes one of the machine's places. Without them it polls.
+/// How many watches all our processes may have on one machine. Linux usually gives root 128, which systemd and
+/// containers need too.
+const WATCHES_MAX: u32 = 16;
+const WAIT_TIMEOUT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
+
+/// Holds the kernel's events, and a socket whose name takes one of the machine's [`WATCHES_MAX`] slots. Without them
+/// it polls.
 pub struct FolderWatch(Option<(OwnedFd, UnixDatagram)>);
 
 impl FolderWatch {
     pub fn new(folder: &Path) -> Self {
-        let take = |place: u32| {
-            UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("thermidor-watch-{place}"))?)
+        let take_slot = |slot: u32| {
+            UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(format!("thermidor-watch-{slot}"))?)
         };
-        let place = (0..WATCHES_MAX).map(take).find_map(io::Result::ok);
-        let watch = place.map(|place| watch(folder).map(|events| (events, place))).transpose();
+        let slot = (0..WATCHES_MAX).map(take_slot).find_map(io::Result::ok);
+
+        let watch = slot.map(|slot| watch(folder).map(|events| (events, slot))).transpose();
         Self(watch.unwrap_or_else(|e| {
             tracing::warn!("can't watch {}, so it is polled: {e}", folder.display());
             None
@@ -49,7 +54,7 @@ fn watch(folder: &Path) -> io::Result<OwnedFd> {
 }
 
 fn next_events(events: &OwnedFd) -> io::Result<()> {
-    if poll(&mut [PollFd::new(events, PollFlags::IN)], Some(&WAIT_MAX))? > 0 {
+    if poll(&mut [PollFd::new(events, PollFlags::IN)], Some(&WAIT_TIMEOUT))? > 0 {
         rustix::io::read(events, &mut [0_u8; 512])?;
     }
     Ok(())
@@ -65,12 +70,14 @@ mod tests {
         let new = dir.path().join("new");
         let path = dir.path().join("members");
         std::fs::write(&new, "1").unwrap();
+
         let events = watch(dir.path()).unwrap();
-        let (tell, told) = std::sync::mpsc::channel();
-        std::thread::spawn(move || tell.send(next_events(&events)).unwrap());
+        let (sender, receiver) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(next_events(&events)).unwrap());
         FolderWatch::new(&dir.path().join("none")).wait();
-        assert!(told.try_recv().is_err(), "nothing has happened");
+        assert!(receiver.try_recv().is_err(), "nothing has happened");
+
         std::fs::rename(new, path).unwrap();
-        told.recv_timeout(Duration::from_secs(20)).unwrap().unwrap();
+        receiver.recv_timeout(Duration::from_secs(20)).unwrap().unwrap();
     }
 }

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
-/// The address from which this machine connects there. Nothing is sent.
+/// Returns the address from which this machine connects to `to`. Nothing is sent.
 pub fn source_towards(to: SocketAddr) -> io::Result<IpAddr> {
     let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;
@@ -19,7 +19,7 @@ pub struct IpRoute {
     pub interface: String,
     pub network: Ipv4Addr,
     pub mask: Ipv4Addr,
-    /// Whether it needs no router.
+    /// Whether the network is reached without a router.
     pub on_link: bool,
 }
 

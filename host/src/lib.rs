@@ -1,4 +1,19 @@
-//! What several crates need of the operating system. Each module has one job.
+//! What several crates need of the operating system: files that survive a power loss ([`durable_file`]), clocks
+//! ([`clock`], [`ticks`], [`time_zone`]), control groups ([`cgroup`]), mounts ([`mountinfo`]), routes, sockets and
+//! privileges. [`paths::Paths`] names the folders of a radiator.
+//!
+//! ```no_run
+//! use std::path::Path;
+//! use thermidor_host::durable_file::write_atomic;
+//! use thermidor_host::paths::Paths;
+//!
+//! # fn main() -> std::io::Result<()> {
+//! let paths = Paths::of(Path::new("/var/lib/thermidor"));
+//! paths.create()?;
+//! write_atomic(&paths.data.join("example.json"), b"{}")?;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
 /// How long a program has to open the other end of a named pipe.
-const WRITER_MAX: Timespec = Timespec { tv_sec: 3, tv_nsec: 0 };
+const WRITER_TIMEOUT: Timespec = Timespec { tv_sec: 3, tv_nsec: 0 };
 
 /// Reads a whole file, but stops with an error after `max_mib`, and at a named pipe that no program writes to.
 pub fn read(path: &Path, max_mib: u64) -> io::Result<Vec<u8>> {
@@ -16,7 +16,8 @@ pub fn read(path: &Path, max_mib: u64) -> io::Result<Vec<u8>> {
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
     let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
     let is_pipe = file.metadata()?.file_type().is_fifo();
-    let is_silent = is_pipe && poll(&mut [PollFd::new(&file, PollFlags::IN)], Some(&WRITER_MAX))? == 0;
+    let is_silent = is_pipe && poll(&mut [PollFd::new(&file, PollFlags::IN)], Some(&WRITER_TIMEOUT))? == 0;
+
     rustix::fs::fcntl_setfl(&file, OFlags::empty())?;
     let mut bytes = Vec::new();
     file.take((max_mib << 20) + 1).read_to_end(&mut bytes)?;
@@ -26,6 +27,7 @@ pub fn read(path: &Path, max_mib: u64) -> io::Result<Vec<u8>> {
             format!("it is larger than the limit of {max_mib} MiB"),
         ));
     }
+
     if is_silent && bytes.is_empty() {
         return Err(io::Error::other("it is a named pipe to which no program writes"));
     }
@@ -51,6 +53,7 @@ mod tests {
         let pipe = dir.path().join(".env");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         assert_eq!(read(&pipe, 1).unwrap_err().to_string(), "it is a named pipe to which no program writes");
+
         std::thread::scope(|scope| {
             scope.spawn(|| std::fs::write(&pipe, "A=1\n").unwrap());
             let text = std::iter::repeat_with(|| read(&pipe, 1)).take(20).find_map(Result::ok);

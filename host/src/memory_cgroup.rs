@@ -27,7 +27,7 @@ fn is_ours(name: &OsStr) -> bool {
 struct Base {
     path: PathBuf,
     /// Whether it is version 2, where a group has a controller only if its parent delegates it.
-    unified: bool,
+    is_version_2: bool,
 }
 
 /// The groups below which memory is limited: in version 2's only hierarchy, and in version 1's with the memory
@@ -35,31 +35,34 @@ struct Base {
 fn bases(groups: &str, mounts: &str) -> io::Result<Vec<Base>> {
     let hierarchies = Hierarchy::parse_all(mounts)?;
     let base = |membership: Membership| {
-        let unified = membership.is_version_2();
-        let limits = |found: &&Hierarchy| if unified { found.is_version_2 } else { found.has("memory") };
-        if !unified && !membership.has("memory") {
+        let is_version_2 = membership.is_version_2();
+        if !is_version_2 && !membership.has("memory") {
             return None;
         }
+
+        let limits = |hierarchy: &&Hierarchy| {
+            if is_version_2 { hierarchy.is_version_2 } else { hierarchy.has("memory") }
+        };
         let group = hierarchies.iter().find(limits)?.root.join(membership.path);
         let path = if group.file_name().is_some_and(is_ours) { group.parent()?.to_owned() } else { group };
-        Some(Base { path, unified })
+        Some(Base { path, is_version_2 })
     };
     Ok(Membership::parse_all(groups)?.into_iter().filter_map(base).collect())
 }
 
-fn of_this_process() -> io::Result<Vec<Base>> {
+fn bases_of_this_process() -> io::Result<Vec<Base>> {
     bases(&fs::read_to_string("/proc/self/cgroup")?, &fs::read_to_string("/proc/self/mounts")?)
 }
 
 impl Base {
     /// Whether this file of the base group lists the memory controller.
-    fn names_memory(&self, file: &str) -> io::Result<bool> {
+    fn lists_memory(&self, file: &str) -> io::Result<bool> {
         Ok(fs::read_to_string(self.path.join(file))?.split_whitespace().any(|word| word == "memory"))
     }
 
     /// Whether memory is limited in this hierarchy, not in another.
     fn has_memory(&self) -> io::Result<bool> {
-        Ok(!self.unified || self.names_memory("cgroup.controllers")?)
+        Ok(!self.is_version_2 || self.lists_memory("cgroup.controllers")?)
     }
 
     /// Creates a group and enters it. Returns whether this group accounts for memory.
@@ -70,8 +73,9 @@ impl Base {
             _ => {}
         }
         fs::write(group.join("cgroup.procs"), "0")?;
+
         let accounted = self.has_memory()?;
-        if accounted && self.unified && !self.names_memory("cgroup.subtree_control")? {
+        if accounted && self.is_version_2 && !self.lists_memory("cgroup.subtree_control")? {
             fs::write(self.path.join("cgroup.subtree_control"), "+memory")?;
         }
         Ok(accounted)
@@ -81,28 +85,30 @@ impl Base {
 /// Moves this process, and everything it starts later, into a group of that name below the group in which it was
 /// started.
 pub fn enter_own_group(name: &str) -> io::Result<()> {
-    let mut own = false;
-    let mut refused = None;
-    for base in of_this_process()? {
+    let mut has_own_group = false;
+    let mut last_error = None;
+    for base in bases_of_this_process()? {
         match base.enter(name) {
-            Ok(accounted) => own |= accounted,
-            Err(e) => refused = Some(io::Error::new(e.kind(), format!("{}: {e}", base.path.display()))),
+            Ok(accounted) => has_own_group |= accounted,
+            Err(e) => last_error = Some(io::Error::new(e.kind(), format!("{}: {e}", base.path.display()))),
         }
     }
-    match refused {
-        _ if own => Ok(()),
-        Some(e) => Err(e),
-        None => Err(io::Error::new(ErrorKind::NotFound, "no memory control groups are mounted")),
+
+    if has_own_group {
+        return Ok(());
     }
+    Err(last_error
+        .unwrap_or_else(|| io::Error::new(ErrorKind::NotFound, "no memory control groups are mounted")))
 }
 
 /// Returns why [`enter_own_group`] cannot provide a memory group here, without changing anything.
 pub fn why_unavailable() -> Option<String> {
-    let bases = match of_this_process() {
+    let bases = match bases_of_this_process() {
         Ok(bases) if bases.is_empty() => return Some("no control groups are mounted".into()),
         Ok(bases) => bases,
         Err(e) => return Some(format!("/proc/self/cgroup: {e}")),
     };
+
     let Some(memory) = bases.iter().find(|base| base.has_memory().unwrap_or(false)) else {
         return Some(
             "the kernel does not limit memory by control group (boot it with cgroup_enable=memory; on a Raspberry Pi, \
@@ -110,28 +116,29 @@ pub fn why_unavailable() -> Option<String> {
                 .into(),
         );
     };
+
     let writable = rustix::fs::access(&memory.path, rustix::fs::Access::WRITE_OK);
     writable.err().map(|e| format!("{}: {e}", memory.path.display()))
 }
 
 /// Removes empty groups that [`enter_own_group`] created.
 pub fn remove_empty_groups() -> io::Result<()> {
-    for base in of_this_process()? {
+    for base in bases_of_this_process()? {
         sweep_below(&base.path)?;
     }
     Ok(())
 }
 
 fn sweep_below(base: &Path) -> io::Result<()> {
-    let left = [ErrorKind::ResourceBusy, ErrorKind::DirectoryNotEmpty, ErrorKind::NotFound];
+    let harmless = [ErrorKind::ResourceBusy, ErrorKind::DirectoryNotEmpty, ErrorKind::NotFound];
     for entry in fs::read_dir(base)? {
         let entry = entry?;
         if !is_ours(&entry.file_name()) || !entry.file_type()?.is_dir() {
             continue;
         }
         match fs::remove_dir(entry.path()) {
-            // It is in use, already gone, or was not created here: the lab's groups have others below them.
-            Err(e) if left.contains(&e.kind()) => {}
+            // The group is in use, already gone, or was not created here: the lab's groups have others below them.
+            Err(e) if harmless.contains(&e.kind()) => {}
             done => done?,
         }
     }
@@ -150,8 +157,8 @@ mod tests {
         cgroup /sys/fs/cgroup/memory cgroup rw,relatime,memory 0 0\n\
         cgroup2 /sys/fs/cgroup/unified cgroup2 rw 0 0\n";
 
-    fn at(path: &str, unified: bool) -> Base {
-        Base { path: path.into(), unified }
+    fn at(path: &str, is_version_2: bool) -> Base {
+        Base { path: path.into(), is_version_2 }
     }
 
     #[test]
@@ -159,8 +166,10 @@ mod tests {
         let started = "8:cpu:/\n4:memory:/user/bob\n0::/\n";
         let there = [at("/sys/fs/cgroup/memory/user/bob", false), at("/sys/fs/cgroup/unified/", true)];
         assert_eq!(bases(started, V1), there);
+
         let moved = "8:cpu:/\n4:memory:/user/bob/thermidor-volume-mail\n0::/thermidor-daemon\n";
         assert_eq!(bases(moved, V1), there);
+
         let v2 = "0::/system.slice/thermidor.service/thermidor-daemon\n";
         let mounts = "cgroup2 /sys/fs/cgroup cgroup2 rw,nosuid 0 0\n";
         assert_eq!(bases(v2, mounts), [at("/sys/fs/cgroup/system.slice/thermidor.service", true)]);
@@ -173,15 +182,18 @@ mod tests {
     fn memory_is_handed_on_once_and_only_by_those_who_have_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
-        let base = Base { path: path.into(), unified: true };
+        let base = Base { path: path.into(), is_version_2: true };
         let has = path.join("cgroup.controllers");
         let hands_on = path.join("cgroup.subtree_control");
+
         fs::write(&has, "cpu hugetlb").unwrap();
         fs::write(&hands_on, "").unwrap();
         assert!(!base.enter("volume-mail").unwrap(), "memory is another hierarchy's");
+
         fs::write(&has, "cpu memory").unwrap();
         assert!(base.enter("volume-mail").unwrap());
         assert_eq!(fs::read_to_string(&hands_on).unwrap(), "+memory");
+
         fs::write(&hands_on, "memory pids").unwrap();
         assert!(base.enter("daemon").unwrap());
         assert_eq!(fs::read_to_string(&hands_on).unwrap(), "memory pids");

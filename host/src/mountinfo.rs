@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Limit of mounts that are removed from one mountpoint.
+/// The most mounts that are removed from one mountpoint.
 const STACKED_MAX: usize = 32;
 
 /// One line of `/proc/self/mountinfo`.
@@ -30,19 +30,23 @@ fn unescape(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, tail @ ..] = rest {
-        let octal = tail.get(..3).filter(|_| *first == b'\\').and_then(|d| std::str::from_utf8(d).ok());
-        match octal.and_then(|d| u8::from_str_radix(d, 8).ok()) {
-            Some(byte) => {
-                bytes.push(byte);
-                rest = &tail[3..];
-            }
-            None => {
-                bytes.push(*first);
-                rest = tail;
-            }
+        if *first == b'\\'
+            && let Some(byte) = leading_octal(tail)
+        {
+            bytes.push(byte);
+            rest = &tail[3..];
+        } else {
+            bytes.push(*first);
+            rest = tail;
         }
     }
     String::from_utf8_lossy_owned(bytes)
+}
+
+/// Parses the three octal digits at the start of `bytes`.
+fn leading_octal(bytes: &[u8]) -> Option<u8> {
+    let digits = std::str::from_utf8(bytes.get(..3)?).ok()?;
+    u8::from_str_radix(digits, 8).ok()
 }
 
 fn parse(line: &str) -> io::Result<MountEntry> {
@@ -78,11 +82,12 @@ pub fn mount_containing(path: &Path) -> io::Result<Option<MountEntry>> {
     Ok(covering(all()?, path))
 }
 
-/// The same with links followed, and `None` for a mount that a later one hides. It hangs if the file system does.
+/// Like [`mount_containing`], but follows links, and returns `None` for a mount that a later one hides. It hangs if
+/// the file system does.
 pub fn visible_mount(path: &Path) -> io::Result<Option<MountEntry>> {
     let minor = rustix::fs::minor(path.metadata()?.dev());
     // Each subvolume of btrfs has a number of its own.
-    Ok(mount_containing(&path.canonicalize()?)?.filter(|it| it.minor == minor || it.kind == "btrfs"))
+    Ok(mount_containing(&path.canonicalize()?)?.filter(|mount| mount.minor == minor || mount.kind == "btrfs"))
 }
 
 fn covering(mounts: Vec<MountEntry>, path: &Path) -> Option<MountEntry> {
@@ -90,8 +95,8 @@ fn covering(mounts: Vec<MountEntry>, path: &Path) -> Option<MountEntry> {
     above.max_by_key(|m| m.point.components().count())
 }
 
-/// Whether later mounts below this path can also appear in a container that has a bind mount of it. Then the bind mount
-/// can be `rslave`, and mounts made in the container never appear on the host.
+/// Whether later mounts below this path can also appear in a container that has a bind mount of it. Then the bind
+/// mount can be `rslave`, and mounts made in the container never appear on the host.
 pub fn reaches_containers(path: &Path) -> io::Result<bool> {
     Ok(mount_containing(path)?.is_some_and(|m| m.shared || m.slave))
 }
@@ -123,17 +128,19 @@ pub fn make_shared(dir: &Path) -> io::Result<bool> {
 /// system does not support that.
 pub fn set_immutable(dir: &Path, on: bool) -> io::Result<bool> {
     let handle = rustix::fs::open(dir, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    let unknown = |e: rustix::io::Errno| {
+    let is_unsupported = |e: rustix::io::Errno| {
         matches!(e, rustix::io::Errno::NOTTY | rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::PERM)
     };
+
     let flags = match ioctl_getflags(&handle) {
-        Err(e) if unknown(e) => return Ok(false),
+        Err(e) if is_unsupported(e) => return Ok(false),
         other => other?,
     };
+
     let wanted = if on { flags | IFlags::IMMUTABLE } else { flags - IFlags::IMMUTABLE };
     if wanted != flags {
         match ioctl_setflags(&handle, wanted) {
-            Err(e) if unknown(e) => return Ok(false),
+            Err(e) if is_unsupported(e) => return Ok(false),
             other => other?,
         }
     }
@@ -158,6 +165,7 @@ mod tests {
                 source: "thermidor mail".into()
             }
         );
+
         let private = parse("22 27 0:21 / /proc rw,relatime - proc proc rw").unwrap();
         assert!(!private.shared && !private.slave);
         assert_eq!(parse("23 27 0:22 / /mnt/-é rw - tmpfs  rw").unwrap().point, Path::new("/mnt/-é"));

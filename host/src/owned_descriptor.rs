@@ -5,7 +5,8 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-/// Watches a descriptor that does not block, for something to read. What can become an [`OwnedFd`] owns its descriptor.
+/// Watches a non-blocking descriptor for something to read. The bound `Into<OwnedFd>` admits only types that own their
+/// descriptor.
 #[allow(
     deprecated,
     reason = "its replacement is an unsafe function, because of types that do not own their descriptor"

@@ -8,10 +8,10 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-/// In the data folder: the caches, stages and sandboxes of backups.
+/// The folder inside the data folder that has the caches, stages and sandboxes of backups.
 pub const BACKUP_FOLDER: &str = "backup";
 
-/// State that survives a reboot.
+/// The default data folder, for state that survives a reboot.
 pub const DATA_DEFAULT: &str = "/var/lib/thermidor";
 
 /// TCP port of the home's listener.
@@ -26,9 +26,9 @@ pub const GATEWAY_FILE: &str = "gateway.json";
 /// The folders of one radiator on this machine.
 #[derive(Debug, Clone)]
 pub struct Paths {
-    /// `--data`: the log, keys, volumes.
+    /// The folder given with `--data`, which has the log, the keys and the volumes.
     pub data: PathBuf,
-    /// Sockets, leases, routes: on a memory file system, lost with a reboot.
+    /// The folder for sockets, leases and routes. It is on a memory file system, so a reboot empties it.
     pub run: PathBuf,
 }
 
@@ -98,9 +98,11 @@ fn claim(dir: &Path, user: u32) -> io::Result<()> {
     let refused = |text: String, hint: String| {
         Err(io::Error::new(io::ErrorKind::PermissionDenied, Advised::new(text, hint)))
     };
-    // Without a slash at its end, which would follow a link.
+
+    // The path is taken without a final slash, which would follow a link.
     let entry = fs::symlink_metadata(dir.components().as_path())?;
     let folder = fs::metadata(dir)?;
+
     // The owner of a link can point it elsewhere at any time.
     let link_owner = Some(entry.uid()).filter(|owner| entry.is_symlink() && *owner != 0);
     if let Some(owner) = link_owner.into_iter().chain([folder.uid()]).find(|owner| *owner != user) {
@@ -109,13 +111,16 @@ fn claim(dir: &Path, user: u32) -> io::Result<()> {
             format!("if you made it, run `chown -hR {user} {shown}`; otherwise remove it"),
         );
     }
+
     let is_own_group = folder.gid() == rustix::process::getegid().as_raw();
-    if folder.mode() & if is_own_group { 0o002 } else { 0o022 } != 0 {
+    let foreign_write_bits = if is_own_group { 0o002 } else { 0o022 };
+    if folder.mode() & foreign_write_bits != 0 {
         return refused(
             format!("other users can write to {shown}"),
             format!("make sure that they have left nothing there, then run `chmod 700 {shown}`"),
         );
     }
+
     // Nobody else could change anything so far, so it is enough to close it.
     if folder.mode() & 0o077 != 0 {
         fs::set_permissions(dir, Permissions::from_mode(folder.mode() & 0o7700))?;
@@ -128,7 +133,7 @@ fn default_run(data: &Path) -> PathBuf {
         return PathBuf::from("/run/thermidor");
     }
     let hash = blake3::hash(data.as_os_str().as_encoded_bytes()).to_hex();
-    // On a memory file system, whatever /run is: the guard must not wait for a disk.
+    // `/dev/shm` is a memory file system, whatever `/run` is: the guard must not wait for a disk.
     PathBuf::from("/dev/shm").join(format!("thermidor-{}", &hash[..12]))
 }
 
@@ -160,6 +165,7 @@ mod tests {
         std::os::unix::fs::symlink("disk", &paths.data).unwrap();
         paths.create().unwrap();
         assert_eq!([&paths.data, &paths.run].map(|dir| dir.metadata().unwrap().mode() & 0o777), [0o700; 2]);
+
         make(&paths.run, 0o1777);
         let why = paths.create().unwrap_err().to_string();
         assert!(why.contains(&format!("other users can write to {}", paths.run.display())), "{why}");
@@ -173,6 +179,7 @@ mod tests {
         make(&paths.run, 0o700);
         std::os::unix::fs::chown(&paths.run, Some(4711), None).expect("only root can give files away");
         assert!(paths.create().unwrap_err().to_string().contains("run belongs to user 4711"));
+
         fs::remove_dir(&paths.run).unwrap();
         std::os::unix::fs::symlink(&paths.data, &paths.run).unwrap();
         std::os::unix::fs::lchown(&paths.run, Some(4711), None).unwrap();

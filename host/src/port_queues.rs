@@ -1,5 +1,5 @@
-//! What the kernel knows of a container's TCP ports: which are open, and whether clients get accepted. Reading that opens
-//! no connection, so it needs no protocol and leaves no line in the service's log.
+//! What the kernel knows of a container's TCP ports: which are open, and whether clients get accepted. Reading that
+//! opens no connection, so it needs no protocol and leaves no line in the service's log.
 
 use crate::tcp_sockets;
 use procfs::net::TcpState;
@@ -19,18 +19,19 @@ pub struct PortQueues {
     pub on_loopback: BTreeSet<u16>,
     /// How many connections were accepted at all ports together.
     pub accepted: u64,
-    /// How many had arrived, and how many were refused or reset.
+    /// How many connections had arrived, and how many were refused or reset.
     pub clients: (u64, u64),
     /// Whether one of the ports on loopback is that of Docker's name server.
     pub has_resolver: bool,
 }
 
 impl PortQueues {
-    /// Those of the network that a process is in.
+    /// Reads the queues of the network that a process is in.
     pub fn of(pid: u32) -> io::Result<Self> {
-        // First, so that a connection that arrives meanwhile does not count as accepted.
+        // The counters are read first, so that a connection that arrives meanwhile does not count as accepted.
         let clients = clients(pid)?;
         let mut queues = Self { accepted: clients.0, clients, ..Self::default() };
+
         queues.add(File::open(format!("/proc/{pid}/net/tcp"))?)?;
         match File::open(format!("/proc/{pid}/net/tcp6")) {
             // The kernel has no IPv6.
@@ -40,17 +41,18 @@ impl PortQueues {
         Ok(queues)
     }
 
-    /// Whether no client waited then, and none has come since. That costs a hundredth of [`Self::of`], for which the
-    /// kernel goes through the table of all networks.
+    /// Whether no client was waiting when these queues were read, and none has come since. This costs a hundredth of
+    /// [`Self::of`], for which the kernel goes through the table of all networks.
     pub fn is_still_idle(&self, pid: u32) -> bool {
         self.waiting.values().all(|waiting| *waiting == 0)
             && clients(pid).is_ok_and(|now| now == self.clients)
     }
 
-    /// Whether its programs had no open port then, and have no TCP socket now. That is as cheap as [`Self::is_still_idle`].
+    /// Whether the container's programs had no open port when these queues were read, and have no TCP socket now. This
+    /// is as cheap as [`Self::is_still_idle`].
     pub fn is_still_closed(&self, pid: u32) -> bool {
         let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/net/{file}"));
-        // If either is missing, the tables decide.
+        // If either file is missing, the caller has to read the tables.
         matches!((read("sockstat"), read("sockstat6")), (Ok(ipv4), Ok(ipv6)) if self.is_closed_by(&ipv4, &ipv6))
     }
 
@@ -61,7 +63,7 @@ impl PortQueues {
             && sockets_in_use(sockstat6, "TCP6: inuse ") == Some(0)
     }
 
-    /// The listening sockets come first in the table.
+    /// Adds the listening sockets of a table, in which they come first.
     fn add(&mut self, table: File) -> io::Result<()> {
         for socket in tcp_sockets::read(table) {
             let socket = socket?;
@@ -113,10 +115,12 @@ mod tests {
         };
         let verdicts =
             |queues: &PortQueues| [(0, 0), (1, 0), (2, 0), (1, 1)].map(|now| is_closed(queues, now));
+
         assert_eq!(verdicts(&PortQueues::default()), [true, false, false, false]);
         let local = PortQueues { on_loopback: [5432].into(), ..PortQueues::default() };
         assert_eq!(verdicts(&local), [false; 4], "an open port may have replaced that one");
         assert_eq!(verdicts(&PortQueues { has_resolver: true, ..local }), [false, true, false, false]);
+
         let _resolver = TcpListener::bind((DOCKERS_RESOLVER, 0)).unwrap();
         assert!(PortQueues::of(std::process::id()).unwrap().has_resolver);
         assert!(!PortQueues::default().is_still_closed(std::process::id()));
@@ -124,17 +128,21 @@ mod tests {
 
     #[test]
     fn a_client_waits_until_it_is_accepted_and_a_port_on_loopback_is_closed() {
-        let [open, own] = ["0.0.0.0:0", "127.0.0.1:0"].map(|at| TcpListener::bind(at).unwrap());
-        let [port, own_port] = [&open, &own].map(|listener| listener.local_addr().unwrap().port());
-        let look = || PortQueues::of(std::process::id()).unwrap();
-        assert_eq!((look().waiting.get(&port), look().waiting.get(&own_port)), (Some(&0), None));
-        assert!(look().on_loopback.contains(&own_port));
-        let idle = look();
+        let open = TcpListener::bind("0.0.0.0:0").unwrap();
+        let own = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = open.local_addr().unwrap().port();
+        let own_port = own.local_addr().unwrap().port();
+        let poll = || PortQueues::of(std::process::id()).unwrap();
+        assert_eq!((poll().waiting.get(&port), poll().waiting.get(&own_port)), (Some(&0), None));
+        assert!(poll().on_loopback.contains(&own_port));
+
+        let idle = poll();
         // A client that has given up still counts.
         drop(TcpStream::connect(("127.0.0.1", port)).unwrap());
-        let waited = std::iter::repeat_with(look).take(10_000).find(|it| it.waiting[&port] == 1).unwrap();
+        let waited = std::iter::repeat_with(poll).take(10_000).find(|it| it.waiting[&port] == 1).unwrap();
         assert!(!idle.is_still_idle(std::process::id()) && !waited.is_still_idle(std::process::id()));
+
         open.accept().unwrap();
-        assert!(look().waiting[&port] == 0 && look().accepted > waited.accepted);
+        assert!(poll().waiting[&port] == 0 && poll().accepted > waited.accepted);
     }
 }

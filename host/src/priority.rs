@@ -13,8 +13,8 @@ pub const GUARD: i32 = -20;
 pub const OTHERS: i32 = -10;
 
 /// If the kernel groups tasks by session, nice values count only within a session, and this file sets the priority
-/// between sessions (sched(7), autogrouping). Only a session's leader writes it: `thermidor run` in a terminal must not
-/// raise everything else that was started there.
+/// between sessions (sched(7), autogrouping). Only a session's leader writes it: `thermidor run` in a terminal must
+/// not raise everything else that was started there.
 const AUTOGROUP: &str = "/proc/self/autogroup";
 
 /// Names this process and its session as the process namespace of the mount sees them. `getsid` returns 0 if the
@@ -38,11 +38,12 @@ fn try_raise(nice: i32) -> io::Result<()> {
     if getpriority_process(None)? > nice {
         setpriority_process(None, nice)?;
     }
+
     if !leads_session()? {
         return Ok(());
     }
     match fs::write(AUTOGROUP, nice.to_string()) {
-        // A kernel without autogrouping.
+        // The kernel has no autogrouping.
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         written => written,
     }

@@ -1,24 +1,27 @@
-//! How many times slower than usual this process's machine is, as its home was told with `init --slow`. Limits that fit
-//! a fast machine make a slow one begin the same work again and again, and frequent polls leave it no time for that work.
+//! How many times slower than usual this process's machine is, as its home was told with `init --slow`. Limits that
+//! fit a fast machine make a slow one begin the same work again and again, and frequent polls leave it no time for
+//! that work.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+/// The largest factor that [`stretched_less`] applies.
 const LESS_TIMES_MAX: u32 = 5;
 
 static TIMES: AtomicU32 = AtomicU32::new(1);
 
-/// Sets it for the whole process, at its start.
+/// Sets the factor for the whole process, at its start.
 pub fn set(times: u32) {
     TIMES.store(times.max(1), Ordering::Relaxed);
 }
 
-/// A time limit or a pause on this machine, from the one on a usual machine.
+/// Scales a timeout or a delay from a usual machine to this one.
 pub fn stretched(usual: Duration) -> Duration {
     usual * TIMES.load(Ordering::Relaxed)
 }
 
-/// The same, but five times as long at most: for pauses that others wait for, and for limits that are long already.
+/// Like [`stretched`], but five times as long at most. It is for delays that others wait for, and for timeouts that
+/// are long already.
 pub fn stretched_less(usual: Duration) -> Duration {
     usual * TIMES.load(Ordering::Relaxed).min(LESS_TIMES_MAX)
 }

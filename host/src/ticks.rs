@@ -4,30 +4,30 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A moment from now.
+/// Returns the instant that is `span` from now.
 pub fn within(span: Duration) -> Instant {
     Instant::now() + span
 }
 
-/// When work that is done `every` so often is due next, at most that long from now. All loops of a process count from one
-/// origin, so those whose intervals are multiples of one another share a wake-up, which costs more than their work.
-pub fn next_tick(every: Duration) -> Instant {
+/// When periodic work is due next, at most one `interval` from now. All loops of a process count from one origin, so
+/// those whose intervals are multiples of one another share a wake-up, which costs more than their work.
+pub fn next_tick(interval: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let origin = *ORIGIN;
     let now = Instant::now();
-    now + until_tick(now.saturating_duration_since(origin), every)
+    now + until_tick(now.saturating_duration_since(origin), interval)
 }
 
 /// Sleeps until [`next_tick`].
-pub async fn tick(every: Duration) {
-    tokio::time::sleep_until(next_tick(every)).await;
+pub async fn tick(interval: Duration) {
+    tokio::time::sleep_until(next_tick(interval)).await;
 }
 
-fn until_tick(since_origin: Duration, every: Duration) -> Duration {
-    let past_ns = since_origin.as_nanos().checked_rem(every.as_nanos()).unwrap_or(0);
-    let left = every - Duration::from_nanos(past_ns as u64);
-    // Two measurements right after one another would say nothing. The tick after this pause is a common one again.
-    if left < every / 4 { every / 2 } else { left }
+fn until_tick(since_origin: Duration, interval: Duration) -> Duration {
+    let past_ns = since_origin.as_nanos().checked_rem(interval.as_nanos()).unwrap_or(0);
+    let remaining = interval - Duration::from_nanos(past_ns as u64);
+    // Two measurements right after one another would say nothing. The tick after this delay is a common one again.
+    if remaining < interval / 4 { interval / 2 } else { remaining }
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The home's time zone, in which every process of a member reads and shows times of day. The daemon takes it from the
 //! state and writes it to a file, from which the others load it. Until then the machine's own zone stands in.
 //!
-//! A zone has a name such as `Europe/Paris`, if that is known, and its present rule as POSIX writes it. The rule serves
-//! machines and containers that lack the database.
+//! A zone has a name such as `Europe/Paris`, if that is known, and its present rule as POSIX writes it. The rule
+//! serves machines and containers that lack the database.
 
 use crate::durable_file;
 use jiff::ZonedDateTime;
@@ -19,7 +19,7 @@ const MACHINE_FILE: &str = "/etc/localtime";
 /// The rule of a machine that has no zone.
 const UTC_RULE: &str = "UTC0";
 
-/// The zone as the variable `TZ` takes it, and resolved.
+/// The home's zone, both as a value for the variable `TZ` and resolved.
 static HOME: LazyLock<watch::Sender<Option<(String, TimeZone)>>> = LazyLock::new(|| watch::Sender::new(None));
 
 /// The rule of the zone of this name in the machine's database.
@@ -27,14 +27,14 @@ pub fn rule_of(name: &str) -> Option<String> {
     rule_in(&database_entry(name)?)
 }
 
-/// The name and the rule of the zone to which the machine, or the variable `TZ`, is set. A machine whose `/etc/localtime`
-/// is a copy does not know the name.
+/// The name and the rule of the zone to which the machine, or the variable `TZ`, is set. A machine whose
+/// `/etc/localtime` is a copy does not know the name.
 pub fn of_machine() -> (Option<String>, String) {
     let variable = std::env::var("TZ").ok();
     of_setting(variable.as_deref().unwrap_or(MACHINE_FILE).trim_start_matches(':'))
 }
 
-/// `setting` is a name, a rule or a path.
+/// Returns the name and the rule for `setting`, which is a name, a rule or a path.
 fn of_setting(setting: &str) -> (Option<String>, String) {
     let target = fs::read_link(setting).map(|path| path.to_string_lossy().into_owned());
     let path = target.as_deref().ok().filter(|path| path.contains("zoneinfo/")).unwrap_or(setting);
@@ -78,7 +78,10 @@ pub fn set(name: Option<&str>, rule: &str) -> io::Result<()> {
 
     // The database comes first: it also knows the past, and the machine's updates keep it current.
     let known = name.and_then(|name| TimeZone::tzif(name, &database_entry(name)?).ok());
-    let zone = known.map_or_else(|| TimeZone::posix(rule).map_err(io::Error::other), Ok)?;
+    let zone = match known {
+        Some(zone) => zone,
+        None => TimeZone::posix(rule).map_err(io::Error::other)?,
+    };
     HOME.send_replace(Some((variable.to_owned(), zone)));
     Ok(())
 }
@@ -128,7 +131,8 @@ mod tests {
     #[test]
     fn a_machine_names_its_zone_by_a_link_a_copy_a_name_or_a_rule() {
         let dir = tempfile::tempdir().unwrap();
-        let [link, copy] = ["link", "copy"].map(|name| dir.path().join(name));
+        let link = dir.path().join("link");
+        let copy = dir.path().join("copy");
         std::os::unix::fs::symlink("../usr/share/zoneinfo/Europe/Paris", &link).unwrap();
         fs::copy("/usr/share/zoneinfo/Europe/Paris", &copy).unwrap();
 

@@ -1,5 +1,5 @@
-//! TLS to a server of another maker, such as a NAS or a mail provider. Either an authority vouches for its certificate, or
-//! a person has pinned that certificate, like the host key of an SSH server.
+//! TLS to a server of another maker, such as a NAS or a mail provider. Either an authority vouches for its
+//! certificate, or a person has pinned that certificate, like the host key of an SSH server.
 
 use crate::provider;
 use parking_lot::Mutex;
@@ -16,9 +16,9 @@ use x509_parser::certificate::X509Certificate;
 /// Which certificate a server has to show.
 #[derive(Debug)]
 pub enum ServerTrust {
-    /// One for its name that is among these, or that one of them has signed.
+    /// A certificate for the server's name that is among these, or that one of them has signed.
     Authorities(Vec<CertificateDer<'static>>),
-    /// The one with this SHA-256, whatever its names and dates.
+    /// The certificate with this SHA-256, whatever its names and dates.
     Pinned([u8; 32]),
 }
 
@@ -38,7 +38,7 @@ impl ServerTrust {
     }
 }
 
-/// Why a certificate was refused. It is displayed as words that follow "the certificate".
+/// Why a certificate was refused. Its message continues a sentence that begins with "the certificate".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Distrust {
     #[error("is not the pinned one")]
@@ -67,6 +67,7 @@ impl Distrust {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedCertificate {
     pub certificate: CertificateDer<'static>,
+    #[deprecated = "why=>reason"]
     pub why: Distrust,
 }
 
@@ -75,9 +76,9 @@ impl RefusedCertificate {
         sha256(&self.certificate)
     }
 
-    /// Whom it claims to be for, such as `CN=nas`.
+    /// Whom the certificate claims to be for, such as `CN=nas`.
     pub fn subject(&self) -> Option<String> {
-        parsed(&self.certificate).ok().map(|it| it.subject().to_string())
+        parse_certificate(&self.certificate).ok().map(|it| it.subject().to_string())
     }
 }
 
@@ -100,7 +101,7 @@ impl CertificateCheck {
         })
     }
 
-    /// It allows TLS 1.2 too, which is all that many a NAS speaks.
+    /// Builds a configuration that uses this check. It allows TLS 1.2 too, which is all that many a NAS speaks.
     pub fn client_config(self: &Arc<Self>) -> Result<ClientConfig, Error> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
@@ -116,7 +117,7 @@ impl CertificateCheck {
         self.refused.lock().clone()
     }
 
-    fn judge(
+    fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         chain: &[CertificateDer<'_>],
@@ -146,14 +147,14 @@ impl CertificateCheck {
         });
 
         verified.map_err(|error| {
-            let is_self_signed = parsed(leaf).is_ok_and(|it| it.subject() == it.issuer());
+            let is_self_signed = parse_certificate(leaf).is_ok_and(|it| it.subject() == it.issuer());
             if is_self_signed { Distrust::SelfSigned } else { Distrust::of(&error) }
         })
     }
 }
 
-/// The signatures are checked with the bare key, because rustls reads no certificate of version 1, which older versions
-/// of `openssl x509` make.
+/// The signatures are checked with the bare key, because rustls reads no certificate of version 1, which older
+/// versions of `openssl x509` make.
 impl ServerCertVerifier for CertificateCheck {
     fn verify_server_cert(
         &self,
@@ -163,7 +164,7 @@ impl ServerCertVerifier for CertificateCheck {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verdict = self.judge(leaf, chain, name, now);
+        let verdict = self.verify(leaf, chain, name, now);
         *self.refused.lock() =
             verdict.err().map(|why| RefusedCertificate { certificate: leaf.clone().into_owned(), why });
 
@@ -179,7 +180,7 @@ impl ServerCertVerifier for CertificateCheck {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let certificate = parsed(certificate)?;
+        let certificate = parse_certificate(certificate)?;
         let key = &certificate.public_key().subject_public_key.data;
 
         // In TLS 1.2 a scheme does not name the curve, so it may stand for several algorithms.
@@ -198,7 +199,7 @@ impl ServerCertVerifier for CertificateCheck {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = parsed(certificate)?.public_key().raw.to_vec();
+        let key = parse_certificate(certificate)?.public_key().raw.to_vec();
         verify_tls13_signature_with_raw_key(message, &key.into(), signed, &self.algorithms)
     }
 
@@ -207,7 +208,7 @@ impl ServerCertVerifier for CertificateCheck {
     }
 }
 
-fn parsed<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
+fn parse_certificate<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
     let (_, parsed) =
         x509_parser::parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
     Ok(parsed)
@@ -235,8 +236,8 @@ mod tests {
         CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
     }
 
-    /// Connects to the server `nas`, which shows a certificate and signs with a key. An error has why its certificate
-    /// was refused, if it was.
+    /// Connects to the server `nas`, which shows a certificate and signs with a key. An error holds the reason why the
+    /// certificate was refused, if it was.
     fn handshake(
         trust: ServerTrust,
         (certificate, key): (&CertificateDer<'static>, &KeyPair),
@@ -248,6 +249,7 @@ mod tests {
             ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
         let server =
             ServerConnection::new(server.with_no_client_auth().with_cert_resolver(Arc::new(shown)).into());
+
         let check = CertificateCheck::new(trust);
         let client = ClientConnection::new(check.client_config().unwrap().into(), "nas".try_into().unwrap());
 
@@ -264,7 +266,8 @@ mod tests {
 
     #[test]
     fn a_self_signed_authority_works_once_it_is_pinned_and_only_with_its_key() {
-        let (nas, other) = (authority("nas"), authority("nas"));
+        let nas = authority("nas");
+        let other = authority("nas");
         let pinned = || ServerTrust::Pinned(sha256(nas.der()));
         for version in [&TLS12, &TLS13] {
             let unpinned = ServerTrust::of_authorities([]);

@@ -1,4 +1,4 @@
-//! Why a handshake with a server has failed, in plain words. Those of rustls quote the names of its types.
+//! Why a handshake with a server has failed, in plain language. The messages of rustls quote the names of its types.
 
 use crate::Distrust;
 use rustls::Error;

@@ -1,8 +1,20 @@
 //! TLS between ends that know each other's keys: the members of a home, and homes that are friends. Each crate decides
 //! with [`Trust`] which certificates it accepts. The handshake proves that the other end has the certificate's key.
 //!
-//! TLS 1.3 only, and no session is resumed, since a resumed one would skip these checks. Servers of other makers
-//! are checked with [`CertificateCheck`] instead.
+//! Only TLS 1.3 is spoken, and no session is resumed, since a resumed one would skip these checks. [`server`] and
+//! [`client`] build the settings of the two ends. Servers of other makers are checked with [`CertificateCheck`]
+//! instead.
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//! use thermidor_tls::Trust;
+//!
+//! # fn example(trust: Arc<dyn Trust>) -> Result<(), rustls::Error> {
+//! // This client shows no certificate, and accepts the servers that `trust` accepts.
+//! let config = thermidor_tls::client(trust, None)?;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -28,7 +40,7 @@ use std::sync::Arc;
 
 /// Which certificates an end accepts.
 pub trait Trust: Debug + Send + Sync {
-    /// Judges the other end's certificate, which came with this chain.
+    /// Verifies the other end's certificate, which came with this chain.
     fn verify_certificate(
         &self,
         leaf: &CertificateDer<'_>,
@@ -47,32 +59,32 @@ pub trait Trust: Debug + Send + Sync {
     }
 }
 
-/// Settings of the end that accepts connections. Without `trust` it asks for no certificate.
+/// Builds the settings of the end that accepts connections. Without `trust` it asks for no certificate.
 pub fn server(
     trust: Option<Arc<dyn Trust>>,
-    shows: Arc<dyn ResolvesServerCert>,
+    own_certificate: Arc<dyn ResolvesServerCert>,
 ) -> Result<ServerConfig, Error> {
     let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13])?;
     let config = match trust {
         Some(trust) => config.with_client_cert_verifier(PeerVerifier::new(trust)),
         None => config.with_no_client_auth(),
     };
-    let mut config = config.with_cert_resolver(shows);
+    let mut config = config.with_cert_resolver(own_certificate);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(config)
 }
 
-/// Settings of the end that connects. Without `shows` it has no certificate.
+/// Builds the settings of the end that connects. Without `own_certificate` it shows none.
 pub fn client(
     trust: Arc<dyn Trust>,
-    shows: Option<Arc<dyn ResolvesClientCert>>,
+    own_certificate: Option<Arc<dyn ResolvesClientCert>>,
 ) -> Result<ClientConfig, Error> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(PeerVerifier::new(trust));
-    let mut config = match shows {
-        Some(shows) => config.with_client_cert_resolver(shows),
+    let mut config = match own_certificate {
+        Some(own_certificate) => config.with_client_cert_resolver(own_certificate),
         None => config.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();
@@ -106,7 +118,8 @@ impl PeerVerifier {
     }
 }
 
-/// What both traits ask for alike: the other end has signed the handshake with its certificate's key.
+/// The methods that both verifier traits share. They check that the other end has signed the handshake with its
+/// certificate's key.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
@@ -147,7 +160,8 @@ impl ServerCertVerifier for PeerVerifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify_certificate(leaf, chain, now).map(|()| ServerCertVerified::assertion())
+        self.trust.verify_certificate(leaf, chain, now)?;
+        Ok(ServerCertVerified::assertion())
     }
 
     signatures!();
@@ -168,7 +182,8 @@ impl ClientCertVerifier for PeerVerifier {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify_certificate(leaf, chain, now).map(|()| ClientCertVerified::assertion())
+        self.trust.verify_certificate(leaf, chain, now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     signatures!();

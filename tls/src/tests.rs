@@ -34,7 +34,7 @@ impl End {
         self.shows_with_key_of(self)
     }
 
-    /// As a thief would who has read the certificate of another end.
+    /// Shows this end's certificate but signs with another key, as a thief would who has read the certificate.
     fn shows_with_key_of(&self, other: &Self) -> Arc<SingleCertAndKey> {
         let key = PrivatePkcs8KeyDer::from(other.1.clone()).into();
         Arc::new(certified_key(vec![self.0.clone()], key).unwrap().into())
@@ -49,23 +49,25 @@ fn shake_hands(client: ClientConfig, server: ServerConfig) -> Result<(), Error> 
     let name = ServerName::try_from("peer").unwrap();
     let mut client = ClientConnection::new(Arc::new(client), name)?;
     let mut server = ServerConnection::new(Arc::new(server))?;
+
     while client.is_handshaking() || server.is_handshaking() {
         let mut sent = Vec::new();
         while client.wants_write() {
             client.write_tls(&mut sent).unwrap();
         }
-        let mut left = &sent[..];
-        while !left.is_empty() {
-            server.read_tls(&mut left).unwrap();
+        let mut unread = &sent[..];
+        while !unread.is_empty() {
+            server.read_tls(&mut unread).unwrap();
             server.process_new_packets()?;
         }
+
         let mut sent = Vec::new();
         while server.wants_write() {
             server.write_tls(&mut sent).unwrap();
         }
-        let mut left = &sent[..];
-        while !left.is_empty() {
-            client.read_tls(&mut left).unwrap();
+        let mut unread = &sent[..];
+        while !unread.is_empty() {
+            client.read_tls(&mut unread).unwrap();
             client.process_new_packets()?;
         }
     }
@@ -81,6 +83,7 @@ fn two_ends_that_trust_each_other_connect_and_no_others() {
         let client = super::client(client_trusts.trusted(), Some(client.shows())).unwrap();
         shake_hands(client, server(Some(server_trusts.trusted()), jean.shows()).unwrap())
     };
+
     between(&marie, &jean, &marie).unwrap();
     let refused = Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure));
     assert_eq!(between(&thief, &jean, &marie), refused, "the server does not know this client");
@@ -93,8 +96,10 @@ fn a_certificate_without_its_key_is_refused_on_both_sides() {
     let jean = End::new();
     let thief = End::new();
     let refused = Err(Error::InvalidCertificate(CertificateError::BadSignature));
+
     let as_marie = client(jean.trusted(), Some(marie.shows_with_key_of(&thief))).unwrap();
     assert_eq!(shake_hands(as_marie, server(Some(marie.trusted()), jean.shows()).unwrap()), refused);
+
     let as_jean = server(Some(marie.trusted()), jean.shows_with_key_of(&thief)).unwrap();
     assert_eq!(shake_hands(client(jean.trusted(), Some(marie.shows())).unwrap(), as_jean), refused);
 }

@@ -5,19 +5,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Handshakes at once on one port.
+/// The most handshakes that may be under way on one port.
 const HANDSHAKES_MAX: usize = 256;
 
-/// The handshakes that are under way on one port. One too many ends the oldest: if it had to wait instead, anybody could
-/// close the port with silent connections. Clones are the same.
+/// The handshakes that are under way on one port. One too many ends the oldest: if it had to wait instead, anybody
+/// could close the port with silent connections. Clones share the list.
 #[derive(Debug, Clone, Default)]
 pub struct UnfinishedHandshakes {
-    /// The oldest first. Dropping a sender ends its handshake.
+    /// One sender for each handshake, the oldest first. Dropping a sender ends its handshake.
     open: Arc<Mutex<VecDeque<oneshot::Sender<()>>>>,
 }
 
 impl UnfinishedHandshakes {
-    /// Runs a handshake; `None`: it was dropped to make room for a newer one.
+    /// Runs a handshake. Returns `None` if it was dropped to make room for a newer one.
     pub async fn run<T>(&self, handshake: impl Future<Output = T>) -> Option<T> {
         let displaced = self.enter();
         tokio::select! {
@@ -28,13 +28,13 @@ impl UnfinishedHandshakes {
     }
 
     fn enter(&self) -> oneshot::Receiver<()> {
-        let (place, displaced) = oneshot::channel();
+        let (permit, displaced) = oneshot::channel();
         let mut open = self.open.lock();
-        open.retain(|place| !place.is_closed());
+        open.retain(|permit| !permit.is_closed());
         if open.len() >= HANDSHAKES_MAX {
             open.pop_front();
         }
-        open.push_back(place);
+        open.push_back(permit);
         displaced
     }
 }
@@ -51,8 +51,10 @@ mod tests {
         for number in 0..3 {
             assert_eq!(handshakes.run(async { number }).await, Some(number));
         }
+
         silent.push(handshakes.enter());
         assert_eq!(silent[0].try_recv(), Err(TryRecvError::Empty));
+
         assert_eq!(handshakes.run(async { 7 }).await, Some(7));
         assert_eq!(silent[0].try_recv(), Err(TryRecvError::Closed));
         assert_eq!(silent[1].try_recv(), Err(TryRecvError::Empty));

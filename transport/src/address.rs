@@ -9,11 +9,14 @@ use thermidor_model::gateway::is_public;
 
 /// Ends a server name (SNI) whose last label names a home behind a gateway. A home's name may end in a hyphen, which a
 /// label may not.
-const BEHIND: &str = "-home";
+const BEHIND_GATEWAY_SUFFIX: &str = "-home";
 
-/// The host and port, and the name of the home behind them.
+/// Splits an address into its host and port, and the name of the home behind them.
 pub(super) fn parts(address: &str) -> (&str, Option<&str>) {
-    address.split_once('/').map_or((address, None), |(host, home)| (host, Some(home)))
+    match address.split_once('/') {
+        Some((host, home)) => (host, Some(home)),
+        None => (address, None),
+    }
 }
 
 /// The server name that asks for the vault with this key at this address.
@@ -22,12 +25,16 @@ pub(super) fn server_name(address: &str, pin: Pin) -> String {
         Pin::Key(key) => key.name(),
         Pin::Anybody => NAME.to_owned(),
     };
-    parts(address).1.map_or_else(|| name.clone(), |home| format!("{name}.{home}{BEHIND}"))
+    match parts(address).1 {
+        Some(home) => format!("{name}.{home}{BEHIND_GATEWAY_SUFFIX}"),
+        None => name,
+    }
 }
 
 /// The home behind a gateway that a server name asks for.
+#[deprecated = "home_asked_for=>requested_home"]
 pub fn home_asked_for(server_name: &str) -> Option<&str> {
-    server_name.rsplit_once('.')?.1.strip_suffix(BEHIND)
+    server_name.rsplit_once('.')?.1.strip_suffix(BEHIND_GATEWAY_SUFFIX)
 }
 
 /// Displays what is dialled for an address: its host, with the vault's port if it has none.
@@ -36,12 +43,14 @@ pub struct WithPort<'a>(pub &'a str);
 impl fmt::Display for WithPort<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (given, _) = parts(self.0);
-        let bare_v6 = given.parse::<std::net::Ipv6Addr>().is_ok();
-        let named = given.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        match (bare_v6, named) {
-            (true, _) => write!(f, "[{given}]:{PORT}"),
-            (false, true) => f.write_str(given),
-            (false, false) => write!(f, "{given}:{PORT}"),
+        let is_bare_v6 = given.parse::<std::net::Ipv6Addr>().is_ok();
+        let has_port = given.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        if is_bare_v6 {
+            write!(f, "[{given}]:{PORT}")
+        } else if has_port {
+            f.write_str(given)
+        } else {
+            write!(f, "{given}:{PORT}")
         }
     }
 }

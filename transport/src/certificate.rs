@@ -8,8 +8,8 @@ use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// Start and end of the name with the generation.
-const GENERATION: (&str, &str) = ("generation-", ".thermidor");
+/// The text before and after the generation in a certificate's name.
+const GENERATION_AFFIXES: (&str, &str) = ("generation-", ".thermidor");
 
 /// Why there is no certificate to show.
 #[derive(Debug, thiserror::Error)]
@@ -37,13 +37,14 @@ impl std::fmt::Debug for OwnCertificate {
 impl OwnCertificate {
     pub fn new(key: &TransportKeyPair, generation: u64) -> Result<Self, OwnCertificateError> {
         let pair = KeyPair::try_from(&key.pkcs8())?;
-        let name = format!("{}{generation}{}", GENERATION.0, GENERATION.1);
+        let name = format!("{}{generation}{}", GENERATION_AFFIXES.0, GENERATION_AFFIXES.1);
         let mut params = CertificateParams::new(vec![name])?;
         params.distinguished_name.push(DnType::CommonName, "thermidor");
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // A radiator without a working clock starts in 1970; the key decides, not the date.
         params.not_before = date_time_ymd(1970, 1, 1);
         params.not_after = date_time_ymd(2170, 1, 1);
+
         let certificate = params.self_signed(&pair)?.der().clone();
         let certified =
             thermidor_tls::certified_key(vec![certificate], key.pkcs8()).map_err(OwnCertificateError::Key)?;
@@ -68,7 +69,9 @@ pub(super) fn generation_of(certificate: &CertificateDer<'_>) -> Option<u64> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     let names = parsed.subject_alternative_name().ok()??;
     names.value.general_names.iter().find_map(|name| match name {
-        GeneralName::DNSName(name) => name.strip_circumfix(GENERATION.0, GENERATION.1)?.parse().ok(),
+        GeneralName::DNSName(name) => {
+            name.strip_circumfix(GENERATION_AFFIXES.0, GENERATION_AFFIXES.1)?.parse().ok()
+        }
         _ => None,
     })
 }
@@ -86,6 +89,7 @@ mod tests {
         let shown = certified.end_entity_cert().unwrap().clone();
         assert_eq!(TransportKey::of(&shown), Some(key.public()));
         assert_eq!(generation_of(&shown), Some(12));
+
         // A key of another kind is not accepted.
         let other = KeyPair::generate().unwrap();
         let other = CertificateParams::new(vec![]).unwrap().self_signed(&other).unwrap();

@@ -1,5 +1,5 @@
-//! The vault's greeting on a friend's connection, before HTTP: who it is and what the caller may do, or why it refuses.
-//! Without it a refused caller would only see its connection break.
+//! The vault's greeting on a friend's connection, before HTTP: who it is and what the caller may do, or why it
+//! refuses. Without it a refused caller would only see its connection break.
 
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -12,7 +12,8 @@ pub const GREETING_MAX: usize = 4096;
 /// The vault accepts the caller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The name that the caller has for the vault's home. It is part of the repository's password and of signed statements.
+    /// The name that the caller has for the vault's home. It is part of the repository's password and of signed
+    /// statements.
     pub vault: HomeName,
     /// The caller's name in this vault: the first part of each path.
     pub home: HomeName,
@@ -27,16 +28,18 @@ pub struct Welcome {
 #[error("{why}")]
 pub struct Refused {
     /// The reason as text. It comes from the vault, so it may be shown and logged, and nothing else.
+    #[deprecated = "why=>reason"]
     pub why: String,
     /// The claim of a later generation of the caller's home, if the vault has one. Its signature is still to be
     /// verified.
+    #[deprecated = "word=>claim"]
     pub word: Option<SignedStatement>,
 }
 
 /// A signed statement as it is sent and stored. The signature covers exactly this text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedStatement {
-    /// JSON.
+    /// The statement as JSON.
     pub statement: String,
     pub signature: String,
 }
@@ -48,7 +51,7 @@ enum Greeting {
     Refused(String),
 }
 
-/// A message as [`read_text`] expects it.
+/// Encodes a message as [`read_text`] expects it: a length of 16 bits, and then JSON.
 pub fn framed(message: &impl Serialize) -> io::Result<Vec<u8>> {
     let text = serde_json::to_vec(message)?;
     let length = u16::try_from(text.len()).map_err(io::Error::other)?;
@@ -68,12 +71,12 @@ pub async fn welcome(io: &mut (impl AsyncWrite + Unpin), welcome: Welcome) -> io
 /// Refuses a caller with a reason, sends the claim of a later generation if there is one, and closes the connection.
 pub async fn refuse(
     io: &mut (impl AsyncWrite + Unpin),
-    why: &str,
-    word: Option<&SignedStatement>,
+    reason: &str,
+    claim: Option<&SignedStatement>,
 ) -> io::Result<()> {
-    send(io, &Greeting::Refused(why.chars().take(GREETING_MAX / 8).collect())).await?;
-    if let Some(word) = word {
-        send(io, word).await?;
+    send(io, &Greeting::Refused(reason.chars().take(GREETING_MAX / 8).collect())).await?;
+    if let Some(claim) = claim {
+        send(io, claim).await?;
     }
     io.shutdown().await
 }
@@ -82,10 +85,11 @@ pub async fn refuse(
 pub(super) async fn read_greeting(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Result<Welcome, Refused>> {
     Ok(match serde_json::from_slice(&read_text(io).await?)? {
         Greeting::Welcome(welcome) => Ok(welcome),
-        Greeting::Refused(why) => {
+        Greeting::Refused(reason) => {
             // A vault without a claim closes the connection here.
-            let word = read_text(io).await.ok().and_then(|text| serde_json::from_slice(&text).ok());
-            Err(Refused { why: why.chars().filter(|c| !c.is_control()).collect(), word })
+            let claim = read_text(io).await.ok().and_then(|text| serde_json::from_slice(&text).ok());
+            let reason = reason.chars().filter(|c| !c.is_control()).collect();
+            Err(Refused { why: reason, word: claim })
         }
     })
 }

@@ -9,16 +9,16 @@ use std::fmt;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use zeroize::Zeroizing;
 
-/// Precedes the seed in PKCS #8 (RFC 8410).
-const PKCS8: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
-/// Precedes the key in a SubjectPublicKeyInfo.
-const SPKI: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];
+/// The bytes before the seed in PKCS #8 (RFC 8410).
+const PKCS8_PREFIX: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+/// The bytes before the key in a SubjectPublicKeyInfo.
+const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];
 
 /// The server name (SNI) of a vault, alone or after the hash of the expected key. The key decides who it is, not the
 /// name.
 pub(super) const NAME: &str = "friend.thermidor";
 
-/// The public half, which friends pin.
+/// The public half of a transport key, which friends pin.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TransportKey(pub [u8; 32]);
@@ -64,11 +64,12 @@ impl TransportKey {
     /// The key of a certificate; `None` if it is not Ed25519.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-        parsed.public_key().raw.strip_prefix(&SPKI)?.try_into().ok().map(Self)
+        parsed.public_key().raw.strip_prefix(&SPKI_PREFIX)?.try_into().ok().map(Self)
     }
 }
 
-/// It is serialized as its seed in base64, which only files for the vault and the ingress may contain.
+/// Both halves of a transport key. It is serialized as its seed in base64, which only files for the vault and the
+/// ingress may contain.
 #[derive(Clone)]
 pub struct TransportKeyPair {
     seed: Zeroizing<[u8; 32]>,
@@ -101,14 +102,14 @@ impl<'de> Deserialize<'de> for TransportKeyPair {
 }
 
 impl TransportKeyPair {
-    /// `None` if the seed is invalid.
+    /// Returns `None` if the seed is invalid.
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Option<Self> {
         let pair = Ed25519KeyPair::from_seed_unchecked(&seed[..]).ok()?;
         let public = TransportKey(pair.public_key().as_ref().try_into().ok()?);
         Some(Self { seed, public })
     }
 
-    /// `None` if this is not a seed.
+    /// Returns `None` if the text is not a seed in base64.
     pub fn from_base64(seed: &str) -> Option<Self> {
         let bytes = Zeroizing::new(BASE64_STANDARD.decode(seed.as_bytes()).ok()?);
         Self::from_seed(Zeroizing::new(bytes.as_slice().try_into().ok()?))
@@ -118,13 +119,13 @@ impl TransportKeyPair {
         self.public
     }
 
-    /// Secret: only the vault's configuration may contain it.
+    /// Returns the secret seed, which only the vault's configuration may contain.
     pub fn seed(&self) -> &Zeroizing<[u8; 32]> {
         &self.seed
     }
 
     pub(super) fn pkcs8(&self) -> PrivateKeyDer<'static> {
-        PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from([&PKCS8[..], &self.seed[..]].concat()))
+        PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from([&PKCS8_PREFIX[..], &self.seed[..]].concat()))
     }
 }
 

@@ -1,6 +1,21 @@
 //! Connections between homes: TLS 1.3 without certificate authorities. Each side shows a self-signed certificate over
 //! its transport key. The other side checks the key against the pinned one and reads the generation; nothing else in
-//! the certificate counts. A vault starts with a `Welcome` or a refusal in text, before HTTP.
+//! the certificate counts. A vault starts with a [`Welcome`] or a refusal in text, before HTTP.
+//!
+//! [`dial_vault`] is the caller's side, and [`Acceptor`] the vault's. [`Forwarder`] gives restic a local port that
+//! leads to a vault, and [`Uplink`] limits what is sent.
+//!
+//! ```no_run
+//! use std::time::Duration;
+//! use thermidor_transport::{DialError, OwnCertificate, Pin, TransportKey, dial_vault};
+//!
+//! # async fn example(own: OwnCertificate, friend: TransportKey) -> Result<(), DialError> {
+//! let addresses = ["alice.example".to_owned()];
+//! let vault = dial_vault(&addresses, &own, Pin::Key(friend), Duration::from_secs(10)).await?;
+//! println!("connected to {}", vault.address);
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

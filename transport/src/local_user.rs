@@ -6,16 +6,16 @@ use std::io::{self, Read};
 use std::net::SocketAddr;
 use thermidor_host::tcp_sockets;
 
-/// The table is no snapshot: it may skip a socket while others come and go.
+/// How often the table is read. It is no snapshot: it may skip a socket while others come and go.
 const READS_MAX: usize = 3;
 
 /// The user whose socket at `from` is connected to `to`; `None` if that socket has been closed.
 pub async fn local_user(from: SocketAddr, to: SocketAddr) -> io::Result<Option<u32>> {
     for _ in 0..READS_MAX {
-        // Opened here, since another thread may be in another network namespace.
+        // The table is opened here, since another thread may be in another network namespace.
         let table = File::open("/proc/thread-self/net/tcp")?;
-        let found = tokio::task::spawn_blocking(move || owner_in(table, from, to));
-        if let Some(user) = found.await.map_err(io::Error::other)?? {
+        let lookup = tokio::task::spawn_blocking(move || owner_in(table, from, to));
+        if let Some(user) = lookup.await.map_err(io::Error::other)?? {
             return Ok(Some(user));
         }
     }
@@ -46,8 +46,10 @@ mod tests {
         let (_served, from) = listener.accept().await.unwrap();
         assert_eq!(local_user(from, to).await.unwrap(), Some(rustix::process::geteuid().as_raw()));
         assert_eq!(local_user(to, to).await.unwrap(), None);
+
         let closed = "sl\n1: 0100007F:D688 0100007F:0050 05 00000000:00000000 03:000002F0 00000000 0 0 0 3 0";
-        let [from, to] = [0xD688, 0x50].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let from = SocketAddr::from(([127, 0, 0, 1], 0xD688));
+        let to = SocketAddr::from(([127, 0, 0, 1], 0x50));
         assert_eq!(owner_in(closed.as_bytes(), from, to).unwrap(), None);
     }
 }

@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 /// A token bucket. A caller that takes more than it holds has to wait.
 #[derive(Debug, Clone, Default)]
 pub struct TokenBucket {
-    /// Bytes times 10^6; negative while the bucket is in debt.
+    /// What the bucket holds, in millionths of a byte. It is negative while the bucket is in debt.
     level: i128,
-    seen_us: u64,
+    updated_us: u64,
 }
 
 impl TokenBucket {
-    /// Takes bytes at a time in µs; returns how long to wait for them, in µs. The bucket holds what comes in a quarter
-    /// of a second, so a pause does not allow a long burst.
+    /// Takes bytes, and returns how many microseconds to wait for them. The bucket holds what comes in a quarter of a
+    /// second, so idle time does not allow a long burst.
     pub fn take(&mut self, bytes: u64, rate: u64, now_us: u64) -> u64 {
         let rate = i128::from(rate.max(1));
-        let gone = i128::from(now_us.saturating_sub(self.seen_us));
-        self.seen_us = self.seen_us.max(now_us);
-        self.level = (self.level + gone * rate).min(rate * 250_000) - i128::from(bytes) * 1_000_000;
+        let elapsed_us = i128::from(now_us.saturating_sub(self.updated_us));
+        self.updated_us = self.updated_us.max(now_us);
+        self.level = (self.level + elapsed_us * rate).min(rate * 250_000) - i128::from(bytes) * 1_000_000;
         u64::try_from(-self.level / rate).unwrap_or(0)
     }
 }
@@ -37,13 +37,16 @@ impl Default for Pacer {
 }
 
 impl Pacer {
-    /// How long to wait for bytes at so many a second; `None` is unlimited.
+    /// How long to wait for `bytes` at `rate` bytes a second. A rate of `None` is unlimited.
     pub fn delay(&self, bytes: usize, rate: Option<u64>) -> Duration {
         let now_us = self.begun.elapsed().as_micros() as u64;
-        Duration::from_micros(rate.map_or(0, |rate| self.bucket.lock().take(bytes as u64, rate, now_us)))
+        let Some(rate) = rate else { return Duration::ZERO };
+        Duration::from_micros(self.bucket.lock().take(bytes as u64, rate, now_us))
     }
 }
 
+/// Sleeps, unless the delay is zero.
+#[deprecated = "pause=>sleep_unless_zero"]
 pub async fn pause(delay: Duration) {
     if !delay.is_zero() {
         tokio::time::sleep(delay).await;
@@ -64,6 +67,7 @@ mod tests {
             now += bucket.take(16_384, 1_000_000, now);
             sent += 16_384;
         }
+
         let seconds = (now - begun) as f64 / 1e6;
         assert!((seconds - (sent as f64 - 250_000.0) / 1e6).abs() < 0.01, "{seconds} s for {sent} bytes");
     }

@@ -7,6 +7,7 @@ use tokio::net::TcpStream;
 
 /// Port of a vault, if an address names none.
 pub const PORT: u16 = 7746;
+
 /// ALPN of a friend that connects to a vault.
 pub const VAULT: &[u8] = b"thermidor-vault/1";
 /// ALPN of a friend that works on the jobs of this home.
@@ -15,10 +16,11 @@ pub const WORK: &[u8] = b"thermidor-work/1";
 pub const GATEWAY: &[u8] = b"thermidor-gateway/1";
 /// ALPN of a home that wants to pair.
 pub const PAIRING: &[u8] = b"thermidor-pairing/1";
+
 /// A connection breaks if the peer acknowledges nothing for this long.
 const USER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Notices a pulled cable, and sends small requests at once.
+/// Makes a connection notice a pulled cable, and send small requests at once.
 pub fn set_socket_options(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);

@@ -25,18 +25,18 @@ pub(super) fn server(own: &[OwnCertificate], friends: Option<Pins>) -> Result<Ar
 
 /// Settings of a caller. Without `own` it shows no certificate, to pair.
 pub(super) fn client(own: Option<&OwnCertificate>, pin: Pin) -> Result<Arc<ClientConfig>, Error> {
-    let believes = match pin {
+    let trusted = match pin {
         Pin::Key(key) => TrustedPeers::This(key),
         Pin::Anybody => TrustedPeers::Anybody,
     };
-    let shows =
+    let own_certificate =
         own.map(|own| Arc::new(SingleCertAndKey::from(own.certified())) as Arc<dyn ResolvesClientCert>);
-    let mut config = thermidor_tls::client(Arc::new(believes), shows)?;
+    let mut config = thermidor_tls::client(Arc::new(trusted), own_certificate)?;
     config.alpn_protocols = vec![if own.is_some() { VAULT } else { PAIRING }.to_vec()];
     Ok(Arc::new(config))
 }
 
-/// While a kit is replaced a home has two keys, and each friend expects one of them.
+/// Chooses the certificate to show. While a kit is replaced a home has two keys, and each friend expects one of them.
 #[derive(Debug)]
 struct CertificateResolver(Vec<(String, Arc<CertifiedKey>)>);
 
@@ -49,8 +49,9 @@ impl CertificateResolver {
 impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let expected = hello.server_name();
-        let meant = self.0.iter().find(|(name, _)| expected.is_some_and(|asked| asked.starts_with(name)));
-        meant.or(self.0.first()).map(|(_, certified)| certified.clone())
+        let matching =
+            self.0.iter().find(|(name, _)| expected.is_some_and(|requested| requested.starts_with(name)));
+        matching.or(self.0.first()).map(|(_, certified)| certified.clone())
     }
 }
 
@@ -69,13 +70,13 @@ impl Trust for TrustedPeers {
         _now: UnixTime,
     ) -> Result<(), Error> {
         let shown = TransportKey::of(leaf).ok_or(Error::InvalidCertificate(CertificateError::BadEncoding))?;
-        let believed = match self {
+        let is_trusted = match self {
             Self::This(key) => *key == shown,
             Self::These(pins) => pins.contains(&shown),
             Self::Anybody => true,
         };
         let refused = Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
-        if believed { Ok(()) } else { Err(refused) }
+        if is_trusted { Ok(()) } else { Err(refused) }
     }
 
     fn schemes(&self) -> Vec<SignatureScheme> {
@@ -86,10 +87,10 @@ impl Trust for TrustedPeers {
 /// Which server the caller accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pin {
-    /// The one with this key.
+    /// The server with this key.
     Key(TransportKey),
-    /// Any. Enough to read one's own backups, which are authenticated by the recovery kit. Somebody in between learns
-    /// their sizes and times, and can withhold them.
+    /// Any server. That is enough to read one's own backups, which are authenticated by the recovery kit. Somebody in
+    /// between learns their sizes and times, and can withhold them.
     Anybody,
 }
 

@@ -5,17 +5,17 @@ use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-/// Bytes that are sent at once under a limit. Connections take turns, and a vault closes one that is silent for a minute.
-const PIECE: usize = 16 << 10;
+/// How much is sent at once under a limit. Connections take turns, and a vault closes one that is silent for a minute.
+const CHUNK_BYTES: usize = 16 << 10;
 /// Fewer bytes than this are a request without a body, which is not held back: a restore makes many.
 const REQUEST_MAX: usize = 1 << 10;
 
-/// The line that uploads share. Clones are the same.
+/// The line that uploads share. Clones share its limit.
 #[derive(Clone, Default)]
 pub struct Uplink(Arc<Pacer>);
 
 impl Uplink {
-    /// `bytes_s` gives the present limit, if there is one. It is asked again and again during an upload.
+    /// `bytes_s` returns the present limit, if there is one. It is called again and again during an upload.
     pub fn throttle(&self, bytes_s: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Throttle {
         Throttle { pacer: self.0.clone(), bytes_s: Arc::new(bytes_s) }
     }
@@ -41,13 +41,16 @@ impl Throttle {
     }
 
     pub(super) async fn send(&self, bytes: &[u8], to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
-        let Some(bytes_s) = (self.bytes_s)().filter(|_| bytes.len() >= REQUEST_MAX) else {
+        if let Some(bytes_s) = (self.bytes_s)()
+            && bytes.len() >= REQUEST_MAX
+        {
+            for chunk in bytes.chunks(CHUNK_BYTES) {
+                pause(self.pacer.delay(chunk.len(), Some(bytes_s))).await;
+                to.write_all(chunk).await?;
+                to.flush().await?;
+            }
+        } else {
             to.write_all(bytes).await?;
-            return to.flush().await;
-        };
-        for piece in bytes.chunks(PIECE) {
-            pause(self.pacer.delay(piece.len(), Some(bytes_s))).await;
-            to.write_all(piece).await?;
             to.flush().await?;
         }
         Ok(())

@@ -10,21 +10,21 @@ use tokio::sync::OnceCell;
 
 const LEASE_S: u32 = 3600;
 /// How often the router is asked whether it still has the forwards.
-const CHECK_EVERY: Duration = Duration::from_secs(30);
-/// The wait after a refusal doubles up to this: miniupnpd tries all other ports before it refuses one.
-const RETRY_MAX: Duration = Duration::from_secs(300);
-/// No lease is so short that the router is asked more often.
-const PAUSE_MIN: Duration = Duration::from_secs(5);
-/// By so much the router's count of seconds may fall behind ours without a restart.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// The delay after a refusal doubles up to this: miniupnpd tries all other ports before it refuses one.
+const BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// However short a lease is, the router is not asked more often than this.
+const DELAY_MIN: Duration = Duration::from_secs(5);
+/// How far the router's count of seconds may fall behind ours without counting as a restart.
 const AGE_TOLERANCE: Duration = Duration::from_secs(2);
 
 /// What a router that answers has made of the wanted forwards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ForwardOutcome {
-    /// `None`: it says that it has none.
+    /// The router's outer address, or `None` if it reports none.
     pub outer: Option<IpAddr>,
     pub refused: BTreeMap<Forward, DnsError>,
-    /// Those that are no longer wanted, and could not be removed.
+    /// The forwards that are no longer wanted, and could not be removed.
     pub remaining: BTreeMap<Forward, DnsError>,
 }
 
@@ -37,9 +37,9 @@ struct ForwardLease {
 
 #[derive(Debug)]
 struct RefusedForward {
-    why: DnsError,
+    error: DnsError,
     at: Instant,
-    wait: Duration,
+    backoff: Duration,
 }
 
 /// The forwards to one address of this machine.
@@ -48,7 +48,7 @@ pub struct ForwardKeeper {
     to: Ipv4Addr,
     leases: BTreeMap<Forward, ForwardLease>,
     refused: BTreeMap<Forward, RefusedForward>,
-    /// The age of the router's table by NAT-PMP, and when it was told.
+    /// The age of the router's table by NAT-PMP, and when the router reported it.
     table_age: Option<(Duration, Instant)>,
 }
 
@@ -63,12 +63,13 @@ impl ForwardKeeper {
     }
 
     /// How long after `now` [`Self::keep`] should be called again.
+    #[deprecated = "pause=>next_delay"]
     pub fn pause(&self, now: Instant) -> Duration {
         let ahead = self.leases.values().filter_map(|lease| lease.renew_at.checked_duration_since(now));
-        ahead.fold(CHECK_EVERY, Duration::min).max(PAUSE_MIN)
+        ahead.fold(CHECK_INTERVAL, Duration::min).max(DELAY_MIN)
     }
 
-    /// Brings the router's forwards in line with the wanted ones. An error: no router answers.
+    /// Brings the router's forwards in line with the wanted ones. Fails if no router responds.
     pub async fn keep(
         &mut self,
         wanted: &BTreeSet<Forward>,
@@ -90,15 +91,14 @@ impl ForwardKeeper {
         let router = RouterVisit { contact, greeting: nat_pmp::greet(contact).await, upnp: OnceCell::new() };
         let mut outcome =
             ForwardOutcome { outer: router.outer_address().await?, ..ForwardOutcome::default() };
+
         if self.has_lost_table(&router, now) {
             self.leases.values_mut().filter(|lease| !lease.by_upnp).for_each(|lease| lease.renew_at = now);
         }
-        for (forward, lease) in self.leases.clone().into_iter().filter(|(it, _)| !wanted.contains(it)) {
-            match router.remove(forward, lease).await {
-                Ok(()) => drop(self.leases.remove(&forward)),
-                Err(why) => drop(outcome.remaining.insert(forward, why)),
-            }
-        }
+
+        outcome.remaining = self.remove_unwanted(&router, wanted).await;
+
+        // The wanted ones are made or renewed, unless the backoff after a refusal still runs.
         for &forward in wanted {
             if let Some(lease) = self.leases.get_mut(&forward) {
                 if lease.renew_at > now && !(lease.by_upnp && router.has_lost(forward).await) {
@@ -106,24 +106,43 @@ impl ForwardKeeper {
                 }
                 lease.renew_at = now;
             }
+
             let before = refused_before.remove(&forward);
             let refusal = match before {
-                Some(refusal) if now < refusal.at + refusal.wait => refusal,
+                Some(refusal) if now < refusal.at + refusal.backoff => refusal,
                 _ => match router.add(forward, now).await {
                     Ok(lease) => {
                         self.leases.insert(forward, lease);
                         continue;
                     }
-                    Err(why) => {
-                        let wait = before.map_or(CHECK_EVERY, |refusal| RETRY_MAX.min(refusal.wait * 2));
-                        RefusedForward { why, at: now, wait }
+                    Err(error) => {
+                        let backoff =
+                            before.map_or(CHECK_INTERVAL, |refusal| BACKOFF_MAX.min(refusal.backoff * 2));
+                        RefusedForward { error, at: now, backoff }
                     }
                 },
             };
-            outcome.refused.insert(forward, refusal.why.clone());
+            outcome.refused.insert(forward, refusal.error.clone());
             self.refused.insert(forward, refusal);
         }
         Ok(outcome)
+    }
+
+    /// Removes the forwards that are no longer wanted, and returns those that could not be removed.
+    async fn remove_unwanted(
+        &mut self,
+        router: &RouterVisit,
+        wanted: &BTreeSet<Forward>,
+    ) -> BTreeMap<Forward, DnsError> {
+        let mut remaining = BTreeMap::new();
+        for (forward, lease) in self.leases.clone().into_iter().filter(|(it, _)| !wanted.contains(it)) {
+            if let Err(error) = router.remove(forward, lease).await {
+                remaining.insert(forward, error);
+            } else {
+                self.leases.remove(&forward);
+            }
+        }
+        remaining
     }
 
     /// Whether NAT-PMP has stopped answering, or its table is younger than it should be, as after a restart.
@@ -157,7 +176,8 @@ impl RouterVisit {
         }
     }
 
-    /// A router that can't say is asked for the forward again, and a failure of that is reported.
+    /// Whether the router has lost a forward. One that can't say is asked for it again, and a failure of that is
+    /// reported.
     async fn has_lost(&self, forward: Forward) -> bool {
         async { self.upnp().await?.has(forward).await }.await != Ok(true)
     }
@@ -167,13 +187,17 @@ impl RouterVisit {
             let granted = Duration::from_secs(granted_s.min(LEASE_S).into());
             ForwardLease { by_upnp, renew_at: now + granted / 2, ends_at: now + granted }
         };
-        let by_upnp = async { self.upnp().await?.add(forward, LEASE_S).await.map(|()| lease(true, LEASE_S)) };
+        let by_upnp = async {
+            self.upnp().await?.add(forward, LEASE_S).await?;
+            Ok(lease(true, LEASE_S))
+        };
+
         if self.greeting.is_err() {
             return by_upnp.await;
         }
         match nat_pmp::add(self.contact, forward, LEASE_S).await {
             Ok(granted_s) => Ok(lease(false, granted_s)),
-            Err(why) => by_upnp.await.or(Err(why)),
+            Err(error) => by_upnp.await.or(Err(error)),
         }
     }
 

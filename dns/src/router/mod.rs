@@ -19,7 +19,8 @@ const NAT_PMP_PORT: u16 = 5351;
 const SSDP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 255, 255, 250)), 1900);
 /// An address that only a route to the whole internet covers (RFC 5737).
 const FAR_AWAY: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 254));
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A port of the router's outer address, and the port at home to which it leads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
@@ -50,12 +51,12 @@ impl RouterContact {
     }
 }
 
-/// Changes nothing at the router.
+/// Asks the router for its outer address. This changes nothing at the router.
 pub async fn outer_address() -> Result<IpAddr, DnsError> {
-    ask(RouterContact::of_default_route(Ipv4Addr::UNSPECIFIED)?).await
+    query_outer_address(RouterContact::of_default_route(Ipv4Addr::UNSPECIFIED)?).await
 }
 
-async fn ask(contact: RouterContact) -> Result<IpAddr, DnsError> {
+async fn query_outer_address(contact: RouterContact) -> Result<IpAddr, DnsError> {
     let address = match nat_pmp::greet(contact).await.ok().and_then(|greeting| greeting.outer) {
         Some(address) => Some(address),
         None => async { Upnp::find(contact).await.ok()?.outer_address().await.ok()? }.await,
@@ -81,7 +82,7 @@ fn source_network(peer: IpAddr) -> io::Result<u32> {
     }
 }
 
-/// OpenVPN may add a default route of its own before the router's.
+/// Finds the router. Tunnels are skipped, because OpenVPN may add a default route of its own before the router's.
 fn gateway(routes: &[RouteEntry]) -> Option<IpAddr> {
     let is_default = |route: &&RouteEntry| route.mask.is_unspecified() && !route.gateway.is_unspecified();
     let default = routes.iter().filter(is_default).find(|route| !route.iface.starts_with("tun"));

@@ -1,14 +1,14 @@
 //! The requests of NAT-PMP (RFC 6886). A router forwards only to the address that has asked.
 
-use super::{ANSWER_MAX, Forward, NO_ROOM, NOT_ALLOWED, RouterContact, TAKEN};
+use super::{Forward, NO_ROOM, NOT_ALLOWED, RESPONSE_TIMEOUT, RouterContact, TAKEN};
 use crate::DnsError;
-use crate::error::within;
+use crate::error::with_timeout;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use tokio::net::UdpSocket;
 
 /// A request is first repeated after this time, and then after twice as long each time.
-const REPEAT_FIRST: Duration = Duration::from_millis(250);
+const FIRST_RESEND_DELAY: Duration = Duration::from_millis(250);
 /// The result of a router that has no outer address. miniupnpd also says so of a private one.
 const NETWORK_FAILURE: u16 = 3;
 
@@ -36,7 +36,10 @@ pub(super) async fn add(contact: RouterContact, forward: Forward, lease_s: u32) 
         (_, 0) => Err(DnsError::new("it grants a lease of 0 seconds")),
         (outer, granted_s) if outer == forward.outer => Ok(granted_s),
         // The router may choose another port, where no client would look.
-        _ => remove(contact, forward).await.and(Err(DnsError::new(TAKEN))),
+        _ => {
+            remove(contact, forward).await?;
+            Err(DnsError::new(TAKEN))
+        }
     }
 }
 
@@ -51,6 +54,7 @@ async fn map(contact: RouterContact, forward: Forward, lease_s: u32) -> Result<(
     let outer = forward.outer.to_be_bytes();
     let (result, rest) =
         exchange(contact, &[&head[..], &inner, &outer, &lease_s.to_be_bytes()].concat()).await?;
+
     match (result, rest.as_slice()) {
         (0, &[_, _, _, _, i, j, o, p, a, b, c, d]) if [i, j] == inner => {
             Ok((u16::from_be_bytes([o, p]), u32::from_be_bytes([a, b, c, d])))
@@ -60,22 +64,24 @@ async fn map(contact: RouterContact, forward: Forward, lease_s: u32) -> Result<(
     }
 }
 
-/// Returns the answer's result and what follows it. With a socket for each request, no late answer is mistaken.
+/// Returns the response's result code and what follows it. Each request has its own socket, so a late response is
+/// never taken for that of another request.
 async fn exchange(contact: RouterContact, request: &[u8]) -> Result<(u16, Vec<u8>), DnsError> {
-    let talk = async {
+    let round_trip = async {
         let socket = UdpSocket::bind((contact.from, 0)).await?;
         socket.connect(contact.nat_pmp).await?;
-        let mut answer = [0; 64];
-        let mut patience = REPEAT_FIRST;
+        let mut response = [0; 64];
+        let mut resend_delay = FIRST_RESEND_DELAY;
         loop {
             socket.send(request).await?;
-            match tokio::time::timeout(patience, socket.recv(&mut answer)).await {
-                Ok(count) => return Ok(answer[..count?].to_vec()),
-                Err(_) => patience *= 2,
+            match tokio::time::timeout(resend_delay, socket.recv(&mut response)).await {
+                Ok(count) => return Ok(response[..count?].to_vec()),
+                Err(_) => resend_delay *= 2,
             }
         }
     };
-    match within(ANSWER_MAX, contact.router(), talk).await?.as_slice() {
+
+    match with_timeout(RESPONSE_TIMEOUT, contact.router(), round_trip).await?.as_slice() {
         [0, operation, high, low, rest @ ..] if *operation == request[1] + 128 => {
             Ok((u16::from_be_bytes([*high, *low]), rest.to_vec()))
         }

@@ -27,7 +27,7 @@ async fn unwilling() -> SocketAddr {
     answering(|_| vec![0, 128, 0, 2, 0, 0, 0, 9, 0, 0, 0, 0]).await
 }
 
-/// A router whose line's service answers the bodies of requests so. Returns where it is searched.
+/// Starts a router whose service for its line responds with `line` to a request's body. Returns its SSDP address.
 async fn upnp_router(line: impl Fn(&str) -> String + Send + Sync + 'static) -> SocketAddr {
     let port = web_server(move |path, body| match path {
         "/igd.xml" => Some(
@@ -74,7 +74,8 @@ async fn the_router_is_asked_in_both_ways() {
     let upnp = upnp_router(|_| String::new()).await;
     let unwilling = unwilling().await;
     let willing = answering(|_| vec![0, 128, 0, 0, 0, 0, 0, 9, 100, 64, 0, 1]).await;
-    let ask = |nat_pmp, ssdp| ask(RouterContact { from: HOME, nat_pmp, ssdp });
+
+    let ask = |nat_pmp, ssdp| query_outer_address(RouterContact { from: HOME, nat_pmp, ssdp });
     assert_eq!(ask(willing, upnp).await, Ok([100, 64, 0, 1].into()));
     assert_eq!(ask(unwilling, upnp).await, Ok([100, 64, 0, 2].into()));
     assert!(ask(unwilling, unwilling).await.is_err());
@@ -97,11 +98,13 @@ async fn a_forward_is_renewed_at_half_of_the_granted_lease_and_after_a_restart()
     let mut keeper = ForwardKeeper::new(HOME);
     let began = Instant::now();
     let at = |seconds| began + Duration::from_secs(seconds);
+
     for (seconds, _, is_due) in visits {
         assert!(keeper.keep_at(contact, &[VAULT].into(), at(seconds)).await.unwrap().refused.is_empty());
         assert_eq!(asked.try_recv().ok(), is_due.then_some(3600), "after {seconds} s");
         while asked.try_recv().is_ok() {}
     }
+
     assert_eq!([360, 620].map(|seconds| keeper.pause(at(seconds)).as_secs()), [30, 10]);
     keeper.keep_at(contact, &BTreeSet::new(), at(360)).await.unwrap();
     assert_eq!((asked.try_recv(), keeper.is_idle()), (Ok(0), true));
@@ -120,6 +123,7 @@ async fn a_refused_port_stays_named_and_is_asked_for_less_and_less_often() {
     let mut keeper = ForwardKeeper::new(HOME);
     let began = Instant::now();
     let mut asked_at = Vec::new();
+
     for seconds in (0..=1050).step_by(30) {
         let outcome = keeper.keep_at(contact, &[VAULT].into(), began + Duration::from_secs(seconds)).await;
         assert!(outcome.unwrap().refused.contains_key(&VAULT));
@@ -143,6 +147,7 @@ async fn upnp_does_what_nat_pmp_refuses_also_if_it_knows_no_leases() {
         _ => vec![0, 130, 0, 2, 0, 0, 0, 9],
     })
     .await;
+
     let outcome = keep_vault(RouterContact { from: HOME, nat_pmp, ssdp }).await.unwrap();
     assert_eq!(outcome, ForwardOutcome { outer: Some([192, 0, 2, 1].into()), ..ForwardOutcome::default() });
 }
@@ -157,6 +162,7 @@ async fn nonsense_is_never_taken_for_a_forward() {
             "NAT-PMP: its answer is not valid NAT-PMP; UPnP: its answer names no page of its own"
         );
     }
+
     let ssdp = upnp_router(|_| "<html>Please log in</html>".into()).await;
     let outcome = keep_vault(RouterContact { from: HOME, nat_pmp: unwilling().await, ssdp }).await.unwrap();
     assert_eq!(outcome.refused[&VAULT].to_string(), "its answer (200 OK) is not valid UPnP");

@@ -1,16 +1,18 @@
 //! The requests of UPnP's Internet Gateway Device. Only the router is believed, and only its own pages are fetched.
 
-use super::{ANSWER_MAX, Forward, NO_ROOM, NOT_ALLOWED, RouterContact, TAKEN};
-use crate::error::within;
+use super::{Forward, NO_ROOM, NOT_ALLOWED, RESPONSE_TIMEOUT, RouterContact, TAKEN};
+use crate::error::with_timeout;
 use crate::{DnsError, web_client};
 use reqwest::{Client, Url};
 use std::net::{IpAddr, Ipv4Addr};
 use tokio::net::UdpSocket;
 
+/// Error codes of UPnP.
 const NO_SUCH_FORWARD: u16 = 714;
-/// How many of the lines that a router lists are looked at.
-const LINES_MAX: usize = 4;
 const ONLY_PERMANENT_LEASES: u16 = 725;
+
+/// How many of the lines that a router lists are checked.
+const LINES_MAX: usize = 4;
 
 /// The router's service for its line.
 pub(super) struct Upnp {
@@ -23,19 +25,21 @@ pub(super) struct Upnp {
 impl Upnp {
     pub async fn find(contact: RouterContact) -> Result<Self, DnsError> {
         let router = contact.router().to_string();
-        let own = |url: Option<Url>| {
+        let ensure_at_router = |url: Option<Url>| {
             url.filter(|url| url.host_str() == Some(&router))
                 .ok_or_else(|| DnsError::new("its answer names no page of its own"))
         };
-        let answer = search(contact).await?;
-        let mut headers = answer.lines().filter_map(|line| line.split_once(':'));
+
+        let response = search(contact).await?;
+        let mut headers = response.lines().filter_map(|line| line.split_once(':'));
         let location = headers.find(|(name, _)| name.eq_ignore_ascii_case("location"));
-        let location = own(location.and_then(|(_, url)| Url::parse(url.trim()).ok()))?;
+        let location = ensure_at_router(location.and_then(|(_, url)| Url::parse(url.trim()).ok()))?;
 
         // Routers speak plain HTTP, which must work on a machine without root certificates too.
         let client = web_client::builder().tls_certs_only([]).redirect(reqwest::redirect::Policy::none());
         let client = client.local_address(IpAddr::V4(contact.from)).pool_max_idle_per_host(0);
         let client = client.build().map_err(|e| DnsError::at("HTTP", &e))?;
+
         let description = web_client::body(client.get(location.clone())).await?.unwrap_or_default();
         let lines = description.split("<service>").filter_map(|service| {
             let kind = element(service, "serviceType")?;
@@ -43,10 +47,11 @@ impl Upnp {
             is_line.then_some((kind, element(service, "controlURL")?))
         });
         let service = |(kind, path): (&str, &str)| {
-            let control = own(location.join(path).ok())?;
+            let control = ensure_at_router(location.join(path).ok())?;
             Ok(Self { client: client.clone(), from: contact.from, kind: kind.to_owned(), control })
         };
         let mut all = lines.take(LINES_MAX).map(service).collect::<Result<Vec<Self>, DnsError>>()?;
+
         // A router may also list a kind of line that it does not use.
         while all.len() > 1 && !matches!(all[0].outer_address().await, Ok(Some(_))) {
             all.remove(0);
@@ -54,10 +59,10 @@ impl Upnp {
         all.into_iter().next().ok_or_else(|| DnsError::new("it offers no service for its line"))
     }
 
-    /// `None`: it has none. miniupnpd also says so of a private one.
+    /// Returns `None` if the router has no outer address. miniupnpd also says so of a private one.
     pub async fn outer_address(&self) -> Result<Option<IpAddr>, DnsError> {
-        let answer = self.call("GetExternalIPAddress", "").await?.map_err(refusal)?;
-        let address = element(&answer, "NewExternalIPAddress").and_then(|text| text.parse::<IpAddr>().ok());
+        let response = self.call("GetExternalIPAddress", "").await?.map_err(refusal)?;
+        let address = element(&response, "NewExternalIPAddress").and_then(|text| text.parse::<IpAddr>().ok());
         Ok(address.filter(|address| !address.is_unspecified()))
     }
 
@@ -73,11 +78,12 @@ impl Upnp {
                 self.from
             )
         };
-        let answer = match self.call("AddPortMapping", &arguments(lease_s)).await? {
+
+        let response = match self.call("AddPortMapping", &arguments(lease_s)).await? {
             Err(ONLY_PERMANENT_LEASES) => self.call("AddPortMapping", &arguments(0)).await?,
-            answer => answer,
+            response => response,
         };
-        answer.map(drop).map_err(refusal)
+        response.map(drop).map_err(refusal)
     }
 
     /// Whether the port still leads here.
@@ -100,7 +106,7 @@ impl Upnp {
         }
     }
 
-    /// The router's answer, or the number of its error.
+    /// Returns the router's response, or the number of its error.
     async fn call(&self, action: &str, arguments: &str) -> Result<Result<String, u16>, DnsError> {
         let kind = &self.kind;
         let envelope = format!(
@@ -113,7 +119,8 @@ impl Upnp {
             .post(self.control.clone())
             .header("content-type", "text/xml; charset=\"utf-8\"")
             .header("soapaction", format!("\"{kind}#{action}\""));
-        let (status, body) = web_client::answer(request.body(envelope)).await?;
+
+        let (status, body) = web_client::status_and_body(request.body(envelope)).await?;
         match element(&body, "errorCode").and_then(|code| code.parse().ok()) {
             Some(code) => Ok(Err(code)),
             None if status.is_success() && body.contains(&format!("{action}Response")) => Ok(Ok(body)),
@@ -128,21 +135,23 @@ async fn search(contact: RouterContact) -> Result<String, DnsError> {
          ST: urn:schemas-upnp-org:device:InternetGatewayDevice:1\r\n\r\n",
         contact.ssdp
     );
-    let talk = async {
+
+    let round_trip = async {
         let socket = UdpSocket::bind((contact.from, 0)).await?;
         // Twice, because nobody repeats a lost datagram.
         for _ in 0..2 {
             socket.send_to(search.as_bytes(), contact.ssdp).await?;
         }
-        let mut answer = vec![0; 2048];
+
+        let mut response = vec![0; 2048];
         loop {
-            let (count, from) = socket.recv_from(&mut answer).await?;
+            let (count, from) = socket.recv_from(&mut response).await?;
             if from.ip() == contact.router() {
-                return Ok(String::from_utf8_lossy(&answer[..count]).into_owned());
+                return Ok(String::from_utf8_lossy(&response[..count]).into_owned());
             }
         }
     };
-    within(ANSWER_MAX, contact.router(), talk).await
+    with_timeout(RESPONSE_TIMEOUT, contact.router(), round_trip).await
 }
 
 /// The arguments that name a forward.

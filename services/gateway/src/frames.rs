@@ -1,7 +1,7 @@
 //! What a home and its gateway say on a line after the vault's greeting, each as a length and JSON.
 //!
-//! The gateway begins with `Offer`. The home answers `Idle` to keep the line for a client, or `Send`. After `Ready` and
-//! `Go`, or after `Connected`, the line carries only the connection's own bytes.
+//! The gateway begins with `Offer`. The home answers `Idle` to keep the line for a client, or `Send`. After `Ready`
+//! and `Go`, or after `Connected`, the line carries only the connection's own bytes.
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,11 +16,11 @@ use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWrite
 use tokio::time::timeout;
 
 /// How often a home repeats `Idle`. That also keeps the line in the tables of the NATs on its way.
-pub(super) const PING_EVERY: Duration = Duration::from_secs(15);
-/// How long an answer, or the rest of a frame, may take. After that the line counts as dead.
-pub(super) const ANSWER_MAX: Duration = Duration::from_secs(10);
+pub(super) const PING_INTERVAL: Duration = Duration::from_secs(15);
+/// How long a response, or the rest of a frame, may take. After that the line counts as dead.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a mail server may take to accept the gateway's connection.
-pub(super) const CONNECT_MAX: Duration = Duration::from_secs(20);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What a radiator can do for a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub struct Standing {
     pub radiator: NodeId,
     /// The gateway's ports whose clients it accepts.
     pub accepts: BTreeSet<u16>,
-    /// Those of them whose service runs on this radiator.
+    /// The accepted ports whose service runs on this radiator.
     pub serves: BTreeSet<u16>,
 }
 
@@ -47,7 +47,7 @@ pub(super) enum FromHome {
     /// The service has taken the connection, and has not spoken yet.
     Reached,
     Ready,
-    /// Connect to port 25 there.
+    /// Asks the gateway to connect to port 25 at this address.
     Send(IpAddr),
 }
 
@@ -57,12 +57,12 @@ pub(super) enum FromGateway {
     Offer(Passage),
     Pong,
     Client(Arrival),
-    /// Sent once for each client: as soon as that has spoken, or else after `Ready`.
+    /// The gateway sends this once for each client: as soon as the client has sent something, or else after `Ready`.
     Go,
     Connected,
     /// The gateway will not connect.
     Refused(String),
-    /// It has tried.
+    /// The gateway has tried to connect, and failed.
     Unreached(String),
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn readable(line: &mut (impl AsyncBufRead + Unpin)) -> io::Resu
 }
 
 pub(super) async fn read<T: DeserializeOwned>(line: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
-    Ok(serde_json::from_slice(&timeout(ANSWER_MAX, read_text(line)).await??)?)
+    Ok(serde_json::from_slice(&timeout(RESPONSE_TIMEOUT, read_text(line)).await??)?)
 }
 
 pub(super) async fn write(line: &mut (impl AsyncWrite + Unpin), frame: &impl Serialize) -> io::Result<()> {
@@ -90,7 +90,7 @@ pub(super) async fn write_before(
         line.write_all(&bytes).await?;
         line.flush().await
     };
-    timeout(ANSWER_MAX, written).await?
+    timeout(RESPONSE_TIMEOUT, written).await?
 }
 
 pub(super) fn out_of_turn() -> io::Error {

@@ -1,6 +1,8 @@
 //! A closed home's end of its lines.
 
-use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHome, PING_EVERY, Standing};
+use super::frames::{
+    self, Arrival, CONNECT_TIMEOUT, FromGateway, FromHome, PING_INTERVAL, RESPONSE_TIMEOUT, Standing,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,9 +22,9 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::client::TlsStream;
 use zeroize::Zeroizing;
 
-/// Time limit for each address of the gateway.
-const DIAL_MAX: Duration = Duration::from_secs(8);
-/// Characters of a gateway's explanation that are shown.
+/// How long each address of the gateway may take.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
+/// How many characters of a gateway's explanation are shown.
 const REASON_MAX: usize = 200;
 
 /// All that the ingress needs to use the home's gateway. The daemon writes it into a file that only root can read.
@@ -31,21 +33,21 @@ pub struct GatewayAccess {
     pub name: HomeName,
     pub addresses: Vec<String>,
     pub key: TransportKey,
-    /// This home's.
+    /// The generation of this home.
     pub generation: u64,
     pub own_key: TransportKeyPair,
-    /// That of a new recovery kit. The gateway accepts only this one as soon as its person has confirmed it.
+    /// The key of a new recovery kit. The gateway accepts only this one as soon as its person has confirmed it.
     pub next_key: Option<TransportKeyPair>,
     /// The gateway's ports whose clients are accepted, each with the published port that it leads to.
     pub ports: BTreeMap<u16, u16>,
-    /// Those that lead to an app. One that lacks IPv6 would see its radiator in place of a client that has it.
+    /// The ports that lead to an app. An app that lacks IPv6 would see its radiator in place of a client that has it.
     pub ipv4_ports: BTreeSet<u16>,
     /// The mail services that may send through it.
     pub senders: BTreeSet<ServiceName>,
 }
 
 impl GatewayAccess {
-    /// `None` removes the file.
+    /// Writes the file, or removes it if `access` is `None`.
     pub fn save(access: Option<&Self>, path: &Path) -> io::Result<()> {
         match access {
             Some(access) => write_if_changed(path, &Zeroizing::new(serde_json::to_vec(access)?)).map(drop),
@@ -59,7 +61,7 @@ impl GatewayAccess {
     }
 }
 
-/// Why there is no line, or no connection to a mail server. The words follow the gateway's name.
+/// Why there is no line, or no connection to a mail server. The message follows the gateway's name.
 #[derive(Debug, thiserror::Error)]
 pub enum LineError {
     #[error("can't be dialled, because {0}")]
@@ -101,7 +103,7 @@ impl Dialer {
         Ok(Self { access, own, next })
     }
 
-    /// A line that the gateway keeps for a client.
+    /// Opens a line that the gateway keeps for a client.
     pub async fn open_idle(&self, standing: Standing) -> Result<HomeLine, LineError> {
         let mut line = self.open().await?;
         frames::write(&mut line.stream, &FromHome::Idle(standing)).await?;
@@ -112,12 +114,13 @@ impl Dialer {
     }
 
     async fn open(&self) -> Result<HomeLine, LineError> {
-        let dial = |own| dial_gateway(&self.access.addresses, own, Pin::Key(self.access.key), DIAL_MAX);
+        let dial = |own| dial_gateway(&self.access.addresses, own, Pin::Key(self.access.key), DIAL_TIMEOUT);
         let dialled = match (dial(&self.own).await, &self.next) {
             (Err(refused), Some(next)) if !refused.is_unanswered() => dial(next).await,
             (dialled, _) => dialled,
         };
-        let mut stream = dialled.map_err(explained)?.stream;
+        let mut stream = dialled.map_err(line_error_of)?.stream;
+
         let FromGateway::Offer(offer) = frames::read(&mut stream).await? else {
             return Err(frames::out_of_turn().into());
         };
@@ -129,25 +132,28 @@ impl Dialer {
     pub async fn connect_mail(&self, to: IpAddr) -> Result<TlsStream<TcpStream>, LineError> {
         let mut stream = self.open().await?.stream;
         frames::write(&mut stream, &FromHome::Send(to)).await?;
-        timeout(CONNECT_MAX + ANSWER_MAX, frames::readable(&mut stream)).await.map_err(io::Error::from)??;
+        timeout(CONNECT_TIMEOUT + RESPONSE_TIMEOUT, frames::readable(&mut stream))
+            .await
+            .map_err(io::Error::from)??;
         match frames::read(&mut stream).await? {
             FromGateway::Connected => Ok(stream),
-            FromGateway::Refused(why) => Err(LineError::Refused(printable(&why))),
-            FromGateway::Unreached(why) => Err(LineError::Unreached(to, printable(&why))),
+            FromGateway::Refused(reason) => Err(LineError::Refused(printable(&reason))),
+            FromGateway::Unreached(reason) => Err(LineError::Unreached(to, printable(&reason))),
             _ => Err(frames::out_of_turn().into()),
         }
     }
 }
 
-fn explained(error: DialError) -> LineError {
+fn line_error_of(error: DialError) -> LineError {
     match error.refusal() {
         Some(refused) => LineError::Refused(printable(&refused.why)),
-        None if error.0.iter().any(|(_, why)| matches!(why, ConnectError::Closed)) => LineError::Closed,
+        None if error.0.iter().any(|(_, cause)| matches!(cause, ConnectError::Closed)) => LineError::Closed,
         None => LineError::Dial(error),
     }
 }
 
-/// The gateway's words end up in `status` and in a line of SMTP. Without backticks they suggest no command.
+/// Cleans the gateway's text, which ends up in `status` and in a line of SMTP. Without backticks it suggests no
+/// command.
 fn printable(text: &str) -> String {
     text.chars().filter(|c| (c.is_ascii_graphic() && *c != '`') || *c == ' ').take(REASON_MAX).collect()
 }
@@ -156,30 +162,36 @@ impl HomeLine {
     /// Keeps the line alive until a client arrives, and tells the gateway when `standing` changes.
     pub async fn wait_for_client(&mut self, standing: &mut watch::Receiver<Standing>) -> io::Result<Arrival> {
         loop {
-            let has_word = tokio::select! {
-                begun = frames::readable(&mut self.stream) => begun.map(|()| true)?,
-                () = sleep(PING_EVERY) => false,
+            let has_frame = tokio::select! {
+                begun = frames::readable(&mut self.stream) => {
+                    begun?;
+                    true
+                }
+                () = sleep(PING_INTERVAL) => false,
                 Ok(()) = standing.changed() => false,
             };
-            if !has_word {
+            if !has_frame {
                 let idle = FromHome::Idle(standing.borrow_and_update().clone());
                 frames::write(&mut self.stream, &idle).await?;
             }
+
             match frames::read(&mut self.stream).await? {
-                FromGateway::Pong if !has_word => {}
+                FromGateway::Pong if !has_frame => {}
                 FromGateway::Client(arrival) => return Ok(arrival),
                 _ => return Err(frames::out_of_turn()),
             }
         }
     }
 
-    /// Waits until the gateway says something about the client, which [`Self::hear_client`] then reads. It may be
+    /// Waits until the gateway sends a frame about the client, which [`Self::hear_client`] then reads. It may be
     /// cancelled.
+    #[deprecated = "wait_for_word=>wait_for_frame"]
     pub async fn wait_for_word(&mut self) -> io::Result<()> {
         frames::readable(&mut self.stream).await
     }
 
-    /// Returns if the client has spoken. An error: the gateway has taken it elsewhere.
+    /// Returns once the client has sent something. Fails if the gateway has taken the client elsewhere.
+    #[deprecated = "hear_client=>receive_go"]
     pub async fn hear_client(&mut self) -> io::Result<()> {
         match frames::read(&mut self.stream).await? {
             FromGateway::Go if !self.has_go => self.has_go = true,
@@ -189,6 +201,7 @@ impl HomeLine {
     }
 
     /// Keeps the gateway from offering the client to another radiator for a moment.
+    #[deprecated = "say_reached=>report_reached"]
     pub async fn say_reached(&mut self) -> io::Result<()> {
         frames::write(&mut self.stream, &FromHome::Reached).await
     }

@@ -1,8 +1,18 @@
 //! A gateway: a friend's vault process that passes connections on to closed homes, and connects their outgoing mail.
 //!
-//! A home dials the vault's port and keeps such *lines* open. Each line carries one client, or one connection to a mail
-//! server. `frames` has what is said before that, `home_end` is what a closed home's ingress uses, and the other files
-//! are the gateway's end.
+//! A home dials the vault's port and keeps such *lines* open. Each line carries one client, or one connection to a
+//! mail server. `frames` has the messages that come before that. A closed home's ingress uses [`Dialer`] and
+//! [`HomeLine`], and [`Gateway`] is the gateway's end.
+//!
+//! ```no_run
+//! use thermidor_gateway::{Dialer, GatewayAccess, LineError};
+//!
+//! # async fn example(access: GatewayAccess, mail_server: std::net::IpAddr) -> Result<(), LineError> {
+//! let dialer = Dialer::new(access)?;
+//! let smtp = dialer.connect_mail(mail_server).await?;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

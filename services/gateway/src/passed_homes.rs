@@ -1,6 +1,6 @@
 //! The homes whose gateway this vault is: which of them a connection is for, and what each may ask for.
 
-use super::frames::{self, ANSWER_MAX, Arrival, CONNECT_MAX, FromGateway, FromHome};
+use super::frames::{self, Arrival, CONNECT_TIMEOUT, FromGateway, FromHome, RESPONSE_TIMEOUT};
 use super::proxy_header;
 use super::send_counts::SendCounts;
 use super::switchboard::{GatewayLine, Switchboard};
@@ -23,12 +23,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Clients of one home, waiting ones included; more are closed. Callers of its vault have places of their own.
+/// The most clients of one home, waiting ones included. Further ones are closed.
 const CLIENTS_MAX: usize = 1024;
+/// The most callers of one home's vault, which are counted apart from its clients.
 const CALLERS_MAX: usize = 256;
-/// Those of the clients that one IPv4 address or IPv6 /64 may have.
+/// The most clients from one IPv4 address or IPv6 /64.
 const SOURCE_MAX: usize = 128;
-/// Lines of one home that have not said what they are for, and as many that lead to a mail server.
+/// The most lines of one home that have not said what they are for, and the most that lead to a mail server.
 const OTHER_LINES_MAX: usize = 64;
 
 /// Who a home is, and what is done for it. When any of this changes, its lines and clients are disconnected.
@@ -52,10 +53,10 @@ pub struct PassedHome {
 }
 
 impl PassedHome {
-    fn place_of_source(&self, client: IpAddr) -> io::Result<OwnedSemaphorePermit> {
+    fn acquire_for_source(&self, client: IpAddr) -> io::Result<OwnedSemaphorePermit> {
         let mut sources = self.sources.lock();
-        sources.retain(|_, places| places.available_permits() < SOURCE_MAX);
-        place_in(sources.entry(source_of(client)).or_insert_with(|| Semaphore::new(SOURCE_MAX).into()))
+        sources.retain(|_, semaphore| semaphore.available_permits() < SOURCE_MAX);
+        try_acquire(sources.entry(source_of(client)).or_insert_with(|| Semaphore::new(SOURCE_MAX).into()))
     }
 }
 
@@ -66,10 +67,10 @@ pub enum Direction {
     Down,
 }
 
-/// Says how long some bytes must wait, so that a home stays within its limits.
+/// Returns how long some bytes must wait, so that a home stays within its limits.
 type RateLimit = dyn Fn(&HomeName, Direction, usize) -> Duration + Send + Sync;
 
-/// Dropping it ends all lines and clients.
+/// The gateway's end of the lines of all its homes. Dropping it ends all lines and clients.
 pub struct Gateway {
     rate_limit: Arc<RateLimit>,
     homes: Mutex<BTreeMap<HomeName, (Arc<PassedHome>, DropGuard)>>,
@@ -112,8 +113,8 @@ impl Gateway {
         }
     }
 
-    fn find(&self, is_it: impl Fn(&PassedHome) -> bool) -> Option<Arc<PassedHome>> {
-        self.homes.lock().values().map(|(home, _)| home).find(|home| is_it(home)).cloned()
+    fn find(&self, is_wanted: impl Fn(&PassedHome) -> bool) -> Option<Arc<PassedHome>> {
+        self.homes.lock().values().map(|(home, _)| home).find(|home| is_wanted(home)).cloned()
     }
 
     /// The home that has shown this key and generation.
@@ -121,45 +122,49 @@ impl Gateway {
         self.find(|home| home.terms.key == key && home.terms.generation == generation)
     }
 
-    /// Passes a caller of the vault's port on, if its server name (SNI) asks for another home. Otherwise it returns the
-    /// connection.
-    pub fn pass_caller(&self, asked: &str, caller: TcpStream) -> io::Result<Option<TcpStream>> {
-        let home = match home_asked_for(asked) {
+    /// Passes a caller of the vault's port on, if its server name (SNI) asks for another home. Otherwise it returns
+    /// the connection.
+    pub fn pass_caller(&self, server_name: &str, caller: TcpStream) -> io::Result<Option<TcpStream>> {
+        let home = match home_asked_for(server_name) {
             // The gateway's own vault must not answer in its place: a pairing would use up a code of the wrong home.
             Some(name) => Some(
                 self.find(|home| home.name.as_str() == name)
                     .ok_or_else(|| io::Error::other(format!("nothing is passed on to {name}")))?,
             ),
-            None => self.find(|home| home.terms.key.name() == asked),
+            None => self.find(|home| home.terms.key.name() == server_name),
         };
         let Some(home) = home else { return Ok(Some(caller)) };
-        let place = place_in(&home.callers)?;
-        self.pass(home, Arrival { port: VAULT_PORT, client: None }, caller, place).map(|()| None)
+
+        let permit = try_acquire(&home.callers)?;
+        self.pass(home, Arrival { port: VAULT_PORT, client: None }, caller, permit)?;
+        Ok(None)
     }
 
     /// Passes a client of any other port on.
     pub async fn pass_client(&self, mut client: TcpStream) -> io::Result<()> {
-        let arrival = timeout(ANSWER_MAX, proxy_header::read(&mut client)).await??;
+        let arrival = timeout(RESPONSE_TIMEOUT, proxy_header::read(&mut client)).await??;
         let Some(home) = self.find(|home| home.terms.passage.ports.contains(&arrival.port)) else {
             // The ingress takes an early close for a service that is starting, and would try again at once.
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
             return Err(io::Error::other(format!("port {} belongs to no confirmed friend", arrival.port)));
         };
-        let of_source = arrival.client.map(|client| home.place_of_source(client.ip())).transpose()?;
-        let places = (place_in(&home.clients)?, of_source);
-        self.pass(home, arrival, client, places)
+
+        let of_source = arrival.client.map(|client| home.acquire_for_source(client.ip())).transpose()?;
+        let permits = (try_acquire(&home.clients)?, of_source);
+        self.pass(home, arrival, client, permits)
     }
 
-    /// In a task of its own, so that the clients of a home take no places from the vault's callers.
+    /// Relays a client in a task of its own, so that the clients of a home take no permits from the vault's callers.
     fn pass(
         &self,
         home: Arc<PassedHome>,
         arrival: Arrival,
         mut client: TcpStream,
-        place: impl Send + 'static,
+        permit: impl Send + 'static,
     ) -> io::Result<()> {
         client.set_nodelay(true)?;
         let rate_limit = self.rate_limit.clone();
+
         tokio::spawn(home.ended.clone().run_until_cancelled_owned(async move {
             let passed = async {
                 let taken = home.switchboard.connect(arrival, &client).await;
@@ -172,7 +177,7 @@ impl Gateway {
             if let Err(error) = passed.await {
                 tracing::debug!(friend = %home.name, port = arrival.port, %error, "closed a client's connection");
             }
-            drop(place);
+            drop(permit);
         }));
         Ok(())
     }
@@ -180,32 +185,38 @@ impl Gateway {
     /// Serves a line that the vault has greeted, until a client has taken it.
     pub async fn serve_line(&self, home: &PassedHome, mut line: GatewayLine) -> io::Result<()> {
         let served = async {
-            let place = place_in(&home.new_lines)?;
+            let permit = try_acquire(&home.new_lines)?;
             frames::write(&mut line, &FromGateway::Offer(home.terms.passage.clone())).await?;
             let purpose = frames::read(&mut line).await?;
-            drop(place);
+            drop(permit);
+
             match purpose {
                 FromHome::Idle(standing) => home.switchboard.keep(line, standing).await,
-                FromHome::Send(to) => {
-                    let Ok(_place) = place_in(&home.mail_lines) else {
-                        let why = format!("it has {OTHER_LINES_MAX} connections to mail servers already");
-                        return frames::write(&mut line, &FromGateway::Refused(why)).await;
-                    };
-                    match self.connect_mail(home, to).await {
-                        Ok(mut server) => {
-                            frames::write(&mut line, &FromGateway::Connected).await?;
-                            relay(&*self.rate_limit, &home.name, line, &mut server).await
-                        }
-                        Err(answer) => frames::write(&mut line, &answer).await,
-                    }
-                }
+                FromHome::Send(to) => self.serve_mail_line(home, line, to).await,
                 FromHome::Reached | FromHome::Ready => Err(frames::out_of_turn()),
             }
         };
         home.ended.run_until_cancelled(served).await.unwrap_or(Ok(()))
     }
 
-    /// An attempt that fails counts too, or a home could search the internet for mail servers.
+    /// Connects a home's line to a mail server and relays it, or reports why that is not done.
+    async fn serve_mail_line(&self, home: &PassedHome, mut line: GatewayLine, to: IpAddr) -> io::Result<()> {
+        let Ok(_permit) = try_acquire(&home.mail_lines) else {
+            let reason = format!("it has {OTHER_LINES_MAX} connections to mail servers already");
+            return frames::write(&mut line, &FromGateway::Refused(reason)).await;
+        };
+
+        match self.connect_mail(home, to).await {
+            Ok(mut server) => {
+                frames::write(&mut line, &FromGateway::Connected).await?;
+                relay(&*self.rate_limit, &home.name, line, &mut server).await
+            }
+            Err(refusal) => frames::write(&mut line, &refusal).await,
+        }
+    }
+
+    /// Connects within the home's daily limit. An attempt that fails counts too, or a home could search the internet
+    /// for mail servers.
     async fn connect_mail(&self, home: &PassedHome, to: IpAddr) -> Result<TcpStream, FromGateway> {
         let limit = home.terms.passage.sends_a_day;
         let name = home.name.clone();
@@ -216,6 +227,7 @@ impl Gateway {
         if !is_public(to) {
             return Err(FromGateway::Refused(format!("{to} is not a public address")));
         }
+
         let unreached = |error: io::Error| FromGateway::Unreached(error.to_string());
         let admitted = tokio::task::spawn_blocking(move || sent.lock().admit(&name, limit, unix_ms())).await;
         if !admitted.map_err(|error| unreached(error.into()))? {
@@ -223,20 +235,23 @@ impl Gateway {
                 "its {limit} connections to mail servers are used up until midnight UTC"
             )));
         }
+
         tracing::info!(friend = %home.name, %to, "connecting this home to a mail server");
         let connected = async {
-            let server = timeout(CONNECT_MAX, TcpStream::connect((to.to_canonical(), SMTP_PORT))).await??;
-            set_socket_options(&server).map(|()| server)
+            let server =
+                timeout(CONNECT_TIMEOUT, TcpStream::connect((to.to_canonical(), SMTP_PORT))).await??;
+            set_socket_options(&server)?;
+            Ok(server)
         };
         connected.await.map_err(unreached)
     }
 }
 
-fn place_in(places: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
-    places.clone().try_acquire_owned().map_err(|_| io::Error::other("the home has too many connections"))
+fn try_acquire(semaphore: &Arc<Semaphore>) -> io::Result<OwnedSemaphorePermit> {
+    semaphore.clone().try_acquire_owned().map_err(|_| io::Error::other("the home has too many connections"))
 }
 
-/// Bytes that are read at once: first, and once a read has filled that. Most connections carry little.
+/// How many bytes are read at once: at first, and once a read has filled that buffer. Most connections carry little.
 const RELAY_CHUNKS: [usize; 2] = [4 << 10, 64 << 10];
 
 /// Copies a connection's bytes to and from a home's line, within the friend's `up` and `down`. Returns when both
@@ -249,12 +264,12 @@ async fn relay(
 ) -> io::Result<()> {
     let (from_home, to_home) = tokio::io::split(line);
     let (from_outside, to_outside) = outside.split();
-    let up = flow(from_home, to_outside, |bytes| rate_limit(home, Direction::Up, bytes));
-    let down = flow(from_outside, to_home, |bytes| rate_limit(home, Direction::Down, bytes));
+    let up = copy_paced(from_home, to_outside, |bytes| rate_limit(home, Direction::Up, bytes));
+    let down = copy_paced(from_outside, to_home, |bytes| rate_limit(home, Direction::Down, bytes));
     tokio::try_join!(up, down).map(drop)
 }
 
-async fn flow(
+async fn copy_paced(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     delay: impl Fn(usize) -> Duration,

@@ -16,7 +16,7 @@ struct Day {
     counts: BTreeMap<HomeName, u32>,
 }
 
-/// Its functions block on the disk.
+/// Today's counts and their file. The methods block on the disk.
 pub(super) struct SendCounts {
     path: PathBuf,
     today: Day,
@@ -38,11 +38,13 @@ impl SendCounts {
         if self.today.number != now_ms / DAY_MS {
             self.today = Day { number: now_ms / DAY_MS, counts: BTreeMap::new() };
         }
+
         let count = self.today.counts.entry(home.clone()).or_default();
         if *count >= limit {
             return false;
         }
         *count += 1;
+
         let text = serde_json::to_vec(&self.today).map_err(io::Error::from);
         if let Err(error) = text.and_then(|text| write_volatile(&self.path, &text)) {
             tracing::warn!(%error, "can't save today's count of sent mail: a restart would forget it");
@@ -58,10 +60,12 @@ mod tests {
     #[test]
     fn a_limit_is_for_one_home_and_one_day_and_outlasts_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let [maison, alpes] = ["maison", "alpes"].map(|it| it.parse().unwrap());
+        let maison = "maison".parse().unwrap();
+        let alpes = "alpes".parse().unwrap();
         let admit = |home, now_ms| SendCounts::load(dir.path()).admit(home, 2, now_ms);
         assert_eq!([1, 2, DAY_MS - 1].map(|now_ms| admit(&maison, now_ms)), [true, true, false]);
         assert!(admit(&alpes, 3) && admit(&maison, DAY_MS));
+
         std::fs::write(dir.path().join(FILE), "").unwrap();
         assert!(admit(&maison, DAY_MS));
     }

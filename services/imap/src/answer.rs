@@ -1,6 +1,6 @@
-//! The values in an IMAP server's answers.
+//! The values in an IMAP server's responses.
 
-/// Lists in the answers that are asked for are nested less deeply.
+/// The deepest nesting of lists that is accepted. The responses to our commands are nested less deeply.
 const DEPTH_MAX: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,14 +62,16 @@ impl ImapResponse {
         text.strip_circumfix('*', "EXISTS")?.trim().parse().ok()
     }
 
-    /// The values after the `*`; `None`: quotes or brackets don't match, or they are more than `room`, which they use up.
-    pub fn values(self, room: &mut usize) -> Option<Vec<ImapValue>> {
+    /// Parses the values after the `*`, each of which uses up one unit of `budget`. Returns `None` if quotes or
+    /// brackets don't match, or if the budget runs out.
+    pub fn values(self, budget: &mut usize) -> Option<Vec<ImapValue>> {
         let mut literals = self.literals.into_iter();
         let mut bytes = self.text.into_iter().skip(1).peekable();
         let mut outer = Vec::new();
         let mut values = Vec::new();
+
         while let Some(byte) = bytes.next() {
-            *room = room.checked_sub(usize::from(!matches!(byte, b' ' | b')')))?;
+            *budget = budget.checked_sub(usize::from(!matches!(byte, b' ' | b')')))?;
             match byte {
                 b' ' => {}
                 b'(' if outer.len() == DEPTH_MAX => return None,
@@ -104,7 +106,7 @@ impl ImapResponse {
     }
 }
 
-/// The length of the literal that follows a line.
+/// The length of the literal that follows a line, if the line announces one.
 pub fn announced_literal(line: &[u8]) -> Option<usize> {
     let line = line.strip_suffix(b"}")?;
     let begin = line.iter().rposition(|byte| *byte == b'{')?;

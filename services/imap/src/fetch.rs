@@ -5,15 +5,19 @@ use crate::answer::ImapValue;
 use crate::{ImapSession, MESSAGE_MAX};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// How many messages are fetched and stored at once, and how many bytes unless one message has more.
+/// The most messages that are fetched and stored at once.
 pub const GROUP_MAX: usize = 100;
+/// The most bytes of such a group, unless a single message has more.
 pub const GROUP_BYTES_MAX: usize = 4 << 20;
+
 /// How many UIDs are asked for at once where a search does not give all.
 const UID_PAGE: u32 = 500;
+/// The capability of Gmail's extensions.
 pub const GMAIL: &str = "X-GM-EXT-1";
 
 /// What is known of a message before it is fetched.
 #[derive(Debug, Default)]
+#[deprecated = "MessageFacts=>MessageMetadata"]
 pub struct MessageFacts {
     pub uid: u32,
     pub size: usize,
@@ -28,12 +32,12 @@ pub struct MessageFacts {
 pub struct Unread {
     uids: VecDeque<u32>,
     described: VecDeque<MessageFacts>,
-    /// So many of the next messages are each a group of their own.
+    /// How many of the next messages are each a group of their own.
     singles: usize,
 }
 
 impl Unread {
-    /// Those of these UIDs that are above `done`, up to `until`.
+    /// Selects the UIDs that are above `done`, up to `until`.
     pub fn between(uids: BTreeSet<u32>, done: u32, until: u32) -> Self {
         Self {
             uids: uids.into_iter().filter(|uid| done < *uid && *uid <= until).collect(),
@@ -41,12 +45,12 @@ impl Unread {
         }
     }
 
-    /// After a failure: finds the message of a group that causes it.
+    /// Makes each of the next messages a group of its own, to find the one that has caused a failure.
     pub fn take_singly(&mut self) {
         self.singles = GROUP_MAX;
     }
 
-    /// Before any group is taken: leaves the first message out, and returns its UID.
+    /// Leaves the first message out, and returns its UID. Call it before any group is taken.
     pub fn skip_first(&mut self) -> Option<u32> {
         self.uids.pop_front()
     }
@@ -62,12 +66,12 @@ impl ImapSession {
     }
 
     async fn search_uids(&mut self, uids: &str) -> Result<BTreeSet<u32>, ImapError> {
-        let found = self.ask(&format!("UID SEARCH UID {uids}")).await?.all("SEARCH")?;
-        Ok(found.iter().flatten().filter_map(|uid| uid.text().parse().ok()).collect())
+        let results = self.ask(&format!("UID SEARCH UID {uids}")).await?.all("SEARCH")?;
+        Ok(results.iter().flatten().filter_map(|uid| uid.text().parse().ok()).collect())
     }
 
-    /// The UIDs of the open folder, which has so many messages, and how many of them the server does not give. Some
-    /// servers cut the result of a search without saying so.
+    /// Returns the UIDs of the open folder, which has `messages` messages, and how many of them the server does not
+    /// give. Some servers cut the result of a search without saying so.
     pub async fn all_uids(
         &mut self,
         folder: &str,
@@ -77,17 +81,19 @@ impl ImapSession {
         if uids.len() >= messages as usize {
             return Ok((uids, 0));
         }
+
         // A message may just have been deleted. From here on the numbers stay, for FETCH reports no deletions.
         let messages = self.examine(folder).await?.messages;
         for first in (1..=messages).step_by(UID_PAGE as usize) {
             let last = messages.min(first.saturating_add(UID_PAGE - 1));
-            let answer = self.ask(&format!("FETCH {first}:{last} (UID)")).await;
-            let page = unless_refused(answer.and_then(|answer| answer.all("FETCH")))?;
+            let response = self.ask(&format!("FETCH {first}:{last} (UID)")).await;
+            let page = unless_refused(response.and_then(|response| response.all("FETCH")))?;
             if page.is_empty() {
                 break;
             }
             uids.extend(page.iter().flatten().filter_map(|fields| fields.number("UID")));
         }
+
         let hidden = (messages as usize).saturating_sub(uids.len());
         Ok((uids, hidden))
     }
@@ -100,6 +106,7 @@ impl ImapSession {
             let uids: Vec<u32> = unread.uids.drain(..count).collect();
             unread.described = self.describe(&uids).await?;
         }
+
         let mut group = Vec::new();
         let mut bytes = 0_usize;
         while let Some(next) = unread.described.front() {
@@ -112,16 +119,19 @@ impl ImapSession {
         Ok(group)
     }
 
-    /// One damaged message can fail the command for all, so the others are then asked for one by one.
+    /// Fetches the metadata of messages. One damaged message can fail the command for all, so the others are then
+    /// requested one by one.
     async fn describe(&mut self, uids: &[u32]) -> Result<VecDeque<MessageFacts>, ImapError> {
         let gmail = if self.can(GMAIL) { " X-GM-MSGID X-GM-LABELS" } else { "" };
         let items = format!("FLAGS INTERNALDATE RFC822.SIZE{gmail}");
         let mut fetched = unless_refused(self.fetch(uids, &items).await)?;
+
         let mut described = VecDeque::new();
         for &uid in uids {
             if !fetched.contains_key(&uid) {
                 fetched.extend(unless_refused(self.fetch(&[uid], &items).await)?);
             }
+
             let fields = ImapValue::List(fetched.remove(&uid).unwrap_or_default());
             let text = |name: &str| fields.field(name).map(ImapValue::text);
             let list = |name: &str| -> Vec<String> {
@@ -156,15 +166,16 @@ impl ImapSession {
         Ok(fetched.remove(&uid).and_then(|fields| take_text(fields, "BODY[HEADER]")).unwrap_or_default())
     }
 
-    /// Names and values by UID. A server may spread those of one message over several responses.
+    /// Returns the names and values of each message, by UID. A server may spread them over several responses.
     async fn fetch(&mut self, uids: &[u32], items: &str) -> Result<BTreeMap<u32, Vec<ImapValue>>, ImapError> {
         let mut fetched: BTreeMap<u32, Vec<ImapValue>> = BTreeMap::new();
         if uids.is_empty() {
             return Ok(fetched);
         }
+
         let set = uids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
-        let answer = self.ask(&format!("UID FETCH {set} (UID {items})")).await?;
-        for fields in answer.all("FETCH")?.into_iter().flatten() {
+        let response = self.ask(&format!("UID FETCH {set} (UID {items})")).await?;
+        for fields in response.all("FETCH")?.into_iter().flatten() {
             let uid = fields.number("UID");
             if let (Some(uid), ImapValue::List(fields)) = (uid, fields) {
                 fetched.entry(uid).or_default().extend(fields);
@@ -181,7 +192,7 @@ fn take_text(fields: Vec<ImapValue>, name: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// For callers that deal with what is missing.
+/// Turns a refusal into an empty result, for callers that deal with what is missing.
 pub fn unless_refused<T: Default>(result: Result<T, ImapError>) -> Result<T, ImapError> {
     match result {
         Err(ImapError::Refused(_)) => Ok(T::default()),

@@ -5,10 +5,10 @@ use super::session::{ImapAnswer, ImapError, ImapSession, quoted};
 
 #[derive(Debug, Clone)]
 pub struct ListedFolder {
-    /// As the server spells it.
+    /// The name as the server spells it.
     pub name: String,
     pub separator: Option<char>,
-    /// In lower case.
+    /// The attributes, in lower case.
     pub attributes: Vec<String>,
 }
 
@@ -68,19 +68,21 @@ impl ImapSession {
     }
 }
 
-/// The folders in an answer to LIST that can be opened.
+/// The folders in a response to LIST that can be opened.
 fn selectable(answer: ImapAnswer) -> Result<Vec<ListedFolder>, ImapError> {
     let mut folders = Vec::new();
     for values in answer.all("LIST")? {
         let [attributes, separator, name, ..] = values.as_slice() else {
             return Err(ImapError::Broken("a line in the list of folders has no name".into()));
         };
+        let delimiter = if separator.is("NIL") { None } else { separator.text().chars().next() };
         folders.push(ListedFolder {
             name: name.text(),
-            separator: separator.text().chars().next().filter(|_| !separator.is("NIL")),
+            separator: delimiter,
             attributes: attributes.items().iter().map(|a| a.text().to_ascii_lowercase()).collect(),
         });
     }
+
     folders.retain(|folder| !folder.has("\\noselect") && !folder.has("\\nonexistent"));
     Ok(folders)
 }
@@ -112,6 +114,7 @@ mod tests {
             "* OK still here",
         ]);
         assert_eq!(found.unwrap(), ["Sent", "Aunt \"M\" & co", "a\"b)c", "INBOX"]);
+
         for strange in ["* LIST (\\X", "* LIST () INBOX", "* LIST () \".\" \"half", "* LIST () \".\" {9}"] {
             assert!(names(&[strange]).is_err(), "{strange}");
         }

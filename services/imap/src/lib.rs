@@ -1,4 +1,22 @@
 //! The IMAP client of the import and of the probes.
+//!
+//! [`ImapSession`] sends commands, [`answer`] parses the server's responses, and [`fetch`] reads a folder's messages
+//! in groups.
+//!
+//! ```no_run
+//! use thermidor_imap::{ImapError, ImapSession, client_config};
+//!
+//! # async fn example(authority_pem: &str) -> Result<(), ImapError> {
+//! let host = "mail.example.org";
+//! let mut session = ImapSession::connect(host, 993, host, client_config(authority_pem)?).await?;
+//! session.log_in("marie", "secret").await?;
+//! for folder in session.folders().await? {
+//!     println!("{}", folder.name);
+//! }
+//! session.log_out().await;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 

@@ -15,23 +15,27 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// A message is held in memory while it is copied.
+/// The largest message, in bytes. A message is held in memory while it is copied.
 pub const MESSAGE_MAX: usize = 100 << 20;
 /// The port on which TLS begins with STARTTLS.
 const STARTTLS_PORT: u16 = 143;
-const CONNECT_MAX: Duration = Duration::from_secs(20);
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a server may be silent: opening a large folder takes its time.
-const SILENT_MAX: Duration = Duration::from_secs(180);
-/// The UIDs of a million messages fit into a line.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The longest line, in bytes. The UIDs of a million messages fit into it.
 const LINE_MAX: u64 = 16 << 20;
-const ANSWER_MAX: usize = MESSAGE_MAX + (32 << 20);
+const RESPONSE_BYTES_MAX: usize = MESSAGE_MAX + (32 << 20);
 const RESPONSES_MAX: usize = 100_000;
-/// In one answer: more than the UIDs that fit into a line. Each takes much more memory than its text.
+/// The most values in the responses to one command: more than the UIDs that fit into a line. Each takes much more
+/// memory than its text.
 const VALUES_MAX: usize = 2_500_000;
-/// How much of a literal must pass within [`SILENT_MAX`].
-const PIECE: usize = 64 << 10;
-/// What servers say when the same command may work later.
-const PASSING: [&str; 10] = [
+/// How much of a literal must pass within [`IDLE_TIMEOUT`].
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// What a refusal contains if the same command may work later.
+const TRANSIENT_PHRASES: [&str; 10] = [
     "[unavailable]",
     "[inuse]",
     "[overquota]",
@@ -43,9 +47,9 @@ const PASSING: [&str; 10] = [
     "temporar",
     "not connected",
 ];
-/// After these codes the text may have a folder's name, with any of those words. The last is Yahoo's for a damaged
-/// message, to which it adds that one should try again.
-const LASTING: [&str; 5] =
+/// What marks a refusal as permanent all the same. After these codes the text may have a folder's name, with any of
+/// the transient phrases. The last is Yahoo's for a damaged message, to which it adds that one should try again.
+const PERMANENT_PHRASES: [&str; 5] =
     ["[trycreate]", "[alreadyexists]", "[nonexistent]", "[cannot]", "fetch server error"];
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -53,7 +57,7 @@ pub enum ImapError {
     /// The server refuses this one command.
     #[error("{0}")]
     Refused(String),
-    /// The server asks for a pause.
+    /// The server asks to try again later.
     #[error("{0}")]
     Later(String),
     /// The session is of no more use.
@@ -67,8 +71,9 @@ impl From<AuthorityError> for ImapError {
     }
 }
 
-/// The answer to a command that succeeded.
+/// All that the server has sent for a command that succeeded.
 #[derive(Debug)]
+#[deprecated = "ImapAnswer=>CommandOutput"]
 pub struct ImapAnswer {
     pub responses: Vec<ImapResponse>,
     /// The last line, without its tag.
@@ -78,20 +83,21 @@ pub struct ImapAnswer {
 impl ImapAnswer {
     /// The values that follow the word `kind` in each response of that kind.
     pub fn all(self, kind: &str) -> Result<Vec<Vec<ImapValue>>, ImapError> {
-        let mut found = Vec::new();
-        let mut room = VALUES_MAX;
+        let mut results = Vec::new();
+        let mut budget = VALUES_MAX;
         for response in self.responses {
             let start = String::from_utf8_lossy(&response.text[..response.text.len().min(200)]).into_owned();
             let mut words = start.split_whitespace().skip(1);
-            if !words.find(|word| word.parse::<u32>().is_err()).is_some_and(|w| w.eq_ignore_ascii_case(kind))
-            {
+            let keyword = words.find(|word| word.parse::<u32>().is_err());
+            if !keyword.is_some_and(|word| word.eq_ignore_ascii_case(kind)) {
                 continue;
             }
+
             let unreadable = || ImapError::Refused(format!("can't read the answer `{}`", printable(&start)));
-            let values = response.values(&mut room).ok_or_else(unreadable)?;
-            found.push(values.into_iter().skip_while(|value| !value.is(kind)).skip(1).collect());
+            let values = response.values(&mut budget).ok_or_else(unreadable)?;
+            results.push(values.into_iter().skip_while(|value| !value.is(kind)).skip(1).collect());
         }
-        Ok(found)
+        Ok(results)
     }
 }
 
@@ -100,7 +106,7 @@ pub struct ImapSession {
     /// What errors call the server.
     name: String,
     tag: u64,
-    silent_max: Duration,
+    idle_timeout: Duration,
     capabilities: Vec<ImapValue>,
 }
 
@@ -121,13 +127,14 @@ impl ImapSession {
             }
             TlsConnector::from(tls).connect(name, tcp).await.map_err(plain_handshake_error)
         };
-        let stream = limited(CONNECT_MAX, connecting).await;
+        let stream = with_timeout(CONNECT_TIMEOUT, connecting).await;
         let stream = stream.map_err(|e| ImapError::Broken(format!("can't connect to {host}:{port}: {e}")))?;
-        let mut session = Self::new(stream, name, SILENT_MAX);
+
+        let mut session = Self::new(stream, name, IDLE_TIMEOUT);
         if port != STARTTLS_PORT {
-            session.read_greeting(CONNECT_MAX).await?;
+            session.read_greeting(CONNECT_TIMEOUT).await?;
         }
-        session.learn_capabilities().await?;
+        session.refresh_capabilities().await?;
         Ok(session)
     }
 
@@ -142,27 +149,28 @@ impl ImapSession {
         let stream = stream.map_err(|e| ImapError::Broken(format!("IMAP: {e}")))?;
         let mut session = Self::new(stream, "IMAP", Duration::MAX);
         session.read_greeting(Duration::MAX).await?;
-        session.learn_capabilities().await?;
+        session.refresh_capabilities().await?;
         Ok(session)
     }
 
-    fn new(stream: TlsStream<TcpStream>, name: &str, silent_max: Duration) -> Self {
+    fn new(stream: TlsStream<TcpStream>, name: &str, idle_timeout: Duration) -> Self {
         Self {
             stream: BufStream::new(stream),
             name: name.to_owned(),
             tag: 0,
-            silent_max,
+            idle_timeout,
             capabilities: Vec::new(),
         }
     }
 
     async fn read_greeting(&mut self, limit: Duration) -> Result<(), ImapError> {
-        let mut room = PIECE;
-        let greeting = limited(limit, read_response(&mut self.stream, self.silent_max, &mut room)).await;
+        let mut budget = CHUNK_BYTES;
+        let greeting =
+            with_timeout(limit, read_response(&mut self.stream, self.idle_timeout, &mut budget)).await;
         let greeting = greeting.map_err(|e| self.broken(&e))?;
         if !greeting.text.starts_with(b"* OK") {
-            let said = printable(&String::from_utf8_lossy(&greeting.text));
-            return Err(ImapError::Broken(format!("{} greets with `{said}`", self.name)));
+            let message = printable(&String::from_utf8_lossy(&greeting.text));
+            return Err(ImapError::Broken(format!("{} greets with `{message}`", self.name)));
         }
         Ok(())
     }
@@ -185,7 +193,7 @@ impl ImapSession {
             let command = format!("LOGIN {} {{{}}}", quoted(user), password.len());
             self.exchange(&command, &[(password.as_bytes(), "")]).await?;
         }
-        self.learn_capabilities().await
+        self.refresh_capabilities().await
     }
 
     /// Says goodbye, so that the server does not count the connection against the next one.
@@ -193,10 +201,12 @@ impl ImapSession {
         let _all_is_done = tokio::time::timeout(Duration::from_secs(2), self.ask("LOGOUT")).await;
     }
 
+    #[deprecated = "can=>has_capability"]
     pub fn can(&self, capability: &str) -> bool {
         self.capabilities.iter().any(|known| known.is(capability))
     }
 
+    #[deprecated = "ask=>run_command"]
     pub async fn ask(&mut self, command: &str) -> Result<ImapAnswer, ImapError> {
         self.exchange(command, &[]).await
     }
@@ -209,8 +219,8 @@ impl ImapSession {
 
     /// Stores all messages or none (MULTIAPPEND). Each comes with its flags and date, each followed by a space.
     ///
-    /// Every literal waits for the server's consent. With LITERAL+, Dovecot would read the text of a message as commands
-    /// once it has answered BAD to that message's flags.
+    /// Every literal waits for the server's consent. With LITERAL+, Dovecot would read the text of a message as
+    /// commands once it has answered BAD to that message's flags.
     pub async fn append(
         &mut self,
         folder: &str,
@@ -225,7 +235,7 @@ impl ImapSession {
         self.exchange(&command, &rest).await
     }
 
-    async fn learn_capabilities(&mut self) -> Result<(), ImapError> {
+    async fn refresh_capabilities(&mut self) -> Result<(), ImapError> {
         self.capabilities = self.ask("CAPABILITY").await?.all("CAPABILITY")?.concat();
         Ok(())
     }
@@ -236,10 +246,11 @@ impl ImapSession {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
         self.send(tag.as_bytes(), command).await.map_err(|e| self.broken(&e))?;
+
         let mut responses = Vec::new();
-        let mut room = ANSWER_MAX;
+        let mut budget = RESPONSE_BYTES_MAX;
         while responses.len() < RESPONSES_MAX {
-            let response = read_response(&mut self.stream, self.silent_max, &mut room).await;
+            let response = read_response(&mut self.stream, self.idle_timeout, &mut budget).await;
             let response = response.map_err(|e| self.broken(&e))?;
             if let Some(done) = response.text.strip_prefix(tag.as_bytes()) {
                 let done = String::from_utf8_lossy(done).into_owned();
@@ -260,11 +271,15 @@ impl ImapSession {
         Err(self.broken(&io::Error::other("its answer does not end")))
     }
 
-    fn refusal(&self, said: &str, otherwise: fn(String) -> ImapError) -> ImapError {
-        let text = format!("{} says `{}`", self.name, printable(said));
-        let lower = said.to_ascii_lowercase();
-        let has = |words: &[&str]| words.iter().any(|word| lower.contains(word));
-        if has(&PASSING) && !has(&LASTING) { ImapError::Later(text) } else { otherwise(text) }
+    fn refusal(&self, message: &str, otherwise: fn(String) -> ImapError) -> ImapError {
+        let text = format!("{} says `{}`", self.name, printable(message));
+        let lower = message.to_ascii_lowercase();
+        let has = |phrases: &[&str]| phrases.iter().any(|phrase| lower.contains(phrase));
+        if has(&TRANSIENT_PHRASES) && !has(&PERMANENT_PHRASES) {
+            ImapError::Later(text)
+        } else {
+            otherwise(text)
+        }
     }
 
     fn broken(&self, error: &io::Error) -> ImapError {
@@ -275,39 +290,41 @@ impl ImapSession {
     }
 
     async fn send(&mut self, bytes: &[u8], end: &str) -> io::Result<()> {
-        for piece in bytes.chunks(PIECE) {
-            limited(self.silent_max, self.stream.write_all(piece)).await?;
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            with_timeout(self.idle_timeout, self.stream.write_all(chunk)).await?;
         }
         let end = format!("{end}\r\n");
-        limited(self.silent_max, self.stream.write_all(end.as_bytes())).await?;
-        limited(self.silent_max, self.stream.flush()).await
+        with_timeout(self.idle_timeout, self.stream.write_all(end.as_bytes())).await?;
+        with_timeout(self.idle_timeout, self.stream.flush()).await
     }
 }
 
-/// Reads a response with its literals, and takes their bytes from `room`.
+/// Reads a response with its literals, and takes their bytes from `budget`.
 pub(super) async fn read_response(
     stream: &mut (impl AsyncBufRead + Unpin),
-    silent_max: Duration,
-    room: &mut usize,
+    idle_timeout: Duration,
+    budget: &mut usize,
 ) -> io::Result<ImapResponse> {
     let too_long = || io::Error::other("its answer is too long");
     let mut response = ImapResponse::default();
     loop {
         let mut line = Vec::new();
-        limited(silent_max, (&mut *stream).take(LINE_MAX).read_until(b'\n', &mut line)).await?;
+        with_timeout(idle_timeout, (&mut *stream).take(LINE_MAX).read_until(b'\n', &mut line)).await?;
         if !line.ends_with(b"\n") {
             let is_cut = line.len() as u64 == LINE_MAX;
             return Err(if is_cut { too_long() } else { io::ErrorKind::UnexpectedEof.into() });
         }
+
         let line = line.trim_ascii_end();
-        *room = room.checked_sub(line.len()).ok_or_else(too_long)?;
+        *budget = budget.checked_sub(line.len()).ok_or_else(too_long)?;
         response.text.extend_from_slice(line);
         let Some(length) = announced_literal(line) else { return Ok(response) };
+
         // Even an empty literal takes memory.
-        *room = room.checked_sub(length.saturating_add(size_of::<Vec<u8>>())).ok_or_else(too_long)?;
+        *budget = budget.checked_sub(length.saturating_add(size_of::<Vec<u8>>())).ok_or_else(too_long)?;
         let mut literal = vec![0; length];
-        for piece in literal.chunks_mut(PIECE) {
-            limited(silent_max, stream.read_exact(piece)).await?;
+        for chunk in literal.chunks_mut(CHUNK_BYTES) {
+            with_timeout(idle_timeout, stream.read_exact(chunk)).await?;
         }
         response.literals.push(literal);
     }
@@ -327,22 +344,24 @@ pub fn quoted(text: &str) -> String {
     out
 }
 
-async fn limited<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+async fn with_timeout<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let silent = |_| io::Error::other(format!("no answer in {} s", limit.as_secs()));
     tokio::time::timeout(limit, work).await.map_err(silent)?
 }
 
-/// What the server sends after its consent and before TLS is dropped with the buffer.
+/// Negotiates STARTTLS. What the server sends after its consent and before TLS is dropped with the buffer.
 async fn start_tls(tcp: TcpStream) -> io::Result<TcpStream> {
     let mut plain = BufStream::new(tcp);
     let mut line = String::new();
-    (&mut plain).take(PIECE as u64).read_line(&mut line).await?;
+    (&mut plain).take(CHUNK_BYTES as u64).read_line(&mut line).await?;
+
     plain.write_all(b"t0 STARTTLS\r\n").await?;
     plain.flush().await?;
     while line.starts_with('*') {
         line.clear();
-        (&mut plain).take(PIECE as u64).read_line(&mut line).await?;
+        (&mut plain).take(CHUNK_BYTES as u64).read_line(&mut line).await?;
     }
+
     if !line.starts_with("t0 OK") {
         return Err(io::Error::other("it offers no STARTTLS, and a password is not sent without"));
     }
@@ -363,6 +382,7 @@ pub fn client_config(authority_pem: &str) -> Result<Arc<rustls::ClientConfig>, A
     for certificate in CertificateDer::pem_slice_iter(authority_pem.as_bytes()) {
         roots.add(certificate.map_err(AuthorityError::NotPem)?).map_err(AuthorityError::Unusable)?;
     }
+
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -387,8 +407,8 @@ mod tests {
     #[tokio::test]
     async fn empty_literals_use_up_the_room_of_an_answer() {
         let text = format!("* {}\r\n", "{0}\r\n".repeat(100));
-        for (mut room, fits) in [(1000, false), (10_000, true)] {
-            assert_eq!(read_response(&mut text.as_bytes(), SILENT_MAX, &mut room).await.is_ok(), fits);
+        for (mut budget, fits) in [(1000, false), (10_000, true)] {
+            assert_eq!(read_response(&mut text.as_bytes(), IDLE_TIMEOUT, &mut budget).await.is_ok(), fits);
         }
     }
 }

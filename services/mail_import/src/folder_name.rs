@@ -7,7 +7,7 @@ pub use thermidor_model::restore_part::{decode, encode};
 
 pub const INBOX: &str = "INBOX";
 pub const ARCHIVE: &str = "Archive";
-/// A folder is a directory, and has its whole path as its name.
+/// The longest name, in bytes as it is stored. A folder is a directory, and has its whole path as its name.
 const NAME_MAX: usize = 240;
 
 /// Our folder, its special use, and the names that it has where no use is given, in lower case.
@@ -40,7 +40,7 @@ pub fn special(name: &str) -> Option<&'static str> {
     SPECIAL.iter().find(|(_, _, names)| names.split('|').any(|known| known == name)).map(|(ours, ..)| *ours)
 }
 
-/// The folder below which Gmail shows its own.
+/// Whether this is the folder below which Gmail shows its own.
 pub fn is_gmail_parent(name: &str) -> bool {
     ["[Gmail]", "[Google Mail]"].contains(&name)
 }
@@ -49,14 +49,16 @@ pub fn is_gmail_parent(name: &str) -> bool {
 pub fn from_path<S: AsRef<str>>(path: &[S]) -> String {
     let parts = path.iter().map(|part| part.as_ref().trim());
     let parts = parts.filter(|part| !part.is_empty() && !is_gmail_parent(part));
-    let fit = |c: char| if c.is_control() || "/*%".contains(c) { '_' } else { c };
-    let mut parts: Vec<String> = parts.map(|part| part.chars().map(fit).collect()).collect();
+    let sanitize = |c: char| if c.is_control() || "/*%".contains(c) { '_' } else { c };
+    let mut parts: Vec<String> = parts.map(|part| part.chars().map(sanitize).collect()).collect();
+
     let Some(first) = parts.first_mut() else { return INBOX.into() };
     if let Some(ours) = special(first) {
         *first = ours.into();
     } else if first.starts_with('~') {
         first.replace_range(..1, "_");
     }
+
     // Each character takes at least a byte, and the loop would take hours to shorten a huge name.
     let mut name: String = parts.join("/").chars().take(NAME_MAX).collect();
     while stored_length(&name) > NAME_MAX || name.ends_with('/') {
@@ -87,6 +89,7 @@ pub fn from_listed(folder: &ListedFolder, prefix: &str) -> String {
     if let Some((ours, ..)) = SPECIAL.iter().find(|(_, special_use, _)| folder.has(special_use)) {
         return (*ours).into();
     }
+
     let name = folder.name.strip_prefix(prefix).unwrap_or(&folder.name);
     let path: Vec<String> = name.split(|c: char| Some(c) == folder.separator).map(decode).collect();
     from_path(&path)
@@ -116,6 +119,7 @@ mod tests {
             };
             assert_eq!(from_listed(&folder, prefix), here);
         }
+
         assert!(from_path(&["é".repeat(300)]).len() <= NAME_MAX);
         assert_eq!(from_path(&["a.".repeat(100)]), "a.".repeat(60));
         assert_eq!(from_path(&["a".repeat(1 << 20)]), "a".repeat(NAME_MAX));

@@ -1,5 +1,5 @@
-//! The marks of all that has been in an account while imports ran. They are kept as messages in a folder of the probe's
-//! mailbox: on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
+//! The marks of all that has been in an account while imports ran. They are kept as messages in a folder of the
+//! probe's mailbox: on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
 
 use super::ImportError;
 use super::folder_name::INBOX;
@@ -26,7 +26,7 @@ pub struct ImportLedger {
     session: ImapSession,
     folder: String,
     marks: HashSet<LedgerMark>,
-    /// By folder of the account: its UIDVALIDITY, and up to which UID its messages have marks.
+    /// For each folder of the account, its UIDVALIDITY and the UID up to which its messages have marks.
     marked: BTreeMap<String, (u32, u32)>,
     unsaved_marks: Vec<LedgerMark>,
     unsaved_folders: BTreeSet<String>,
@@ -37,13 +37,14 @@ fn folder_of(account: &str) -> String {
 }
 
 impl ImportLedger {
-    /// `session` is the probe's.
+    /// Reads an account's ledger through `session`, which is logged in as the probe.
     pub async fn read(mut session: ImapSession, account: &str) -> Result<Self, ImportError> {
         let folder = folder_of(account);
-        // It may be there already; if it is not, the next command fails.
+        // The folder may be there already. If it is not and can't be made, the next command fails.
         unless_refused(session.ask(&format!("CREATE {folder}")).await.map(drop))?;
         session.examine(&folder).await?;
         let mut unread = session.unread(0, u32::MAX - 1).await?;
+
         let mut ledger = Self {
             session,
             folder,
@@ -52,6 +53,7 @@ impl ImportLedger {
             unsaved_marks: Vec::new(),
             unsaved_folders: BTreeSet::new(),
         };
+
         loop {
             let group = ledger.session.next_group(&mut unread).await?;
             if group.is_empty() {
@@ -92,6 +94,7 @@ impl ImportLedger {
         {
             self.session.ask(&command).await?;
         }
+
         self.marks.clear();
         self.marked.clear();
         self.unsaved_marks.clear();
@@ -99,7 +102,7 @@ impl ImportLedger {
         Ok(())
     }
 
-    /// Other lines are the header, or those of a later version.
+    /// Applies a line of a saved page. Unknown lines are the header, or come from a later version.
     fn read_line(&mut self, line: &str) {
         match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
             ["m", mark] => self.marks.extend(u128::from_str_radix(mark, 16).ok().map(LedgerMark)),
@@ -123,7 +126,10 @@ impl ImportLedger {
     }
 
     pub fn marked_until(&self, folder: &str, uid_validity: u32) -> u32 {
-        self.marked.get(folder).filter(|(validity, _)| *validity == uid_validity).map_or(0, |(_, uid)| *uid)
+        match self.marked.get(folder) {
+            Some(&(validity, uid)) if validity == uid_validity => uid,
+            _ => 0,
+        }
     }
 
     pub fn set_marked_until(&mut self, folder: &str, uid_validity: u32, uid: u32) {
@@ -135,12 +141,14 @@ impl ImportLedger {
         if self.unsaved_marks.is_empty() && self.unsaved_folders.is_empty() {
             return Ok(());
         }
+
         let mut page = String::from(PAGE_HEADER);
         page.extend(self.unsaved_marks.iter().map(|mark| format!("m {:x}\r\n", mark.0)));
         for folder in &self.unsaved_folders {
             let (validity, uid) = self.marked[folder];
             page.push_str(&format!("f {validity} {uid} {folder}\r\n"));
         }
+
         let saved = self.session.append(&self.folder, &[("(\\Seen) ".to_owned(), page.as_bytes())]).await;
         saved.map_err(|e| match e {
             ImportError::Broken(_) => e,

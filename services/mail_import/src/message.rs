@@ -22,6 +22,7 @@ const BOOKKEEPING: [&str; 13] = [
     "x-tuid",
     "content-length",
 ];
+
 /// Every message has one of these or a date, also a draft.
 const MAIL_FIELDS: [&str; 11] = [
     "from",
@@ -36,8 +37,9 @@ const MAIL_FIELDS: [&str; 11] = [
     "return-path",
     "delivered-to",
 ];
+
 const SYSTEM_FLAGS: [&str; 5] = ["\\Seen", "\\Answered", "\\Flagged", "\\Draft", "\\Deleted"];
-/// Dovecot's limit.
+/// The longest keyword that Dovecot accepts.
 const KEYWORD_MAX: usize = 50;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -72,8 +74,8 @@ fn flag(name: &str) -> Option<String> {
             .find(|known| known.eq_ignore_ascii_case(name))
             .map(|known| (*known).to_owned());
     }
-    let fit = |c: char| if c.is_ascii_graphic() && !"(){%*\"\\]".contains(c) { c } else { '_' };
-    Some(name.chars().map(fit).take(KEYWORD_MAX).collect())
+    let sanitize = |c: char| if c.is_ascii_graphic() && !"(){%*\"\\]".contains(c) { c } else { '_' };
+    Some(name.chars().map(sanitize).take(KEYWORD_MAX).collect())
 }
 
 pub fn without_line_end(mut line: &[u8]) -> &[u8] {
@@ -93,7 +95,8 @@ fn is_folded(line: &[u8]) -> bool {
 
 fn value_of<'a>(line: &'a [u8], name: &str) -> Option<&'a [u8]> {
     let (start, rest) = line.split_at_checked(name.len())?;
-    rest.strip_prefix(b":").filter(|_| start.eq_ignore_ascii_case(name.as_bytes()))
+    let value = rest.strip_prefix(b":")?;
+    start.eq_ignore_ascii_case(name.as_bytes()).then_some(value)
 }
 
 /// Whether a text begins with a header field, after any envelope lines that delivery programs have left.
@@ -111,6 +114,7 @@ pub fn is_message(text: &[u8]) -> bool {
     if lines.peek().is_none_or(|first| is_folded(first)) {
         return false;
     }
+
     let mut fields = lines.filter(|line| !is_folded(line)).map_while(|line| Some((field_name(line)?, line)));
     fields.any(|(name, line)| {
         // A YAML file may have the same names, but in lower case and without an address.
@@ -150,21 +154,21 @@ pub fn header_date(message: &[u8]) -> Option<Timestamp> {
 
 /// Whether it is the notice that Exchange sends in place of a message which it can't convert.
 pub fn is_stand_in(message: &[u8]) -> bool {
-    let has = |name: &str, words: &str| header(message, name).is_some_and(|value| value.contains(words));
+    let has = |name: &str, text: &str| header(message, name).is_some_and(|value| value.contains(text));
     has("From", "Microsoft Exchange") && has("Subject", "Retrieval using the IMAP4 protocol failed")
 }
 
-/// An INTERNALDATE.
+/// Parses an INTERNALDATE.
 pub fn imap_date(text: &str) -> Option<Timestamp> {
     Timestamp::strptime("%d-%b-%Y %H:%M:%S %z", text.trim()).ok()
 }
 
 /// Names a message that is left behind so that a person finds it.
-pub fn left_behind(place: &str, message: &[u8], why: &str) -> String {
+pub fn left_behind(location: &str, message: &[u8], reason: &str) -> String {
     let field = |name: &str| Some(format!("{name}: {}", printable(&header(message, name)?)));
     let fields: Vec<String> = ["From", "Date", "Subject"].into_iter().filter_map(field).collect();
     let fields = if fields.is_empty() { String::new() } else { format!(" ({})", fields.join("; ")) };
-    format!("{}{fields}: {why}", printable(place))
+    format!("{}{fields}: {reason}", printable(location))
 }
 
 /// A hash of the whole message but for what storing changes: line ends, empty lines at the end, bookkeeping in the
@@ -181,6 +185,7 @@ pub fn fingerprint(message: &[u8]) -> [u8; 32] {
         if is_left_out {
             continue;
         }
+
         for (index, part) in quoted_from(line).unwrap_or(line).split(|byte| *byte == 0).enumerate() {
             if index > 0 {
                 hasher.update(&[0x80]);
@@ -192,10 +197,11 @@ pub fn fingerprint(message: &[u8]) -> [u8; 32] {
     hasher.finalize().into()
 }
 
-/// Of a line such as `>>From here`, the part from `From` on.
+/// Returns the part from `From` on of a line such as `>>From here`.
 pub fn quoted_from(line: &[u8]) -> Option<&[u8]> {
     let marks = line.iter().take_while(|byte| **byte == b'>').count();
-    Some(&line[marks..]).filter(|rest| marks > 0 && rest.starts_with(b"From "))
+    let rest = &line[marks..];
+    (marks > 0 && rest.starts_with(b"From ")).then_some(rest)
 }
 
 #[cfg(test)]
@@ -221,7 +227,9 @@ mod tests {
             ..OldMessage::default()
         };
         assert_eq!(message.arguments(), "(\\Seen $label1 a_b___) \"08-Feb-1994 05:52:25 +0000\" ");
-        (message.flags, message.received) = (Vec::new(), None);
+
+        message.flags = Vec::new();
+        message.received = None;
         assert_eq!(message.arguments(), "() \"02-Mar-2021 09:00:00 +0000\" ");
     }
 }

@@ -1,7 +1,7 @@
 //! The account that takes old mail in, each message once. Messages are told apart by their whole text.
 //!
-//! Opening it marks every message in the account that has no marks yet. That finds those that were stored just before a
-//! crash, wherever they were moved since.
+//! Opening it marks every message in the account that has no marks yet. That finds those that were stored just before
+//! a crash, wherever they were moved since.
 
 use super::ImportError;
 use super::folder_name::{INBOX, dotted};
@@ -50,15 +50,15 @@ pub struct OwnMailbox {
     allows_dots: bool,
 }
 
-/// That a message has been in the account, and that it has been in this folder. Marks have the dotted name, so
-/// that they hold when `dots_in_folders` changes.
-fn marks(print: &[u8], folder: &str) -> [LedgerMark; 2] {
-    [LedgerMark::new("message", print, ""), LedgerMark::new("place", print, &dotted(folder))]
+/// The two marks that say that a message has been in the account, and that it has been in this folder. Marks have the
+/// dotted name, so that they hold when `dots_in_folders` changes.
+fn marks(digest: &[u8], folder: &str) -> [LedgerMark; 2] {
+    [LedgerMark::new("message", digest, ""), LedgerMark::new("place", digest, &dotted(folder))]
 }
 
-/// That this round has come across a message.
-fn round_mark(print: &[u8], round: Option<&str>) -> Option<LedgerMark> {
-    round.map(|round| LedgerMark::new("round", print, round))
+/// The mark that says that this round has come across a message.
+fn round_mark(digest: &[u8], round: Option<&str>) -> Option<LedgerMark> {
+    round.map(|round| LedgerMark::new("round", digest, round))
 }
 
 impl OwnMailbox {
@@ -66,6 +66,7 @@ impl OwnMailbox {
         let mut session = access.session(&access.user, &access.password).await?;
         let probe = access.session(PROBE_ACCOUNT, &access.probe_password).await?;
         let ledger = ImportLedger::read(probe, &access.account).await?;
+
         let listed = session.folders().await?;
         let allows_dots = listed.iter().any(|folder| folder.separator == Some('/'));
         let mut own = Self { session, ledger, allows_dots };
@@ -74,6 +75,7 @@ impl OwnMailbox {
             let status = own.session.status(&folder.name).await?;
             folders.push((folder.name, status));
         }
+
         // What a restore has taken away must not count as deleted by its owner.
         if folders.iter().any(|(folder, status)| own.ledger.is_ahead_of(folder, status)) {
             own.ledger.clear().await?;
@@ -88,16 +90,17 @@ impl OwnMailbox {
         if self.allows_dots { folder.to_owned() } else { dotted(folder) }
     }
 
-    /// `folder` is the name at the server.
+    /// Marks the messages of a folder that have no marks yet. `folder` is its name at the server.
     async fn mark_folder(&mut self, folder: &str, status: FolderExtent) -> Result<(), ImportError> {
         let done = self.ledger.marked_until(folder, status.uid_validity);
         if done == 0 && folder == INBOX {
-            // Its UIDVALIDITY stands for the mailbox.
+            // The inbox's UIDVALIDITY stands for the whole mailbox.
             self.ledger.set_marked_until(folder, status.uid_validity, 0);
         }
         if done >= status.last_uid {
             return Ok(());
         }
+
         let path = if self.allows_dots { folder.to_owned() } else { folder.replace('.', "/") };
         self.session.examine(folder).await?;
         let mut unread = self.session.unread(done, status.last_uid).await?;
@@ -111,6 +114,7 @@ impl OwnMailbox {
             self.ledger.set_marked_until(folder, status.uid_validity, last.uid);
             self.ledger.save().await?;
         }
+
         self.ledger.set_marked_until(folder, status.uid_validity, status.last_uid);
         // A session ends when somebody deletes its open folder.
         self.session.ask("UNSELECT").await.map(drop)
@@ -130,7 +134,7 @@ impl OwnMailbox {
     async fn make_folder(&mut self, folder: &str) -> Result<(), ImportError> {
         match self.session.ask(&format!("CREATE {}", quoted(folder))).await {
             Ok(_) => self.session.ask(&format!("SUBSCRIBE {}", quoted(folder))).await.map(drop),
-            Err(ImportError::Refused(said)) if said.contains("[ALREADYEXISTS]") => Ok(()),
+            Err(ImportError::Refused(reason)) if reason.contains("[ALREADYEXISTS]") => Ok(()),
             Err(e) => Err(e),
         }
     }
@@ -145,85 +149,88 @@ impl OwnMailbox {
         round: Option<&str>,
         counts: &mut ImportCounts,
     ) -> Result<(), ImportError> {
-        let print = fingerprint(&message.bytes);
-        if self.is_new(&print, message, round) {
+        let digest = fingerprint(&message.bytes);
+        if self.is_new(&digest, message, round) {
             self.store(message).await?;
-            self.note_stored(message, &print, round, counts);
+            self.record_stored(message, &digest, round, counts);
             return Ok(());
         }
+
         counts.known += 1;
-        let [_, in_folder] = marks(&print, &message.folder);
+        let [_, in_folder] = marks(&digest, &message.folder);
         if self.ledger.has(in_folder) {
-            self.note(&print, &message.folder, round);
+            self.record_marks(&digest, &message.folder, round);
         }
         Ok(())
     }
 
-    /// Stores and counts the new messages of a group with one command for each folder, which saves most fsyncs. Returns
-    /// their indexes. The others are for [`Self::offer`], among them all of a command that was refused.
+    /// Stores and counts the new messages of a group with one command for each folder, which saves most fsyncs.
+    /// Returns their indexes. The others are for [`Self::offer`], among them all of a command that was refused.
     pub(super) async fn store_together(
         &mut self,
         messages: &[OldMessage],
         round: Option<&str>,
         counts: &mut ImportCounts,
     ) -> Result<BTreeSet<usize>, ImportError> {
-        let mut prints = BTreeSet::new();
+        let mut digests = BTreeSet::new();
         let mut stored = BTreeSet::new();
         let mut folders: BTreeMap<String, Vec<(usize, [u8; 32])>> = BTreeMap::new();
         for (index, message) in messages.iter().enumerate() {
-            let print = fingerprint(&message.bytes);
-            if !message.bytes.is_empty() && self.is_new(&print, message, round) && prints.insert(print) {
-                folders.entry(message.folder.clone()).or_default().push((index, print));
+            let digest = fingerprint(&message.bytes);
+            if !message.bytes.is_empty() && self.is_new(&digest, message, round) && digests.insert(digest) {
+                folders.entry(message.folder.clone()).or_default().push((index, digest));
             }
         }
-        // One alone may be large, and would be sent twice if it is refused.
+
+        // A single message may be large, and would be sent twice if it is refused.
         folders.retain(|_, new| new.len() > 1);
         for (folder, new) in folders {
             let together: Vec<&OldMessage> = new.iter().map(|(index, _)| &messages[*index]).collect();
             match self.append(&folder, &together).await {
                 Ok(()) => {
-                    for (index, print) in new {
-                        self.note_stored(&messages[index], &print, round, counts);
+                    for (index, digest) in new {
+                        self.record_stored(&messages[index], &digest, round, counts);
                         stored.insert(index);
                     }
                 }
                 Err(ImportError::Refused(_)) => {}
-                Err(ImportError::Later(said)) if said.contains("[OVERQUOTA]") || said.contains("[LIMIT]") => {
-                }
-                // They may be stored or not, which the next opening finds out.
+                Err(ImportError::Later(reason))
+                    if reason.contains("[OVERQUOTA]") || reason.contains("[LIMIT]") => {}
+                // The messages may be stored or not, which the next opening finds out.
                 Err(e) => return Err(e),
             }
         }
         Ok(stored)
     }
 
-    fn is_new(&self, print: &[u8], message: &OldMessage, round: Option<&str>) -> bool {
+    fn is_new(&self, digest: &[u8], message: &OldMessage, round: Option<&str>) -> bool {
         let former = [
             message.former_print.map(|former| marks(&former, "")[0]),
-            message.former_folder.as_deref().map(|former| marks(print, former)[1]),
+            message.former_folder.as_deref().map(|former| marks(digest, former)[1]),
         ];
         if former.into_iter().flatten().any(|mark| self.ledger.has(mark)) {
             return false;
         }
-        let [anywhere, in_folder] = marks(print, &message.folder);
-        let is_copy = round_mark(print, round).is_some_and(|mark| self.ledger.has(mark));
+
+        let [anywhere, in_folder] = marks(digest, &message.folder);
+        let is_copy = round_mark(digest, round).is_some_and(|mark| self.ledger.has(mark));
         !self.ledger.has(in_folder) && (is_copy || !self.ledger.has(anywhere))
     }
 
-    fn note(&mut self, print: &[u8], folder: &str, round: Option<&str>) {
-        for mark in marks(print, folder).into_iter().chain(round_mark(print, round)) {
+    fn record_marks(&mut self, digest: &[u8], folder: &str, round: Option<&str>) {
+        for mark in marks(digest, folder).into_iter().chain(round_mark(digest, round)) {
             self.ledger.add(mark);
         }
     }
 
-    fn note_stored(
+    fn record_stored(
         &mut self,
         message: &OldMessage,
-        print: &[u8],
+        digest: &[u8],
         round: Option<&str>,
         counts: &mut ImportCounts,
     ) {
-        self.note(print, &message.folder, round);
+        self.record_marks(digest, &message.folder, round);
         counts.copied += 1;
         counts.copied_bytes += message.bytes.len() as u64;
     }
@@ -234,14 +241,18 @@ impl OwnMailbox {
         }
         let stored = self.append(&message.folder, &[message]).await;
         match stored {
-            Err(ImportError::Later(said)) if said.contains("[OVERQUOTA]") => {
+            Err(ImportError::Later(reason)) if reason.contains("[OVERQUOTA]") => {
                 Err(if self.is_too_large_for_quota(message.bytes.len()).await? {
                     ImportError::Refused("it is larger than what is left of the quota".into())
                 } else {
-                    ImportError::Later(format!("the mailbox is full: raise its quota, or make room ({said})"))
+                    ImportError::Later(format!(
+                        "the mailbox is full: raise its quota, or make room ({reason})"
+                    ))
                 })
             }
-            Err(ImportError::Later(said)) if said.contains("[LIMIT]") => Err(ImportError::Refused(said)),
+            Err(ImportError::Later(reason)) if reason.contains("[LIMIT]") => {
+                Err(ImportError::Refused(reason))
+            }
             other => other,
         }
     }
@@ -253,10 +264,11 @@ impl OwnMailbox {
         let parts: Vec<(String, &[u8])> =
             messages.iter().map(|message| (message.arguments(), message.bytes.as_slice())).collect();
         let mut stored = self.session.append(folder, &parts).await;
-        if matches!(&stored, Err(ImportError::Refused(said)) if said.contains("[TRYCREATE]")) {
+        if matches!(&stored, Err(ImportError::Refused(reason)) if reason.contains("[TRYCREATE]")) {
             self.make_folder(folder).await?;
             stored = self.session.append(folder, &parts).await;
         }
+
         match stored {
             Ok(answer) => {
                 // After a gap there are messages from elsewhere, which the next opening marks.
@@ -267,7 +279,9 @@ impl OwnMailbox {
                 }
                 Ok(())
             }
-            Err(ImportError::Refused(said)) if said.contains("[SERVERBUG]") => Err(ImportError::Later(said)),
+            Err(ImportError::Refused(reason)) if reason.contains("[SERVERBUG]") => {
+                Err(ImportError::Later(reason))
+            }
             Err(e) => Err(e),
         }
     }
@@ -277,7 +291,8 @@ impl OwnMailbox {
         let answer = self.session.ask("GETQUOTAROOT INBOX").await.and_then(|answer| answer.all("QUOTA"));
         Ok(unless_refused(answer)?.iter().flatten().any(|resources| match resources.items() {
             [name, used, limit, ..] if name.is("STORAGE") => {
-                let [used_kib, limit_kib] = [used, limit].map(|n| n.text().parse::<u64>().unwrap_or(0));
+                let used_kib = used.text().parse::<u64>().unwrap_or(0);
+                let limit_kib = limit.text().parse::<u64>().unwrap_or(0);
                 let free_kib = limit_kib.saturating_sub(used_kib);
                 free_kib > limit_kib / 10 && bytes as u64 / 1024 >= free_kib
             }

@@ -8,7 +8,7 @@ const XZ: &[u8] = b"\xfd7zXZ\0";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 const DOVECOT_LZ4: &[u8] = b"Dovecot-LZ4\x0d\x2a\x9b\xc5";
 
-/// Dovecot writes chunks of 64 KiB, and reads none above this.
+/// The largest chunk of LZ4 that Dovecot reads. It writes chunks of 64 KiB.
 const LZ4_CHUNK_MAX: usize = 1 << 20;
 
 /// The content of a file, unpacked if it is compressed.
@@ -31,7 +31,7 @@ pub fn unpacked<'a>(mut file: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a
     })
 }
 
-/// ruzstd's own reader ends after the first frame.
+/// Reads all frames of Zstandard. ruzstd's own reader ends after the first.
 struct Zstd<R> {
     file: R,
     frame: ruzstd::decoding::FrameDecoder,
@@ -47,6 +47,7 @@ impl<R: BufRead> Read for Zstd<R> {
                 }
                 self.frame.reset(&mut self.file).map_err(io::Error::other)?;
             }
+
             let one_block = ruzstd::decoding::BlockDecodingStrategy::UptoBlocks(1);
             let has_ended = self.frame.decode_blocks(&mut self.file, one_block).map_err(io::Error::other)?;
             self.is_in_frame = !has_ended;
@@ -55,8 +56,8 @@ impl<R: BufRead> Read for Zstd<R> {
     }
 }
 
-/// Dovecot's own framing: after the mark comes the largest size of an unpacked chunk, and then each chunk as its length
-/// and a block of LZ4.
+/// Dovecot's own framing: after the mark comes the largest size of an unpacked chunk, and then each chunk as its
+/// length and a block of LZ4.
 struct DovecotLz4<R> {
     file: R,
     chunk_max: usize,

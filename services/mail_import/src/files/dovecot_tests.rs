@@ -33,6 +33,7 @@ impl OldServer {
             std::os::unix::process::CommandExt::uid(&mut shell, 65534);
             std::os::unix::process::CommandExt::gid(&mut shell, 65534);
         }
+
         shell
             .args(["-ec", &script])
             .current_dir(self.0.path())
@@ -50,7 +51,7 @@ impl OldServer {
     }
 }
 
-/// It has several chunks, of which some can't be compressed.
+/// A message of several chunks, of which some can't be compressed.
 fn long_message() -> Vec<u8> {
     let mut noise = vec![0; 150_000];
     blake3::Hasher::new().finalize_xof().fill(&mut noise);
@@ -60,7 +61,7 @@ fn long_message() -> Vec<u8> {
 
 fn only_entry(path: &Path) -> FileEntry {
     let files = survey(path).unwrap();
-    let mut all = Vec::from_iter(files.files.iter().flat_map(|file| entries(&files, file)));
+    let mut all: Vec<_> = files.files.iter().flat_map(|file| entries(&files, file)).collect();
     assert_eq!((all.len(), count_messages(&files)), (1, 1));
     all.remove(0)
 }
@@ -82,6 +83,7 @@ fn what_dovecot_has_compressed_is_unpacked_unless_it_is_cut_off() {
         if method == "xz" {
             server.run("for file in Maildir/new/*; do xz <$file >packed; mv packed $file; done");
         }
+
         let stored = fs::read(&file).unwrap();
         assert!(stored.len() < long_message().len() / 2, "{method}");
         assert_is_long_message(&server.path("Maildir"));
@@ -94,7 +96,7 @@ fn what_dovecot_has_compressed_is_unpacked_unless_it_is_cut_off() {
 
 #[test]
 fn what_dovecot_has_encrypted_is_left_behind_with_a_hint_that_works() {
-    // As mailcow sets it up.
+    // These are the settings of mailcow.
     let settings = "zlib_save = lz4\nmail_crypt_save_version = 2\n\
                     mail_crypt_global_private_key = <private.pem\nmail_crypt_global_public_key = <public.pem";
     let server = OldServer::new("zlib mail_crypt", settings);
@@ -102,13 +104,14 @@ fn what_dovecot_has_encrypted_is_left_behind_with_a_hint_that_works() {
         "openssl ecparam -name prime256v1 -genkey | openssl pkey -out private.pem
          openssl pkey -in private.pem -pubout -out public.pem",
     );
+
     let file = server.deliver(&long_message());
     for path in [server.path("Maildir"), file] {
         assert!(matches!(only_entry(&path), FileEntry::Encrypted(_)));
     }
 
     // Without a running server `doveadm` can't look a user up, and takes the one in its environment.
-    let command = DECRYPTION_HINT.split('`').find(|words| words.starts_with("doveadm")).unwrap();
+    let command = DECRYPTION_HINT.split('`').find(|part| part.starts_with("doveadm")).unwrap();
     server.run(&command.replace(" -u USER", "").replace("/tmp", "$HOME"));
     assert_is_long_message(&server.path("decrypted"));
 }

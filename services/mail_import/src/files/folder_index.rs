@@ -21,10 +21,11 @@ const COLUMNS: [&str; 9] = [
     "numMsgs",
     "expungedBytes",
 ];
+
 /// Bits of `nsMsgFolderFlags`.
 const SAVED_SEARCH: u64 = 0x20;
 const IMAP: u64 = 0x2000;
-const USES: [(u64, &str); 6] = [
+const SPECIAL_USES: [(u64, &str); 6] = [
     (0x1000, INBOX),
     (0x100, "Trash"),
     (0x200, "Sent"),
@@ -35,7 +36,7 @@ const USES: [(u64, &str); 6] = [
 
 #[derive(Debug, Clone)]
 struct IndexedMessage {
-    /// `None`: it is marked as deleted.
+    /// The message's flags, or `None` if it is marked as deleted.
     flags: Option<Vec<String>>,
     is_found: bool,
 }
@@ -48,8 +49,8 @@ pub struct FolderIndex {
     messages: Vec<IndexedMessage>,
     by_offset: HashMap<u64, usize>,
     by_id: HashMap<String, Vec<usize>>,
-    /// The size of the deleted messages that are still to come in the mbox; 0 if the index disagrees with its own count.
-    /// Unlisted messages beyond that may be newer than the index.
+    /// The size of the deleted messages that are still to come in the mbox; 0 if the index disagrees with its own
+    /// count. Unlisted messages beyond that may be newer than the index.
     deleted_bytes: u64,
     unlisted_left_out: u64,
     unlisted_copied: u64,
@@ -73,7 +74,8 @@ impl FolderIndexes {
 }
 
 impl FolderIndex {
-    /// The index beside an mbox, which itself need not exist. `None`: there is none, or an empty one.
+    /// Reads the index beside an mbox, which itself need not exist. Returns `None` if there is no index, or an empty
+    /// one.
     fn beside(mbox: &Path) -> io::Result<Option<Self>> {
         let mut path = mbox.as_os_str().to_owned();
         path.push(".msf");
@@ -93,6 +95,7 @@ impl FolderIndex {
             return Ok(None);
         };
         let rows = store.first_table("ns:msg:db:row:scope:msgs:all");
+
         let number = |column: &str| folder.number(column).unwrap_or(0);
         let mut index = Self {
             bits: number("flags"),
@@ -104,9 +107,12 @@ impl FolderIndex {
         if !index.is_of_imap() {
             return Ok(Some(index));
         }
+
         for (at, row) in rows.into_iter().enumerate() {
             let offset = row.text("storeToken").parse::<u64>().ok().or_else(|| row.number("msgOffset"));
-            index.by_offset.extend(offset.map(|offset| (offset, at)));
+            if let Some(offset) = offset {
+                index.by_offset.insert(offset, at);
+            }
             index.by_id.entry(row.text("message-id")).or_default().push(at);
             let flags = mozilla_flags(row.number("flags").unwrap_or(0), &row.text("keywords"));
             index.messages.push(IndexedMessage { flags, is_found: false });
@@ -114,7 +120,7 @@ impl FolderIndex {
         Ok(Some(index))
     }
 
-    /// Local folders keep their flags and deletions in the mbox.
+    /// Whether the folder belongs to an IMAP account. Local folders keep their flags and deletions in the mbox.
     pub fn is_of_imap(&self) -> bool {
         self.bits & (IMAP | SAVED_SEARCH) == IMAP
     }
@@ -123,7 +129,7 @@ impl FolderIndex {
         !self.messages.is_empty()
     }
 
-    /// The folder's own name. That of its file ends in a hash if a file system might refuse the real one.
+    /// The folder's own name. The name of its file ends in a hash if a file system might refuse the real one.
     pub fn name(&self, of_file: &str, is_at_top: bool) -> String {
         if !self.is_of_imap() {
             let is_hashed = of_file.bytes().rev().take_while(u8::is_ascii_hexdigit).count() >= 8;
@@ -133,16 +139,19 @@ impl FolderIndex {
                 of_file.into()
             };
         }
-        let special = USES.iter().find(|(bits, _)| is_at_top && self.bits & bits != 0).map(|(_, name)| *name);
+
+        let special =
+            SPECIAL_USES.iter().find(|(bits, _)| is_at_top && self.bits & bits != 0).map(|(_, name)| *name);
         let online = self.online_name.rsplit('/').find(|name| !name.is_empty());
         folder_name::decode(special.or(online).unwrap_or(of_file))
     }
 
-    /// The message at this offset of the mbox, with its flags; `None`: it was deleted.
+    /// Gives the message at this offset of the mbox its flags. Returns `None` if it was deleted.
     pub fn with_status(&mut self, offset: u64, message: OldMessage) -> Option<OldMessage> {
         let field = header(&message.bytes, "Message-ID").unwrap_or_default();
         let id = field.split(['<', '>']).nth(1).unwrap_or(&field);
         let at_offset = self.by_offset.get(&offset).copied();
+
         // An ID may be missing or repeated, and offsets are wrong once the file's line ends were converted.
         let at = match self.by_id.get(id) {
             Some(same) if !at_offset.is_some_and(|at| same.contains(&at)) => {
@@ -150,6 +159,7 @@ impl FolderIndex {
             }
             _ => at_offset,
         };
+
         let Some(at) = at else {
             let size = message.bytes.len() as u64;
             // Line ends and quoting make Thunderbird's count differ a little.
@@ -161,11 +171,12 @@ impl FolderIndex {
             self.unlisted_copied += 1;
             return labels::with_status(message);
         };
+
         self.messages[at].is_found = true;
         Some(OldMessage { flags: self.messages[at].flags.clone()?, ..message })
     }
 
-    /// Once the mbox is read: what became of the messages that only it has.
+    /// Describes what became of the messages that only the mbox has. Call it once the mbox is read.
     pub fn about_unlisted(&self) -> Vec<String> {
         let outcomes = [
             (self.unlisted_copied, "copied, but their flags may be wrong"),
@@ -180,7 +191,7 @@ impl FolderIndex {
         outcomes.into_iter().filter(|(count, _)| *count > 0).map(note).collect()
     }
 
-    /// Once the mbox is read: what to do about the messages that it lacks.
+    /// Advises what to do about the messages that the mbox lacks. Call it once the mbox is read.
     pub fn about_missing(&self) -> Option<String> {
         let missing =
             self.messages.iter().filter(|listed| !listed.is_found && listed.flags.is_some()).count();

@@ -25,7 +25,7 @@ pub fn is_maildir(path: &Path) -> bool {
     path.join("cur").is_dir() || (path.join("new").is_dir() && path.join("tmp").is_dir())
 }
 
-/// Oldest first.
+/// Lists the messages of a folder, the oldest first.
 pub fn list(folder: &Path) -> io::Result<Vec<MaildirMessage>> {
     let keywords = keywords(folder)?;
     let mut messages = Vec::new();
@@ -36,24 +36,33 @@ pub fn list(folder: &Path) -> io::Result<Vec<MaildirMessage>> {
             if name.starts_with('.') {
                 continue;
             }
-            // The colon before `2,` is another sign where a file system has none.
-            let info = name.rsplit_once("2,").map(|(_, letters)| letters);
-            let letters = info.filter(|letters| letters.chars().all(|c| c.is_ascii_alphabetic()));
-            let flag = |letter: char| {
-                let system =
-                    LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, flag)| (*flag).to_owned());
-                system.or_else(|| Some(keywords.iter().find(|(known, _)| *known == letter)?.1.clone()))
-            };
-            let seconds = name.split(['.', '_']).next().filter(|digits| (9..=10).contains(&digits.len()));
             messages.push(MaildirMessage {
                 path: entry.path(),
-                flags: letters.unwrap_or_default().chars().filter_map(flag).collect(),
-                delivered: seconds.and_then(|digits| Timestamp::from_second(digits.parse().ok()?).ok()),
+                flags: flags_in_name(&name, &keywords),
+                delivered: time_in_name(&name),
             });
         }
     }
+
     messages.sort_by(|a, b| (a.delivered, &a.path).cmp(&(b.delivered, &b.path)));
     Ok(messages)
+}
+
+fn flags_in_name(name: &str, keywords: &[(char, String)]) -> Vec<String> {
+    // The colon before `2,` is another sign where a file system has none.
+    let info = name.rsplit_once("2,").map(|(_, letters)| letters);
+    let letters = info.filter(|letters| letters.chars().all(|c| c.is_ascii_alphabetic()));
+
+    let flag = |letter: char| {
+        let system = LETTERS.iter().find(|(known, _)| *known == letter).map(|(_, flag)| (*flag).to_owned());
+        system.or_else(|| Some(keywords.iter().find(|(known, _)| *known == letter)?.1.clone()))
+    };
+    letters.unwrap_or_default().chars().filter_map(flag).collect()
+}
+
+fn time_in_name(name: &str) -> Option<Timestamp> {
+    let seconds = name.split(['.', '_']).next().filter(|digits| (9..=10).contains(&digits.len()))?;
+    Timestamp::from_second(seconds.parse().ok()?).ok()
 }
 
 /// Dovecot's keywords by their letters.

@@ -5,9 +5,9 @@ use jiff::Timestamp;
 use std::io::{self, BufRead, Read, Seek, SeekFrom};
 use thermidor_imap::MESSAGE_MAX;
 
-/// A longer line is read in pieces.
-const PIECE_MAX: u64 = 64 << 10;
-/// So much is read to see whether a Content-Length ends before a separator.
+/// A line that is longer than this is read in chunks.
+const CHUNK_MAX: u64 = 64 << 10;
+/// How many bytes are read to see whether a Content-Length ends before a separator.
 const AHEAD_MAX: u64 = 1024;
 
 pub struct MboxMessage {
@@ -15,7 +15,7 @@ pub struct MboxMessage {
     pub line: u64,
     /// Where that line begins in the file.
     pub offset: u64,
-    /// Without folder and flags. One that is too large is cut off after the limit.
+    /// The message, without folder and flags. One that is too large is cut off after the limit.
     pub message: OldMessage,
     /// Whether only its Content-Length has kept it from being split.
     pub spans_separator: bool,
@@ -62,7 +62,7 @@ pub struct MboxReader<R> {
     ready: Vec<MboxMessage>,
 }
 
-/// Without the byte order mark and the empty lines that an editor may have put first.
+/// Strips the byte order mark and the empty lines that an editor may have put first.
 pub fn without_preamble(text: &[u8]) -> &[u8] {
     text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text).trim_ascii_start()
 }
@@ -74,6 +74,7 @@ fn separator_date(line: &[u8]) -> Option<Timestamp> {
     let at = words
         .iter()
         .rposition(|word| word.contains(':') && word.starts_with(|c: char| c.is_ascii_digit()))?;
+
     let [.., month, day] = &words[..at] else { return None };
     let time = words[at];
     let rest = &words[at + 1..];
@@ -103,7 +104,8 @@ fn is_separator(line: &[u8], is_before_header: bool) -> bool {
     (is_before_header && is_undated) || separator_date(line).is_some()
 }
 
-/// Gmail and Thunderbird write none, so in their files it is the sender's.
+/// The Content-Length of a header, if it can be trusted. Gmail and Thunderbird write none, so in their files it is the
+/// sender's.
 fn content_length(head: &[u8]) -> Option<u64> {
     let is_foreign = ["X-GM-THRID", "X-Gmail-Labels", "X-Mozilla-Status"]
         .into_iter()
@@ -127,16 +129,16 @@ impl<R: BufRead + Seek> MboxReader<R> {
         Self { from, lines: 0, offset: 0, next: None, ready: Vec::new() }
     }
 
-    /// Returns false at the end of the file.
-    fn piece(&mut self, piece: &mut Vec<u8>) -> io::Result<bool> {
-        piece.clear();
-        let read = (&mut self.from).take(PIECE_MAX).read_until(b'\n', piece)?;
-        self.lines += u64::from(piece.ends_with(b"\n"));
+    /// Reads a line, or a part of a long one. Returns false at the end of the file.
+    fn read_chunk(&mut self, chunk: &mut Vec<u8>) -> io::Result<bool> {
+        chunk.clear();
+        let read = (&mut self.from).take(CHUNK_MAX).read_until(b'\n', chunk)?;
+        self.lines += u64::from(chunk.ends_with(b"\n"));
         self.offset += read as u64;
         Ok(read > 0)
     }
 
-    /// For the line that was read last.
+    /// Makes a separator of the line that was read last.
     fn separator(&self, text: &[u8]) -> MboxSeparator {
         MboxSeparator { text: text.to_vec(), line: self.lines, offset: self.offset - text.len() as u64 }
     }
@@ -157,6 +159,7 @@ impl<R: BufRead + Seek> MboxReader<R> {
             self.from.seek(SeekFrom::Start(self.offset))?;
             return Ok(None);
         }
+
         let body = self.bytes_at(start.offset, end - start.offset)?;
         self.lines = start.lines + body.iter().filter(|byte| **byte == b'\n').count() as u64;
         self.offset = end;
@@ -169,60 +172,81 @@ impl<R: BufRead + Seek> MboxReader<R> {
         if let Some(ready) = self.ready.pop() {
             return Ok(Some(ready));
         }
-        let mut piece = Vec::new();
+
+        let mut chunk = Vec::new();
+        // The file's first line that is not empty is its first separator.
         if self.lines == 0 {
-            while self.next.is_none() && self.piece(&mut piece)? {
-                let first = without_preamble(&piece);
+            while self.next.is_none() && self.read_chunk(&mut chunk)? {
+                let first = without_preamble(&chunk);
                 self.next = (!first.is_empty()).then(|| self.separator(first));
             }
         }
         let Some(separator) = self.next.take() else { return Ok(None) };
+
         let mut bytes = Vec::<u8>::new();
         let mut begins_line = true;
-        let mut empty_line = 0;
+        let mut empty_line_bytes = 0;
         let mut cuts: Vec<(usize, MboxSeparator)> = Vec::new();
         let mut possible_cut: Option<(usize, MboxSeparator)> = None;
         let mut body_start = None::<BodyStart>;
         let mut is_length_tried = false;
         let mut spans_separator = false;
-        while self.piece(&mut piece)? {
-            cuts.extend(possible_cut.take().filter(|_| piece.contains(&b':') && begins_field(&piece)));
-            if begins_line && piece.starts_with(b"From ") {
+
+        while self.read_chunk(&mut chunk)? {
+            // An undated `From ` line separates two messages only if a header field follows it.
+            if let Some(cut) = possible_cut.take()
+                && chunk.contains(&b':')
+                && begins_field(&chunk)
+            {
+                cuts.push(cut);
+            }
+
+            if begins_line && chunk.starts_with(b"From ") {
+                // A Content-Length may show that this line is a part of the body.
                 if let Some(start) = &body_start
                     && cuts.is_empty()
-                    && is_separator(&piece, true)
+                    && is_separator(&chunk, true)
                     && !std::mem::replace(&mut is_length_tried, true)
                     && let Some(body) = self.counted_body(&bytes[..start.header_bytes], start)?
                 {
-                    (begins_line, empty_line, spans_separator) = (body.ends_with(b"\n"), 0, true);
+                    begins_line = body.ends_with(b"\n");
+                    empty_line_bytes = 0;
+                    spans_separator = true;
                     bytes.truncate(start.header_bytes);
                     bytes.extend(body);
                     continue;
                 }
-                let may_cut = separator.may_be_followed_by(&piece);
+
+                let may_cut = separator.may_be_followed_by(&chunk);
                 let is_full = bytes.len() > MESSAGE_MAX;
-                let may_end = empty_line > 0 || (may_cut && is_full);
-                if is_separator(&piece, may_end && begins_field(self.from.fill_buf()?)) {
-                    self.next = Some(self.separator(&piece));
+                let may_end = empty_line_bytes > 0 || (may_cut && is_full);
+                if is_separator(&chunk, may_end && begins_field(self.from.fill_buf()?)) {
+                    self.next = Some(self.separator(&chunk));
                     break;
                 }
-                possible_cut = (may_cut && !is_full).then(|| (bytes.len(), self.separator(&piece)));
+                possible_cut = (may_cut && !is_full).then(|| (bytes.len(), self.separator(&chunk)));
             }
-            empty_line = if begins_line && without_line_end(&piece).is_empty() { piece.len() } else { 0 };
+
+            empty_line_bytes =
+                if begins_line && without_line_end(&chunk).is_empty() { chunk.len() } else { 0 };
             let start = cuts.last().map_or(0, |(at, cut)| at + cut.text.len());
             // The margin keeps a message that was cut off above the limit.
-            if bytes.len() - start <= MESSAGE_MAX + PIECE_MAX as usize {
-                let marks = usize::from(begins_line && quoted_from(&piece).is_some());
-                bytes.extend_from_slice(&piece[marks..]);
+            if bytes.len() - start <= MESSAGE_MAX + CHUNK_MAX as usize {
+                let marks = usize::from(begins_line && quoted_from(&chunk).is_some());
+                bytes.extend_from_slice(&chunk[marks..]);
             }
-            if empty_line > 0 && body_start.is_none() {
+
+            if empty_line_bytes > 0 && body_start.is_none() {
                 body_start =
                     Some(BodyStart { header_bytes: bytes.len(), lines: self.lines, offset: self.offset });
             }
-            begins_line = piece.ends_with(b"\n");
+            begins_line = chunk.ends_with(b"\n");
         }
-        bytes.truncate(bytes.len() - empty_line);
+
+        // The empty line before a separator is no part of the message.
+        bytes.truncate(bytes.len() - empty_line_bytes);
         let former_print = (!cuts.is_empty()).then(|| fingerprint(&bytes));
+
         for (at, cut) in cuts.into_iter().rev() {
             let text = bytes.split_off(at + cut.text.len());
             bytes.truncate(at);

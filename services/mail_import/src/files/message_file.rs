@@ -10,7 +10,7 @@ use thermidor_imap::MESSAGE_MAX;
 /// What Dovecot's plugin mail_crypt writes first.
 const ENCRYPTED: &[u8] = b"CRYPTED\x03\x07";
 
-/// For mail that only the old server has the keys of.
+/// The advice for mail to which only the old server has the keys.
 pub const DECRYPTION_HINT: &str = "import from the old server by IMAP, with `--from HOST`. Or make a decrypted copy on \
     that server, and import the copy: `doveadm -o plugin/mail_crypt_save_version=0 backup -u USER maildir:/tmp/decrypted`";
 
@@ -78,13 +78,14 @@ pub fn read_message(file: &File) -> Result<Vec<u8>, NotAMessage> {
     if !is_message(message) {
         return Err(NotAMessage::of(&text));
     }
+
     if text.len() <= MESSAGE_MAX {
         text.drain(..text.len() - message.len());
     }
     Ok(text)
 }
 
-/// Without the `From ` line that some programs write before a single message too.
+/// Strips the `From ` line that some programs write before a single message too.
 fn without_envelope(text: &[u8]) -> &[u8] {
     let text = without_preamble(text);
     match text.iter().position(|byte| *byte == b'\n') {

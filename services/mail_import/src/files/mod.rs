@@ -33,16 +33,16 @@ pub enum FileReport<'a> {
     LeftBehind(&'a str),
     /// What was just left behind is encrypted: see [`DECRYPTION_HINT`].
     Encrypted,
-    /// Worth knowing, but no failure.
+    /// Something worth knowing that is no failure.
     Note(&'a str),
 }
 
 /// What a file holds next.
 #[derive(Debug)]
 enum FileEntry {
-    /// With its place, for people.
+    /// A message, with a description for people of where it was found.
     Message(String, OldMessage),
-    /// The mail program had deleted it, and not yet compacted the file.
+    /// A message that the mail program had deleted without compacting the file.
     Deleted,
     Unreadable(String),
     Encrypted(String),
@@ -55,19 +55,19 @@ impl FileEntry {
     }
 }
 
-/// Messages that are stored together, and the place of each.
+/// Messages that are stored together, and where each was found.
 #[derive(Default)]
 struct FileGroup {
-    places: Vec<String>,
+    locations: Vec<String>,
     messages: Vec<OldMessage>,
     bytes: usize,
 }
 
 impl FileGroup {
     /// Returns whether the group is full.
-    fn add(&mut self, place: String, message: OldMessage) -> bool {
+    fn add(&mut self, location: String, message: OldMessage) -> bool {
         self.bytes += message.bytes.len();
-        self.places.push(place);
+        self.locations.push(location);
         self.messages.push(message);
         self.messages.len() >= GROUP_MAX || self.bytes >= GROUP_BYTES_MAX
     }
@@ -86,8 +86,12 @@ impl FileGroup {
             }
             match own.offer(message, round, counts).await {
                 Ok(()) => {}
-                Err(ImportError::Refused(why)) => {
-                    leave(left_behind(&self.places[index], &message.bytes, &why), counts, report);
+                Err(ImportError::Refused(reason)) => {
+                    leave_behind(
+                        left_behind(&self.locations[index], &message.bytes, &reason),
+                        counts,
+                        report,
+                    );
                 }
                 Err(e) => return Err(e),
             }
@@ -96,7 +100,7 @@ impl FileGroup {
     }
 }
 
-fn leave(what: String, counts: &mut ImportCounts, report: &mut impl FnMut(FileReport<'_>)) {
+fn leave_behind(what: String, counts: &mut ImportCounts, report: &mut impl FnMut(FileReport<'_>)) {
     report(FileReport::LeftBehind(&what));
     counts.leave_behind(what);
 }
@@ -111,35 +115,39 @@ pub async fn copy_files(
     let round = format!("files/{}", rand::random::<u64>());
     let mut deleted = 0;
     let round = (!files.is_gmail).then_some(round.as_str());
+
     for folder in &files.empty_folders {
         own.make_folder_once(folder).await?;
     }
+
     let mut unread = files.files.iter().flat_map(|file| entries(files, file)).peekable();
     while unread.peek().is_some() {
         let mut group = FileGroup::default();
         for entry in unread.by_ref() {
             match entry {
-                FileEntry::Message(place, message) => {
-                    let is_full = group.add(place, message);
+                FileEntry::Message(location, message) => {
+                    let is_full = group.add(location, message);
                     if is_full {
                         break;
                     }
                 }
                 FileEntry::Deleted => deleted += 1,
                 FileEntry::Note(what) => report(FileReport::Note(&what)),
-                FileEntry::Unreadable(what) => leave(what, counts, &mut report),
+                FileEntry::Unreadable(what) => leave_behind(what, counts, &mut report),
                 FileEntry::Encrypted(what) => {
-                    leave(what, counts, &mut report);
+                    leave_behind(what, counts, &mut report);
                     report(FileReport::Encrypted);
                 }
             }
         }
+
         let copied = group.copy(own, round, counts, &mut report).await;
-        // After an error too: people make room by deleting what has just come.
+        // The ledger is saved after an error too: people make room by deleting what has just come.
         own.ledger.save().await?;
         copied?;
         report(FileReport::Progress(counts));
     }
+
     own.ledger.save().await?;
     Ok(deleted)
 }
@@ -166,19 +174,19 @@ fn entries<'a>(files: &'a MailFiles, file: &'a MailFile) -> Box<dyn Iterator<Ite
         },
         MailFileKind::NotDownloaded => Box::new(mbox_entries(files, file, io::empty())),
         MailFileKind::Maildir => match maildir::list(path) {
-            Ok(listed) => Box::new(listed.into_iter().map(move |found| {
-                single(&found.path, file, found.flags, |_, changed| {
-                    [found.delivered, changed].into_iter().flatten().min()
+            Ok(listed) => Box::new(listed.into_iter().map(move |message| {
+                single_entry(&message.path, file, message.flags, |_, changed| {
+                    [message.delivered, changed].into_iter().flatten().min()
                 })
             })),
             Err(e) => Box::new(std::iter::once(unreadable(e))),
         },
         MailFileKind::Single => {
             let date = |bytes: &[u8], changed: Option<Timestamp>| header_date(bytes).or(changed);
-            Box::new(std::iter::once(single(path, file, vec!["\\Seen".into()], date)))
+            Box::new(std::iter::once(single_entry(path, file, vec!["\\Seen".into()], date)))
         }
-        MailFileKind::Other(why) => {
-            Box::new(std::iter::once(FileEntry::Unreadable(format!("{}: {why}", path.display()))))
+        MailFileKind::Other(reason) => {
+            Box::new(std::iter::once(FileEntry::Unreadable(format!("{}: {reason}", path.display()))))
         }
     }
 }
@@ -200,25 +208,27 @@ fn mbox_entries(
             (None, vec![FileEntry::Note(about(what))])
         }
     };
+
     let mut reader = mbox::MboxReader::new(BufReader::new(text));
     std::iter::from_fn(move || match reader.next() {
         Some(Ok(found)) => {
-            let place = format!("{}, line {}", file.path.display(), found.line);
+            let location = format!("{}, line {}", file.path.display(), found.line);
             if found.spans_separator {
                 let what =
                     "going by its Content-Length, the `From ` lines in this message are part of its text";
-                remarks.push(FileEntry::Note(format!("{place}: {what}")));
+                remarks.push(FileEntry::Note(format!("{location}: {what}")));
             }
             if !found.message.bytes.is_empty() && !begins_with_field(&found.message.bytes) {
-                return Some(FileEntry::Unreadable(format!("{place}: what follows is no message")));
+                return Some(FileEntry::Unreadable(format!("{location}: what follows is no message")));
             }
+
             let message = in_folder(file, found.message);
             let message = match (index.as_mut(), takeout::labels_of(&message.bytes)) {
                 (Some(index), _) => index.with_status(found.offset, message),
                 (None, Some(labels)) => Some(files.labels().place(message, labels)),
                 (None, None) => labels::with_status(message),
             };
-            Some(message.map_or(FileEntry::Deleted, |message| entry(place, message)))
+            Some(message.map_or(FileEntry::Deleted, |message| message_entry(location, message)))
         }
         Some(Err(e)) => {
             index = None;
@@ -238,31 +248,29 @@ fn in_folder(file: &MailFile, message: OldMessage) -> OldMessage {
     OldMessage { folder: file.folder.clone(), former_folder: file.former_folder.clone(), ..message }
 }
 
-fn entry(place: String, message: OldMessage) -> FileEntry {
+fn message_entry(location: String, message: OldMessage) -> FileEntry {
     if message.bytes.len() > MESSAGE_MAX {
-        return FileEntry::Unreadable(left_behind(&place, &message.bytes, TOO_LARGE));
+        return FileEntry::Unreadable(left_behind(&location, &message.bytes, TOO_LARGE));
     }
-    FileEntry::Message(place, message)
+    FileEntry::Message(location, message)
 }
 
 /// A file that is one message. `date` gets its text, and the time at which the file was changed.
-fn single(
+fn single_entry(
     path: &Path,
     file: &MailFile,
     flags: Vec<String>,
     date: impl FnOnce(&[u8], Option<Timestamp>) -> Option<Timestamp>,
 ) -> FileEntry {
-    let place = path.display().to_string();
+    let location = path.display().to_string();
     match message_and_time(path) {
-        Ok((bytes, changed)) => entry(
-            place,
-            in_folder(
-                file,
-                OldMessage { flags, received: date(&bytes, changed), bytes, ..OldMessage::default() },
-            ),
-        ),
-        Err(e @ NotAMessage::Encrypted) => FileEntry::Encrypted(format!("{place}: {e}")),
-        Err(e) => FileEntry::Unreadable(format!("{place}: {e}")),
+        Ok((bytes, changed)) => {
+            let message =
+                OldMessage { flags, received: date(&bytes, changed), bytes, ..OldMessage::default() };
+            message_entry(location, in_folder(file, message))
+        }
+        Err(e @ NotAMessage::Encrypted) => FileEntry::Encrypted(format!("{location}: {e}")),
+        Err(e) => FileEntry::Unreadable(format!("{location}: {e}")),
     }
 }
 

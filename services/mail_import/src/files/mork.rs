@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::io;
 
 const MAGIC: &[u8] = b"// <!-- <mdb:mork:z v=\"1.4\"/> -->";
-/// Before and after each transaction. In values `$` is escaped.
+/// The mark before and after each transaction. It occurs in no value, because `$` is escaped there.
 const GROUP_MARK: &[u8] = b"@$$";
 
 /// The scope and number of a row or a table.
@@ -26,7 +26,7 @@ pub struct MorkStore<'a> {
 pub struct MorkRow<'a>(Vec<(&'a [u8], &'a [u8])>);
 
 impl MorkRow<'_> {
-    /// Empty if the row has no such column.
+    /// The text in a column, which is empty if the row has no such column.
     pub fn text(&self, column: &str) -> String {
         let cell = self.0.iter().find(|(name, _)| *name == column.as_bytes());
         cell.map(|(_, value)| unescaped(value)).unwrap_or_default()
@@ -60,7 +60,7 @@ fn unescaped(mut value: &[u8]) -> String {
 }
 
 impl<'a> MorkStore<'a> {
-    /// Keeps only the `wanted` columns.
+    /// Parses a file, and keeps only the `wanted` columns.
     pub fn read(text: &'a [u8], wanted: &'a [&'a str]) -> io::Result<Self> {
         let rest = text.strip_prefix(MAGIC).ok_or_else(|| io::Error::other("its format is unknown"))?;
         let mut store = Self { rest, wanted, ..Self::default() };
@@ -96,14 +96,15 @@ impl<'a> MorkStore<'a> {
         }
     }
 
-    fn skips(&mut self, sign: u8) -> bool {
+    /// Consumes the next byte if it is `sign`, and returns whether it was.
+    fn eat(&mut self, sign: u8) -> bool {
         let is_next = self.peek() == Some(sign);
         self.rest = &self.rest[usize::from(is_next)..];
         is_next
     }
 
-    fn sign(&mut self, sign: u8) -> Option<()> {
-        self.skips(sign).then_some(())
+    fn expect_byte(&mut self, sign: u8) -> Option<()> {
+        self.eat(sign).then_some(())
     }
 
     fn number(&mut self) -> Option<u64> {
@@ -112,7 +113,7 @@ impl<'a> MorkStore<'a> {
     }
 
     fn name(&mut self) -> Option<&'a [u8]> {
-        if self.skips(b'^') {
+        if self.eat(b'^') {
             let number = self.number()?;
             return self.names.get(&number).copied();
         }
@@ -121,10 +122,10 @@ impl<'a> MorkStore<'a> {
 
     fn id(&mut self, scope: &'a [u8]) -> Option<MorkId<'a>> {
         let number = self.number()?;
-        Some((if self.skips(b':') { self.name()? } else { scope }, number))
+        Some((if self.eat(b':') { self.name()? } else { scope }, number))
     }
 
-    /// What is left of a cell, without its closing bracket.
+    /// Reads the rest of a cell, and returns it without its closing bracket.
     fn literal(&mut self) -> Option<&'a [u8]> {
         let mut is_escaped = false;
         let value = self.take_while(|byte| {
@@ -132,15 +133,16 @@ impl<'a> MorkStore<'a> {
             is_escaped = !is_escaped && **byte == b'\\';
             goes_on
         });
-        self.sign(b')').map(|()| value)
+        self.expect_byte(b')')?;
+        Some(value)
     }
 
     /// Skips the description of a dictionary, table or row, and returns whether it says that names follow.
     fn description(&mut self, open: u8, close: u8) -> Option<bool> {
         let mut has_names = false;
-        if self.skips(open) {
-            while !self.skips(close) {
-                if self.skips(b'(') {
+        if self.eat(open) {
+            while !self.eat(close) {
+                if self.eat(b'(') {
                     has_names |= self.literal()? == b"a=c";
                 } else {
                     self.rest = self.rest.get(1..)?;
@@ -159,11 +161,12 @@ impl<'a> MorkStore<'a> {
         }
     }
 
-    /// A transaction that was aborted or never finished is skipped.
+    /// Reads the mark of a transaction. A transaction that was aborted or never finished is skipped.
     fn group_mark(&mut self) -> Option<()> {
         self.rest = self.rest.strip_prefix(GROUP_MARK)?;
         let begins = self.take_while(|byte| **byte != b'@').starts_with(b"{");
-        self.skips(b'@');
+        self.eat(b'@');
+
         if begins {
             let next = self.rest.windows(GROUP_MARK.len()).position(|bytes| bytes == GROUP_MARK);
             let end = &self.rest[next.unwrap_or(self.rest.len())..];
@@ -175,29 +178,31 @@ impl<'a> MorkStore<'a> {
     }
 
     fn dictionary(&mut self) -> Option<()> {
-        self.sign(b'<')?;
+        self.expect_byte(b'<')?;
         let has_names = self.description(b'<', b'>')?;
-        while self.skips(b'(') {
+        while self.eat(b'(') {
             let number = self.number()?;
-            self.sign(b'=')?;
+            self.expect_byte(b'=')?;
             let value = self.literal()?;
             let dictionary = if has_names { &mut self.names } else { &mut self.values };
             dictionary.insert(number, value);
         }
-        self.sign(b'>')
+        self.expect_byte(b'>')
     }
 
     fn table(&mut self) -> Option<()> {
-        self.sign(b'{')?;
-        let starts_anew = self.skips(b'-');
+        self.expect_byte(b'{')?;
+        let starts_anew = self.eat(b'-');
         let id = self.id(b"")?;
-        let mut members = self.tables.remove(&id).filter(|_| !starts_anew).unwrap_or_default();
+        let known = self.tables.remove(&id);
+        let mut members = if starts_anew { BTreeSet::new() } else { known.unwrap_or_default() };
         self.description(b'{', b'}')?;
-        while !self.skips(b'}') {
-            let is_removed = self.skips(b'-');
+
+        while !self.eat(b'}') {
+            let is_removed = self.eat(b'-');
             let row = if self.peek()? == b'[' { self.row(id.0)? } else { self.id(id.0)? };
-            // A new position in the table.
-            if self.skips(b'!') {
+            // `!` gives the row a new position in the table, which is ignored.
+            if self.eat(b'!') {
                 self.number()?;
             }
             if is_removed {
@@ -206,37 +211,42 @@ impl<'a> MorkStore<'a> {
                 members.insert(row);
             }
         }
+
         self.tables.insert(id, members);
         Some(())
     }
 
     fn row(&mut self, scope: &'a [u8]) -> Option<MorkId<'a>> {
-        self.sign(b'[')?;
-        let starts_anew = self.skips(b'-');
+        self.expect_byte(b'[')?;
+        let starts_anew = self.eat(b'-');
         let id = self.id(scope)?;
-        let mut row = self.rows.remove(&id).filter(|_| !starts_anew).unwrap_or_default();
+        let known = self.rows.remove(&id);
+        let mut row = if starts_anew { MorkRow::default() } else { known.unwrap_or_default() };
         self.description(b'[', b']')?;
-        while !self.skips(b']') {
-            let is_removed = self.skips(b'-');
+
+        while !self.eat(b']') {
+            let is_removed = self.eat(b'-');
             let (column, value) = self.cell()?;
             row.0.retain(|(name, _)| *name != column);
             if !is_removed && self.wanted.iter().any(|name| name.as_bytes() == column) {
                 row.0.push((column, value));
             }
         }
+
         self.rows.insert(id, row);
         Some(id)
     }
 
     fn cell(&mut self) -> Option<(&'a [u8], &'a [u8])> {
-        self.sign(b'(')?;
+        self.expect_byte(b'(')?;
         let column = self.name()?;
-        if !self.skips(b'^') {
-            self.skips(b'=');
+        if !self.eat(b'^') {
+            self.eat(b'=');
             return Some((column, self.literal()?));
         }
+
         let (scope, number) = self.id(b"")?;
-        self.sign(b')')?;
+        self.expect_byte(b')')?;
         let dictionary = if scope == b"c" { &self.names } else { &self.values };
         Some((column, dictionary.get(&number).copied()?))
     }

@@ -15,9 +15,9 @@ use std::sync::OnceLock;
 use thermidor_model::restore_part::unescape_folder;
 
 const DEPTH_MAX: usize = 40;
-/// So much of a file is read to tell its kind. Some servers put long fields of their own first.
+/// How much of a file is read to tell its kind. Some servers put long fields of their own first.
 const START_BYTES: u64 = 64 << 10;
-/// So many messages of an mbox tell whether it is a Takeout, in which not all have labels.
+/// How many messages of an mbox are read to tell whether it is a Takeout, in which not all have labels.
 const FIRST_MESSAGES: usize = 5;
 
 /// Indexes and settings that mail programs and servers keep beside the mail.
@@ -43,7 +43,7 @@ pub(super) enum MailFileKind {
     Single,
     /// Thunderbird has an index for this mbox, but has not written the mbox.
     NotDownloaded,
-    /// With the reason why it is not read.
+    /// Any other file, with the reason why it is not read.
     Other(String),
 }
 
@@ -60,7 +60,7 @@ pub(super) struct MailFile {
 #[derive(Clone, Default)]
 struct FolderNames {
     real: Vec<String>,
-    /// As the files are named, which is all that earlier releases read.
+    /// The names of the files, which are all that earlier releases read.
     former: Vec<String>,
 }
 
@@ -71,7 +71,7 @@ impl FolderNames {
         self
     }
 
-    /// With the folder that an mbox or a directory stands for.
+    /// Appends the folder that an mbox or a directory stands for.
     fn with_file(&self, file: &Path, name: &str, indexes: &mut FolderIndexes) -> Self {
         let plain = plain_name(name);
         let is_at_top = self.real.iter().all(|above| folder_name::is_gmail_parent(above));
@@ -91,7 +91,7 @@ pub struct MailFiles {
     pub(super) files: Vec<MailFile>,
     /// Folders to make even if they have no message.
     pub(super) empty_folders: Vec<String>,
-    /// A copy of a mailbox at Gmail, which has a message in the folder of each of its labels.
+    /// Whether this is a copy of a mailbox at Gmail, which has a message in the folder of each of its labels.
     pub(super) is_gmail: bool,
     /// What can't be kept, other than messages.
     notes: Vec<String>,
@@ -99,49 +99,61 @@ pub struct MailFiles {
     is_takeout: bool,
     label_rules: Vec<LabelRule>,
     labels: OnceLock<TakeoutLabels>,
-    /// Links may lead to a folder again.
+    /// The directories that were scanned, because links may lead to one again.
     visited: BTreeSet<PathBuf>,
 }
 
 #[derive(Debug, thiserror::Error)]
 pub enum SurveyError {
     #[error("can't read {}: {why}", .path.display())]
-    Unreadable { path: PathBuf, why: io::Error },
+    Unreadable {
+        path: PathBuf,
+        #[deprecated = "why=>error"]
+        why: io::Error,
+    },
     /// No file has mail; this is the first one.
     #[error("{}: {why}", .path.display())]
-    NotMail { path: PathBuf, why: String },
+    NotMail {
+        path: PathBuf,
+        #[deprecated = "why=>reason"]
+        why: String,
+    },
     #[error("there is no mail in {}", .0.display())]
     Empty(PathBuf),
 }
 
-/// Fails if there is no mail at all.
+/// Finds the mail at a path. Fails if there is none at all.
 pub fn survey(path: &Path) -> Result<MailFiles, SurveyError> {
     let describe = |why| SurveyError::Unreadable { path: path.to_owned(), why };
     let real = fs::canonicalize(path).map_err(describe)?;
     let name = real.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut found = MailFiles::default();
+
+    let mut files = MailFiles::default();
     let top = FolderNames::default();
     if real.is_dir() {
         let named = if name.ends_with(".mbox") { top.with(plain_name(&name)) } else { top };
-        found.folder(path, &named, &name).map_err(describe)?;
+        files.scan_folder(path, &named, &name).map_err(describe)?;
     } else {
-        found.file(path, &name, &top, "");
+        files.scan_file(path, &name, &top, "");
     }
-    if found.files.iter().all(|file| matches!(file.kind, MailFileKind::Other(_))) {
-        return Err(match found.files.first() {
+
+    if files.files.iter().all(|file| matches!(file.kind, MailFileKind::Other(_))) {
+        return Err(match files.files.first() {
             Some(MailFile { path, kind: MailFileKind::Other(why), .. }) => {
                 SurveyError::NotMail { path: path.clone(), why: why.to_string() }
             }
             _ => SurveyError::Empty(path.to_owned()),
         });
     }
-    found.set_takeout_settings_aside();
-    found.files.sort_by_key(|file| (file.folder == folder_name::ARCHIVE, file.folder != folder_name::INBOX));
-    Ok(found)
+
+    files.set_takeout_settings_aside();
+    files.files.sort_by_key(|file| (file.folder == folder_name::ARCHIVE, file.folder != folder_name::INBOX));
+    Ok(files)
 }
 
 impl MailFiles {
-    /// The first call reads through each mbox. One that can't be read is reported when its turn comes.
+    /// Returns the labels of a Takeout. The first call reads through each mbox. One that can't be read is reported
+    /// when its turn comes.
     pub(super) fn labels(&self) -> &TakeoutLabels {
         self.labels.get_or_init(|| {
             let messages = self.mboxes().flat_map(|file| MboxReader::new(BufReader::new(file))).flatten();
@@ -175,13 +187,15 @@ impl MailFiles {
         mboxes.filter_map(|file| File::open(&file.path).ok())
     }
 
-    /// Their folder's name depends on the language.
+    /// Replaces the settings files of a Takeout by notes. They are told by their endings, because their folder's name
+    /// depends on the language.
     fn set_takeout_settings_aside(&mut self) {
         let is_takeout = self
             .mboxes()
             .flat_map(|file| MboxReader::new(BufReader::new(file)).take(FIRST_MESSAGES))
             .any(|read| read.is_ok_and(|found| labels_of(&found.message.bytes).is_some()));
         self.is_takeout = is_takeout;
+
         let is_setting = |file: &mut MailFile| {
             is_takeout
                 && matches!(file.kind, MailFileKind::Other(_))
@@ -194,13 +208,14 @@ impl MailFiles {
 
     /// `path` has the names of the mail folder that the directory stands for. Single messages that are in none go to
     /// the folder `loose`.
-    fn folder(&mut self, directory: &Path, path: &FolderNames, loose: &str) -> io::Result<()> {
+    fn scan_folder(&mut self, directory: &Path, path: &FolderNames, loose: &str) -> io::Result<()> {
         if path.real.len() > DEPTH_MAX {
             return Err(io::Error::other("its folders are nested too deeply"));
         }
         if !self.visited.insert(fs::canonicalize(directory)?) {
             return Ok(());
         }
+
         let is_maildir = is_maildir(directory);
         self.is_gmail |= path.real.iter().any(|name| folder_name::is_gmail_parent(name));
         if is_maildir {
@@ -211,6 +226,7 @@ impl MailFiles {
             }
             self.add(directory, path, MailFileKind::Maildir);
         }
+
         let mut names =
             fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
         names.sort();
@@ -218,14 +234,16 @@ impl MailFiles {
             let inner = directory.join(&name);
             let name = name.to_string_lossy().into_owned();
             if !inner.is_dir() {
-                self.file(&inner, &name, path, loose);
+                self.scan_file(&inner, &name, path, loose);
                 continue;
             }
+
             let is_index =
                 name == "__MACOSX" || name.ends_with(".mozmsgs") || name.starts_with("courierimap");
             if is_index || (is_maildir && ["cur", "new", "tmp"].contains(&name.as_str())) {
                 continue;
             }
+
             let below = match name.strip_prefix('.') {
                 Some(dotted) => dotted
                     .split('.')
@@ -234,17 +252,20 @@ impl MailFiles {
                 None if name == "Maildir" => path.clone(),
                 None => path.with_file(&inner, &name, &mut self.indexes),
             };
-            if let Err(e) = self.folder(&inner, &below, loose) {
+            if let Err(e) = self.scan_folder(&inner, &below, loose) {
                 self.add(&inner, &below, MailFileKind::Other(e.to_string()));
             }
         }
         Ok(())
     }
 
-    fn file(&mut self, file: &Path, name: &str, path: &FolderNames, loose: &str) {
-        if let Some(stem) = name.strip_suffix(".msf").filter(|_| !name.starts_with('.')) {
-            self.index(&file.with_file_name(stem), stem, path);
+    fn scan_file(&mut self, file: &Path, name: &str, path: &FolderNames, loose: &str) {
+        if let Some(stem) = name.strip_suffix(".msf")
+            && !name.starts_with('.')
+        {
+            self.scan_index(&file.with_file_name(stem), stem, path);
         }
+
         let is_index = INDEX_ENDS.iter().any(|end| name.ends_with(end))
             || INDEX_STARTS.iter().any(|start| name.starts_with(start));
         // Apple Mail exports a folder as NAME.mbox/mbox.
@@ -262,10 +283,11 @@ impl MailFiles {
     }
 
     /// Finds a folder of which Thunderbird has only the index.
-    fn index(&mut self, mbox: &Path, name: &str, path: &FolderNames) {
+    fn scan_index(&mut self, mbox: &Path, name: &str, path: &FolderNames) {
         if fs::metadata(mbox).is_ok_and(|about| about.is_dir() || about.len() > 0) {
             return;
         }
+
         let named = path.with_file(mbox, name, &mut self.indexes);
         match self.indexes.load(mbox) {
             None => {}
@@ -292,11 +314,12 @@ fn is_eml(name: &str) -> bool {
     name.to_lowercase().ends_with(".eml") && !name.starts_with("._")
 }
 
-/// `None`: an mbox without messages.
+/// Tells a file's kind from its first bytes. Returns `None` for an mbox without messages.
 fn kind(file: &Path, name: &str) -> io::Result<Option<MailFileKind>> {
     if !fs::metadata(file)?.is_file() {
         return Err(io::Error::other("it is no ordinary file: save the mail in one first"));
     }
+
     let mut start = Vec::new();
     File::open(file)?.take(START_BYTES).read_to_end(&mut start)?;
     let text = without_preamble(&start);
@@ -316,6 +339,6 @@ fn kind(file: &Path, name: &str) -> io::Result<Option<MailFileKind>> {
         NotAMessage::Unknown if text.starts_with(b"From ") => {
             MailFileKind::Other(NotAMessage::Archive.to_string())
         }
-        why => MailFileKind::Other(why.to_string()),
+        reason => MailFileKind::Other(reason.to_string()),
     }))
 }

@@ -30,7 +30,8 @@ const MEANINGS: [LabelMeaning; 9] = [
 ];
 /// The labels in the first columns tell the language.
 const TELLING_COLUMNS: usize = 2;
-/// In lower case, with `;` between columns and `|` between spellings. `*` stands for any ending.
+/// Gmail's labels in each language, in lower case, with `;` between columns and `|` between spellings. `*` stands for
+/// any ending.
 const LANGUAGES: [&str; 8] = [
     "inbox;archived|opened;unread;starred;sent;drafts;trash;spam;important|category *|imap_*",
     "boîte de réception;archivé|archivés|messages archivés|ouvert|ouverts;non lu|non lus;\
@@ -47,7 +48,7 @@ const LANGUAGES: [&str; 8] = [
      ważne|kategoria*",
 ];
 
-/// So many labels are named in a note.
+/// The most labels that are named in a note.
 const LISTED_MAX: usize = 30;
 
 /// `LABEL=MEANING`: what a person says about one of Gmail's labels.
@@ -82,16 +83,16 @@ impl FromStr for LabelRule {
 
 impl LabelRule {
     fn covers(&self, label: &str) -> bool {
-        fits(&self.label.to_lowercase(), &label.to_lowercase())
+        matches_pattern(&self.label.to_lowercase(), &label.to_lowercase())
     }
 }
 
 /// The labels of a whole export.
 #[derive(Debug)]
 pub struct TakeoutLabels {
-    /// How many messages have each.
+    /// How many messages have each label.
     counts: HashMap<String, u64>,
-    /// A word of another language is a person's own label.
+    /// The languages that the export's labels show. A word of another language is a person's own label.
     languages: Vec<&'static str>,
     rules: Vec<LabelRule>,
 }
@@ -101,13 +102,16 @@ pub fn labels_of(message: &[u8]) -> Option<Vec<String>> {
     header(message, "X-Gmail-Labels").map(|labels| split(&decode_text(labels.as_bytes(), utf8_charset)))
 }
 
-fn fits(name: &str, label: &str) -> bool {
-    name.strip_suffix('*').map_or(label == name, |start| label.starts_with(start))
+fn matches_pattern(name: &str, label: &str) -> bool {
+    match name.strip_suffix('*') {
+        Some(start) => label.starts_with(start),
+        None => label == name,
+    }
 }
 
 fn column(language: &str, label: &str) -> Option<usize> {
     let label = label.to_lowercase();
-    language.split(';').position(|names| names.split('|').any(|name| fits(name, &label)))
+    language.split(';').position(|names| names.split('|').any(|name| matches_pattern(name, &label)))
 }
 
 impl TakeoutLabels {
@@ -116,6 +120,7 @@ impl TakeoutLabels {
         for label in labels {
             *counts.entry(label).or_default() += 1;
         }
+
         let mut languages = LANGUAGES.to_vec();
         languages.retain(|language| {
             counts.keys().filter_map(|label| column(language, label)).any(|at| at < TELLING_COLUMNS)
@@ -136,19 +141,27 @@ impl TakeoutLabels {
 
     /// Names the labels that are taken for a person's own. The most frequent come first, as Gmail's are among those.
     pub fn about_own(&self) -> Option<String> {
-        let mut own =
-            Vec::from_iter(self.counts.iter().map(|(label, count)| (Reverse(*count), label.as_str())));
+        let mut own: Vec<_> =
+            self.counts.iter().map(|(label, count)| (Reverse(*count), label.as_str())).collect();
         own.retain(|(_, label)| self.meaning(label).is_none());
+        if own.is_empty() {
+            return None;
+        }
         own.sort_unstable();
-        let listed =
-            own.iter().take(LISTED_MAX).map(|(count, label)| format!("`{}` ({})", printable(label), count.0));
-        let more = (own.len() > LISTED_MAX).then(|| format!("and {} more", own.len() - LISTED_MAX));
-        let list = Vec::from_iter(listed.chain(more)).join(", ");
-        (!own.is_empty())
-            .then(|| format!("these labels are treated as your own, and become folders and keywords: {list}"))
+
+        let mut listed: Vec<_> = own
+            .iter()
+            .take(LISTED_MAX)
+            .map(|(count, label)| format!("`{}` ({})", printable(label), count.0))
+            .collect();
+        if own.len() > LISTED_MAX {
+            listed.push(format!("and {} more", own.len() - LISTED_MAX));
+        }
+        let list = listed.join(", ");
+        Some(format!("these labels are treated as your own, and become folders and keywords: {list}"))
     }
 
-    /// `None`: it is a person's own label.
+    /// What one of Gmail's labels means, or `None` for a person's own label.
     fn meaning(&self, label: &str) -> Option<LabelMeaning> {
         if let Some(rule) = self.rules.iter().find(|rule| rule.covers(label)) {
             return Some(rule.meaning);
@@ -159,8 +172,8 @@ impl TakeoutLabels {
         at.map(|at| MEANINGS[at]).or_else(|| folder_name::special(label).map(LabelMeaning::Folder))
     }
 
-    /// One folder: a special one, or else that of the rarest label, so that an unknown word for "archived" doesn't
-    /// swallow a person's folders. A person's labels also become keywords.
+    /// Gives a message its flags and one folder: a special one, or else that of the rarest label, so that an unknown
+    /// word for "archived" doesn't swallow a person's folders. A person's labels also become keywords.
     pub fn place(&self, mut message: OldMessage, labels: Vec<String>) -> OldMessage {
         let mut special = Vec::new();
         let mut own = Vec::<String>::new();
@@ -174,24 +187,30 @@ impl TakeoutLabels {
                 None => own.push(label),
             }
         }
+
         let first =
             ["Trash", "Junk", "Drafts", INBOX, "Sent"].into_iter().find(|name| special.contains(name));
-        // Of equally rare labels the last: Gmail lists its own first.
+        // Of equally rare labels the last is taken, because Gmail lists its own first.
         let rarest = own.iter().rev().min_by_key(|label| self.counts.get(label.as_str()).copied());
         message.folder = match (first, rarest) {
             (Some(folder), _) => folder.into(),
             (None, Some(label)) => folder_name::from_path(&Vec::from_iter(label.split('/'))),
             (None, None) => ARCHIVE.into(),
         };
-        message.flags.extend(is_read.then(|| "\\Seen".to_owned()));
-        message.flags.extend((first == Some("Drafts")).then(|| "\\Draft".to_owned()));
+
+        if is_read {
+            message.flags.push("\\Seen".to_owned());
+        }
+        if first == Some("Drafts") {
+            message.flags.push("\\Draft".to_owned());
+        }
         let keywords = own.iter().map(|label| label.replace(|c: char| c.is_ascii_control(), "_"));
         message.flags.extend(keywords.map(|keyword| folder_name::encode(&keyword)));
         message
     }
 }
 
-/// At the commas that are not between quotes.
+/// Splits a list of labels at the commas that are not between quotes.
 fn split(labels: &str) -> Vec<String> {
     let mut is_quoted = false;
     let parts = labels.split(|c: char| {

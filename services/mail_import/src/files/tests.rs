@@ -50,6 +50,7 @@ fn an_mbox_is_split_alike_with_any_line_ends_and_a_byte_order_mark() {
         "Subject: 2\n\nno empty line\n",
         "Subject: 3\n\ncut o",
     ];
+
     assert_eq!(texts(mbox), wanted);
     assert_eq!(texts(&format!("\u{feff}\n{mbox}")), wanted);
     assert_eq!(
@@ -93,10 +94,11 @@ fn thunderbirds_folders_keep_their_flags_and_leave_out_what_was_deleted() {
         ("Work.sbd/example.org", &message("0004")),
         ("notes.txt", "buy milk"),
     ]);
-    let mut found = placed(dir.path());
-    found.sort();
+
+    let mut actual = placed(dir.path());
+    actual.sort();
     assert_eq!(
-        found,
+        actual,
         [
             "/notes.txt: it is neither an mbox nor a message",
             "INBOX (\\Seen \\Answered $label1) \"01-Mar-2021 09:00:00 +0000\"",
@@ -119,6 +121,7 @@ fn a_message_of_takeout_goes_to_one_folder() {
     let mbox =
         labels.map(|l| format!("From 1@xxx Mon Mar 01 10:00:00 +0000 2021\r\nX-Gmail-Labels: {l}\r\n\r\n"));
     let dir = tree(&[("Takeout/Mail/All mail Including Spam and Trash.mbox", &mbox.concat())]);
+
     let wanted = [
         "INBOX (Work)",
         "Bills, old/2020 (\\Flagged \\Seen Bills,_old/2020)",
@@ -129,9 +132,9 @@ fn a_message_of_takeout_goes_to_one_folder() {
     assert_eq!(placed(dir.path()), wanted.map(|start| format!("{start} \"01-Mar-2021 10:00:00 +0000\"")));
 }
 
-fn assert_begin(found: &[String], starts: &[&str]) {
-    assert_eq!(found.len(), starts.len(), "{found:#?}");
-    assert!(found.iter().zip(starts).all(|(line, start)| line.starts_with(*start)), "{found:#?}");
+fn assert_begin(actual: &[String], starts: &[&str]) {
+    assert_eq!(actual.len(), starts.len(), "{actual:#?}");
+    assert!(actual.iter().zip(starts).all(|(line, start)| line.starts_with(*start)), "{actual:#?}");
 }
 
 /// The files in `thunderbird` were written by Thunderbird 153.
@@ -150,6 +153,7 @@ fn an_imap_account_of_thunderbird_is_read_with_its_indexes() {
             ("Wer079e8361.msf", include_str!("thunderbird/Wer079e8361.msf")),
             ("Wer079e8361.sbd/Entw&APw-rfe", "From -\nSubject: 1\n"),
         ]);
+
         let wanted = [
             "INBOX (\\Seen)",
             "INBOX ()",
@@ -173,16 +177,16 @@ fn a_doubtful_index_costs_no_message() {
         (INBOX_INDEX.replace("(^A1=4)", "(^A1=6)").as_str(), "They are copied"),
         (INBOX_INDEX.replace("(^A4^BA)", "").as_str(), "They are copied"),
     ] {
-        let found = placed(tree(&[("INBOX", INBOX), ("INBOX.msf", index)]).path());
-        assert_begin(&found[..6], &["INBOX ("; 6]);
-        assert!(found[6].contains(note), "{found:#?}");
+        let actual = placed(tree(&[("INBOX", INBOX), ("INBOX.msf", index)]).path());
+        assert_begin(&actual[..6], &["INBOX ("; 6]);
+        assert!(actual[6].contains(note), "{actual:#?}");
     }
 }
 
 #[test]
 fn mail_that_is_newer_than_the_index_is_not_taken_for_deleted() {
     let inbox = format!("{INBOX}From - Wed Dec 30 03:50:13 2026\nMessage-ID: <o7@old.example>\n\nnew\n");
-    let found = placed(tree(&[("INBOX", inbox.as_str()), ("INBOX.msf", INBOX_INDEX)]).path());
+    let actual = placed(tree(&[("INBOX", inbox.as_str()), ("INBOX.msf", INBOX_INDEX)]).path());
     let wanted = [
         "deleted",
         "deleted",
@@ -191,7 +195,7 @@ fn mail_that_is_newer_than_the_index_is_not_taken_for_deleted() {
         "/INBOX: Thunderbird's index doesn't list 2 of its messages. They are left out",
         "/INBOX: Thunderbird's index doesn't list 1 of its messages. They are copied",
     ];
-    assert_begin(&found[3..], &wanted);
+    assert_begin(&actual[3..], &wanted);
 }
 
 #[test]
@@ -205,7 +209,7 @@ fn a_bare_separator_needs_no_empty_line_before_it() {
 fn takeout_with(labels: &[&str]) -> tempfile::TempDir {
     let message =
         |labels: &&str| format!("From 1@xxx Mon Mar 01 10:00:00 +0000 2021\nX-Gmail-Labels: {labels}\n\n");
-    let mbox = Vec::from_iter(labels.iter().map(message)).concat();
+    let mbox: String = labels.iter().map(message).collect();
     tree(&[("Mail/All.mbox", &mbox), ("Mail/Paramètres/Filtres.json", "{}")])
 }
 
@@ -220,6 +224,7 @@ fn a_takeout_is_read_in_its_own_language() {
     let wanted =
         ["Sent (\\Seen)", "Imp&APQ-ts (\\Seen Imp&APQ-ts)", "INBOX (\\Flagged)", "Concept (\\Seen Concept)"];
     assert_begin(&placed(dir.path()), &wanted);
+
     let files = survey(dir.path()).unwrap();
     let notes = files.notes();
     assert!(
@@ -245,17 +250,19 @@ fn an_unknown_language_swallows_no_folder() {
 fn a_person_can_say_what_the_labels_of_a_takeout_mean() {
     let dir = takeout_with(&["Postilaatikko,Lukematon,Luokka: Foorumit", "Lähetetyt,Tähti,Verot"]);
     let with = |rules: &str| {
-        let rules = Vec::from_iter(rules.split(' ').map(|rule| rule.parse::<LabelRule>().unwrap()));
+        let rules = rules.split(' ').map(|rule| rule.parse::<LabelRule>().unwrap()).collect();
         survey(dir.path()).unwrap().with_label_rules(rules)
     };
+
     let files =
         with("postilaatikko=inbox Lukematon=unread Luokka*=ignore Lähetetyt=sent Tähti=starred").unwrap();
-    let found = Vec::from_iter(entries(&files, &files.files[0]).map(|entry| match entry {
+    let actual = Vec::from_iter(entries(&files, &files.files[0]).map(|entry| match entry {
         FileEntry::Message(_, message) => format!("{} {}", message.folder, message.arguments()),
         other => panic!("{other:?}"),
     }));
-    assert_begin(&found, &["INBOX ()", "Sent (\\Flagged \\Seen Verot)"]);
+    assert_begin(&actual, &["INBOX ()", "Sent (\\Flagged \\Seen Verot)"]);
     assert!(!files.needs_label_rules());
+
     assert!(matches!(with("Posti=inbox"), Err(LabelError::Unused(_))));
     for wrong in ["Verot", "Verot=", "Verot=taxes"] {
         assert!(wrong.parse::<LabelRule>().is_err(), "{wrong}");
@@ -268,19 +275,21 @@ fn a_content_length_counts_only_if_it_ends_where_a_message_can() {
     let body = format!(">From me\n\n{from}Subject: enclosed\n\nthe end\n");
     let message = |length: usize| format!("Content-Length: {length}\n\n{body}");
     let whole = message(body.len());
-    let found = read(tree(&[("Inbox", format!("{from}{whole}\n{from}{whole}").as_str())]).path());
+
+    let actual = read(tree(&[("Inbox", format!("{from}{whole}\n{from}{whole}").as_str())]).path());
     let [
         FileEntry::Message(_, first),
         FileEntry::Message(place, last),
         FileEntry::Note(_),
         FileEntry::Note(_),
-    ] = &found[..]
+    ] = &actual[..]
     else {
-        panic!("{found:?}")
+        panic!("{actual:?}")
     };
     assert_eq!(first.bytes, whole.as_bytes());
     assert_eq!(last.bytes, whole.as_bytes());
     assert!(place.ends_with("line 11"), "{place}");
+
     for wrong in [
         message(0),
         message(body.len() - 4),
@@ -325,7 +334,7 @@ fn single_messages_go_to_the_folder_that_they_are_in() {
 fn what_is_no_mail_is_refused_with_what_to_do() {
     let dir =
         tree(&[("a.zip", "PK\x03\x04"), ("a.pst", "!BDN"), ("mac", "From a\rb: c\r"), ("empty/Inbox", "")]);
-    for (name, words) in [
+    for (name, expected) in [
         ("a.zip", "a.zip: it is an archive: unpack it first"),
         ("a.pst", "readpst"),
         ("mac", "CR alone"),
@@ -333,7 +342,7 @@ fn what_is_no_mail_is_refused_with_what_to_do() {
         ("missing", "can't read"),
     ] {
         let refusal = survey(&dir.path().join(name)).unwrap_err().to_string();
-        assert!(refusal.contains(words), "{refusal}");
+        assert!(refusal.contains(expected), "{refusal}");
     }
 }
 
@@ -356,6 +365,7 @@ fn only_what_is_a_message_is_imported_wherever_it_lies() {
         "Subject: \0\x01",
         "2 M1e C5f8d\n\x01\x02N 0000\nSubject: in dbox\n",
     ];
+
     for name in ["cur/1614592800.M1.host:2,S", "one.eml", "loose"] {
         for (text, is_message) in
             messages.map(|it| (it, true)).into_iter().chain(others.map(|it| (it, false)))
@@ -368,6 +378,6 @@ fn only_what_is_a_message_is_imported_wherever_it_lies() {
 
     let from = "From a@b Mon Mar  1 10:00:00 2021\n";
     let mbox = format!("{from}\x01\x02\n\n{from}Subject: 2\n\n\n{from}>{from}Subject: 3\n");
-    let found = placed(tree(&[("Inbox", mbox.as_str())]).path());
-    assert_begin(&found, &["/Inbox, line 1: what follows is no message", "INBOX (", "INBOX ("]);
+    let actual = placed(tree(&[("Inbox", mbox.as_str())]).path());
+    assert_begin(&actual, &["/Inbox, line 1: what follows is no message", "INBOX (", "INBOX ("]);
 }
