@@ -27,7 +27,7 @@ struct StatusParts;
 
 impl Ask for StatusParts {
     type Table = Request;
-    type Answer = Status;
+    type Response = Status;
 
     fn into_table(self) -> Request {
         request::Status.into_table()

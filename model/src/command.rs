@@ -4,7 +4,7 @@
 use crate::auto_update::AutoUpdateChange;
 use crate::backup::{BackupRecord, Subject};
 use crate::energy_ledger::Ledger;
-use crate::folder_look::KnownFolder;
+use crate::folder_observation::KnownFolder;
 use crate::friends::{FriendIdentity, KitClaim, KitRecord, KitSplit, PairingInvitation, PublicKey};
 use crate::mail::MailChange;
 use crate::mail::own_certificate::OwnCertificate;
@@ -142,6 +142,7 @@ pub enum Command {
     /// Clears the targets that have ended.
     EndTargets,
     /// Records a person's request to move a service to this radiator.
+    #[deprecated = "Wish=>RequestMove"]
     Wish {
         service: ServiceName,
         to: NodeId,
@@ -168,12 +169,14 @@ pub enum Command {
         due: bool,
     },
     /// A radiator has started a container of a service in this epoch.
+    #[deprecated = "NoteRun=>RecordRun"]
     NoteRun {
         service: ServiceName,
         node: NodeId,
         epoch: u64,
     },
     /// The active reports that a job service has exited with code 0, and that its writes are on the replicas.
+    #[deprecated = "NoteCompletion=>RecordCompletion"]
     NoteCompletion {
         service: ServiceName,
         run: crate::completion::JobRun,
@@ -209,6 +212,7 @@ pub enum Command {
         order: UpdateOrder,
     },
     /// A member reports that its switch to a release of Thermidor has ended.
+    #[deprecated = "NoteUpgrade=>RecordUpgrade"]
     NoteUpgrade {
         node: NodeId,
         release: String,
@@ -216,6 +220,7 @@ pub enum Command {
         error: Option<String>,
     },
     /// A move that a person asked for is done, or given up.
+    #[deprecated = "ForgetWish=>ForgetMoveRequest"]
     ForgetWish {
         service: ServiceName,
         /// The radiator that was asked for.
@@ -429,19 +434,23 @@ pub enum Command {
         sealed: Sealed,
     },
     /// Records the URL of the web server's ACME account.
+    #[deprecated = "NoteAcmeAccount=>RecordAcmeAccount"]
     NoteAcmeAccount {
         url: String,
     },
     /// Records which DNS records at a name are the home's own from now on. `own` is `None` if none is.
+    #[deprecated = "NoteSiteRecords=>RecordSiteRecords"]
     NoteSiteRecords {
         name: String,
         own: Option<crate::site_dns::OwnRecords>,
     },
     /// Records what the home's gateway offers to do for the home.
+    #[deprecated = "HearGateway=>RecordGatewayOffer"]
     HearGateway {
         offer: crate::gateway::GatewayOffer,
     },
     /// A friend reports a higher generation than the known one.
+    #[deprecated = "HearGeneration=>RecordFriendGeneration"]
     HearGeneration {
         home: HomeName,
         generation: u64,
@@ -460,6 +469,7 @@ pub enum Command {
         sealed: Sealed,
     },
     /// The kit was printed, tried or split.
+    #[deprecated = "NoteKit=>RecordKit"]
     NoteKit {
         /// When it was printed.
         printed_ms: Option<UnixMs>,
@@ -501,6 +511,7 @@ pub enum Command {
         key: PublicKey,
     },
     /// A friend reports a new kit, signed with the known one.
+    #[deprecated = "HearKit=>RecordFriendKit"]
     HearKit {
         home: HomeName,
         claim: KitClaim,
@@ -512,6 +523,7 @@ pub enum Command {
         words: [String; 4],
     },
     /// The result of a backup or a test restore, from the radiator that ran it.
+    #[deprecated = "NoteBackup=>RecordBackup"]
     NoteBackup {
         subject: Subject,
         friend: HomeName,
@@ -526,6 +538,7 @@ pub enum Command {
         order: crate::kept_backups::KeepOrder,
     },
     /// A radiator reports the energy that it has counted beyond its ledger in the state.
+    #[deprecated = "NoteEnergy=>RecordEnergy"]
     NoteEnergy {
         node: NodeId,
         ledger: Ledger,
@@ -567,6 +580,7 @@ pub enum Command {
         moved: Vec<RadiatorName>,
     },
     /// Tells the household, once, that `mqtt:` should say whether Home Assistant is wanted.
+    #[deprecated = "TellOfHomeAssistant=>NotifyOfHomeAssistant"]
     TellOfHomeAssistant,
     ExtendLeases {
         number: u64,
@@ -578,6 +592,7 @@ pub enum Command {
         change: crate::page::PageChange,
     },
     /// Records what is known of an app's folder under `host:`.
+    #[deprecated = "NoteHostFolder=>RecordHostFolder"]
     NoteHostFolder {
         app: ServiceName,
         path: String,

@@ -49,7 +49,7 @@ pub mod energy_ledger;
 pub mod event;
 pub mod failure;
 pub mod fingerprint;
-pub mod folder_look;
+pub mod folder_observation;
 pub mod friends;
 pub mod gateway;
 pub mod gateway_use;

@@ -6,7 +6,7 @@ use crate::backup::{BackupRecord, Subject};
 use crate::base64_bytes::SharedBytes;
 use crate::command::{ActivationReason, Outcome};
 use crate::energy_ledger::RadiatorLedger;
-use crate::folder_look::KnownFolder;
+use crate::folder_observation::KnownFolder;
 use crate::friends::{Friend, KitChange, KitRecord, PairingInvitation};
 use crate::mail::MailRecords;
 use crate::memory::Memory;

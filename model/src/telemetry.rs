@@ -2,7 +2,7 @@
 
 use crate::app_start::PartReport;
 use crate::failure::Failure;
-use crate::folder_look::FolderLook;
+use crate::folder_observation::FolderLook;
 use crate::known_since::KnownSince;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::problem::Problem;

@@ -257,7 +257,7 @@ async fn request_lease(
     client: Arc<HomeClient>,
     request: LeaseRequest,
     timeout: Duration,
-) -> Result<<LeaseRequest as MemberCall>::Answer, String> {
+) -> Result<<LeaseRequest as MemberCall>::Response, String> {
     let body = request.to_bytes().map_err(|e| e.to_string())?;
     let response = client.call_leader(LeaseRequest::NAME, body, Instant::now() + timeout).await;
     let response = response.map_err(|e| match e {
@@ -266,7 +266,7 @@ async fn request_lease(
         e => e.to_string(),
     })?;
 
-    let grant = <LeaseRequest as MemberCall>::Answer::from_bytes(response)
+    let grant = <LeaseRequest as MemberCall>::Response::from_bytes(response)
         .map_err(|e| format!("can't read the leader's answer: {e}"))?;
     client.set_members(grant.members.clone());
     Ok(grant)

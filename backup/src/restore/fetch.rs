@@ -2,11 +2,11 @@
 //! attempt is recorded or believed: each chunk of each file is compared with its hash, and fetched if it differs.
 
 use super::backed_up_databases::{NamedDatabase, record_left_alone};
+use super::chunks::{Chunk, FetchProgress, MissingChunks};
 use super::claim::FolderClaim;
 use super::contents::{Contents, ZEROS, ZEROS_LENGTH, hard_link_key, is_hole};
 use super::damage::{Damage, DamagedFiles};
 use super::metadata;
-use super::pieces::{Chunk, FetchProgress, MissingChunks};
 use super::selection::{Child, Selection, Visitor, walk};
 use crate::restic::ResticError;
 use crate::restic::reader::{Entry, EntryKind, ReadSession};

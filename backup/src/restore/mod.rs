@@ -3,6 +3,7 @@
 //! files are kept.
 
 mod backed_up_databases;
+mod chunks;
 mod claim;
 mod contents;
 mod damage;
@@ -14,7 +15,6 @@ mod mail_uids;
 mod maildir;
 mod merge;
 mod metadata;
-mod pieces;
 mod replaced_part;
 mod selection;
 mod set_aside;
@@ -23,6 +23,7 @@ mod swap;
 mod unchanged;
 
 pub use backed_up_databases::{DatabaseAtPath, NamedDatabase, database_owning, left_alone};
+pub use chunks::FetchProgress;
 pub use claim::FolderClaim;
 pub use contents::{Contents, ListedSize, NeededSpace};
 pub use damage::{Damage, DamagedFiles};
@@ -31,7 +32,6 @@ pub use free_space::{NotEnoughSpace, check_space, free_for_restore, free_for_tes
 pub use mail_uids::{PresentMail, prepare_mailboxes, renew_mailboxes};
 pub use merge::{MergeResult, merge};
 pub use metadata::FileMetadata;
-pub use pieces::FetchProgress;
 pub use selection::{PresentFiles, Selection};
 pub use set_aside::{carry_set_aside, count_sets_aside, keep_only_changes};
 pub use staging::{delete_kept_files, discard_restored, new_staging, staging, sync_staging};

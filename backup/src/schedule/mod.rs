@@ -76,6 +76,7 @@ pub enum Task {
     /// Make a test restore.
     TestRestore,
     /// Ask the vault for proofs about random ranges of its packs.
+    #[deprecated = "Ask=>SpotCheck"]
     Ask,
     /// Delete backups, as a person has requested.
     Forget(Forget),

@@ -57,20 +57,20 @@
 #![forbid(unsafe_code)]
 
 mod checkpoint;
+mod chunks;
 mod local_image;
 mod mark_allowance;
 mod messages;
-mod pieces;
 mod primary;
 mod secondary;
 mod write_streams;
 
 pub use checkpoint::{Checkpoint, CheckpointStep};
+pub use chunks::{PIECE_BYTES, PieceHashes, Pieces};
 pub use local_image::{LocalEffect, LocalEvent};
 pub use messages::{
     Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
 };
-pub use pieces::{PIECE_BYTES, PieceHashes, Pieces};
 pub use primary::{
     CannotServe, DeviceOp, FetchedExtent, Primary, PrimaryEffect, PrimaryEvent, Progress, ProposalResult,
     SpotCheckProgress,

@@ -1,7 +1,7 @@
 //! The messages between primary and secondary, and the header of an image.
 
 use super::checkpoint::Checkpoint;
-use super::pieces::PieceHashes;
+use super::chunks::PieceHashes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

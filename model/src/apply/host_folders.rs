@@ -3,7 +3,7 @@
 use super::{Applied, refuse};
 use crate::command::Outcome;
 use crate::event::ServiceEvent;
-use crate::folder_look::{FolderLook, KnownFolder};
+use crate::folder_observation::{FolderLook, KnownFolder};
 use crate::name::{NodeId, ServiceName, UnixMs};
 use crate::refusal::ServiceRefusal;
 use crate::state::State;

@@ -35,6 +35,7 @@ pub enum UpdateRefusal {
     NeedsAllParts {
         app: ServiceName,
     },
+    #[deprecated = "BadWish=>BadRequest"]
     BadWish,
     LimitTooLong,
     NoneUnderWay {

@@ -1,7 +1,7 @@
 //! The commands that read a folder's messages. None of them changes anything, not even a flag.
 
 use crate::ImapError;
-use crate::answer::ImapValue;
+use crate::response::ImapValue;
 use crate::{ImapSession, MESSAGE_MAX};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

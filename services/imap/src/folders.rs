@@ -1,6 +1,6 @@
 //! The commands that list an account's folders, and say what is in one.
 
-use super::answer::{ImapResponse, ImapValue};
+use super::response::{ImapResponse, ImapValue};
 use super::session::{ImapAnswer, ImapError, ImapSession, quoted};
 
 #[derive(Debug, Clone)]

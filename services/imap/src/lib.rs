@@ -20,9 +20,9 @@
 
 #![forbid(unsafe_code)]
 
-pub mod answer;
 pub mod fetch;
 mod folders;
+pub mod response;
 mod session;
 
 pub use folders::{FolderExtent, ListedFolder, OpenedFolder};

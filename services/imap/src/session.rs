@@ -1,6 +1,6 @@
 //! An IMAP session that carries whole messages: literals in both directions, and a limit on every size and wait.
 
-use super::answer::{ImapResponse, ImapValue, announced_literal, printable};
+use super::response::{ImapResponse, ImapValue, announced_literal, printable};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::ClientConfig;

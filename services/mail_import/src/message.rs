@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
-use thermidor_imap::answer::printable;
+use thermidor_imap::response::printable;
 
 pub const TOO_LARGE: &str = "it is larger than 100 MiB";
 

@@ -178,6 +178,7 @@ pub enum ExecError {
     Failed { code: i64, output: String },
     /// A tool of Thermidor's own images has failed, and its output says why.
     #[error("{0}")]
+    #[deprecated = "ToolSaid=>ToolFailed"]
     ToolSaid(String),
     #[error("it did not end within {} s", .0.as_secs())]
     Late(Duration),

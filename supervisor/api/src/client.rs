@@ -12,12 +12,12 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a request and returns its response. Warnings go to standard error, and so does progress on a terminal.
 #[deprecated = "ask=>call"]
-pub fn ask<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Answer, CommandError> {
+pub fn ask<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Response, CommandError> {
     follow(paths, request, Some(RESPONSE_TIMEOUT), show_progress)?.ok_or_else(|| no_response_error(paths))
 }
 
 /// Like `call`, but without a timeout, for a response that depends on friends.
-pub fn wait_for<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Answer, CommandError> {
+pub fn wait_for<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Response, CommandError> {
     follow(paths, request, None, show_progress)?.ok_or_else(|| no_response_error(paths))
 }
 
@@ -49,7 +49,7 @@ pub fn follow<A: Ask<Table = Request>>(
     request: A,
     read_timeout: Option<Duration>,
     mut on_line: impl FnMut(String) -> bool,
-) -> Result<Option<A::Answer>, CommandError> {
+) -> Result<Option<A::Response>, CommandError> {
     let stream = send(paths, &request.into_table(), read_timeout)?;
     let response = read_replies(paths, stream, &mut on_line)?;
     response.map(EncodedAnswer::decode::<A>).transpose().map_err(version_mismatch_error)

@@ -21,7 +21,6 @@
 
 #![forbid(unsafe_code)]
 
-mod answer;
 pub mod backups;
 pub mod client;
 mod command_error;
@@ -46,6 +45,7 @@ pub mod refusal;
 pub mod repair;
 pub mod repair_losses;
 pub mod request;
+mod response;
 pub mod scrub;
 pub mod sensors;
 pub mod sources;
@@ -59,8 +59,8 @@ pub mod verdict;
 
 pub use command_error::CommandError;
 
-pub use answer::{Ask, Done, EncodedAnswer, Expected, Warned};
 pub use request::{Request, RestoreRequest, SnapshotCommand};
+pub use response::{Ask, Done, EncodedAnswer, Expected, Warned};
 
 use serde::{Deserialize, Serialize};
 

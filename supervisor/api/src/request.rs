@@ -1,6 +1,5 @@
 //! The table of the command line's requests, each with the type of its response.
 
-use crate::answer::{Ask, Done, requests};
 use crate::backups::{self, BackupList, BackupTask, ChangeRequest, FoundBackup, PreparedPlace, StartedTasks};
 use crate::energy::EnergyReport;
 use crate::friends::{FriendInvitation, FriendList, PairedHome};
@@ -8,6 +7,7 @@ use crate::mail::MailRequest;
 use crate::page::logins::{LoginList, PageInvitation};
 use crate::peers::PeerReport;
 use crate::recovery::{KitPrint, KitReplaced, KitShares};
+use crate::response::{Ask, Done, requests};
 use crate::scrub::StartedCheck;
 use crate::sources::SourceFiles;
 use crate::status::{AccountLine, Explanation, HomeStatus, RemovedStolenRadiator, SnapshotList, Trimmed};
@@ -346,7 +346,7 @@ pub struct Mail<A> {
 
 impl<A: Ask<Table: Into<MailRequest>>> Ask for Mail<A> {
     type Table = Request;
-    type Answer = A::Answer;
+    type Response = A::Response;
 
     fn into_table(self) -> Request {
         Request::Mail { service: self.service, ask: self.ask.into_table().into() }
@@ -359,7 +359,7 @@ pub struct Update<A>(pub A);
 
 impl<A: Ask<Table = UpdateRequest>> Ask for Update<A> {
     type Table = Request;
-    type Answer = A::Answer;
+    type Response = A::Response;
 
     fn into_table(self) -> Request {
         Request::Update { ask: self.0.into_table() }
@@ -376,7 +376,7 @@ pub struct Upgrade<A> {
 
 impl<A: Ask<Table = UpgradeStep>> Ask for Upgrade<A> {
     type Table = Request;
-    type Answer = A::Answer;
+    type Response = A::Response;
 
     fn into_table(self) -> Request {
         Request::Upgrade { radiator: self.radiator, step: self.step.into_table() }

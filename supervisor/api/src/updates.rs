@@ -1,7 +1,7 @@
 //! Requests of `thermidor update`, and their answers.
 
-use crate::answer::requests;
 use crate::events::{Wording, outcome_wording, undo_advice};
+use crate::response::requests;
 use crate::states::UpdateState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -2,8 +2,8 @@
 //! different releases exchange these, from 0.2.0 on, so only optional fields may be added.
 
 use crate::CommandError;
-use crate::answer::requests;
 use crate::format::listed;
+use crate::response::requests;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;

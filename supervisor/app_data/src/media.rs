@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
 use thermidor_host::mountinfo::{self, MountEntry};
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::spec::{AppSpec, Content, Origin};
 
 /// The size from which a folder counts as large.

@@ -388,8 +388,8 @@ pub fn main(
         CliCommand::Simulate(args) => heat::simulate::main(&args),
         CliCommand::Status(args) => every_day::status_screen::main(paths, &args),
         CliCommand::Page(args) => every_day::page::main(paths, args),
-        CliCommand::PageDeed => every_day::page_deed::main(paths, |words| {
-            let parsed = Cli::try_parse_from(words).map_err(every_day::page_deed::wrong_usage)?;
+        CliCommand::PageDeed => every_day::page_action::main(paths, |words| {
+            let parsed = Cli::try_parse_from(words).map_err(every_day::page_action::wrong_usage)?;
             main(Cli { data: cli.data, ..parsed }, run_process, claim, commit)
         }),
         CliCommand::Explain { service, output } => every_day::show::explain(paths, service, output.format),

@@ -36,7 +36,7 @@ pub struct FolderReply(Result<FolderAnswer, PlaceError>);
 
 impl MemberCall for FolderCall {
     const NAME: &'static str = "backup-folder";
-    type Answer = FolderReply;
+    type Response = FolderReply;
 }
 
 /// Encodes a line of JSON, followed by a chunk of a file.

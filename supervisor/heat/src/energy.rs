@@ -207,7 +207,7 @@ pub struct ShowLedger;
 
 impl MemberCall for ShowLedger {
     const NAME: &'static str = "energy";
-    type Answer = Ledger;
+    type Response = Ledger;
 }
 
 /// Merges the ledgers in the home's state with what the radiators have counted since, for `thermidor energy`. It

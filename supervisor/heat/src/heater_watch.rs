@@ -31,7 +31,7 @@ pub struct ShowHeaters;
 
 impl MemberCall for ShowHeaters {
     const NAME: &'static str = "heaters";
-    type Answer = HeaterNews;
+    type Response = HeaterNews;
 }
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

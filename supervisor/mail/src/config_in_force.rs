@@ -35,7 +35,7 @@ pub enum ConfigProgress {
 
 impl MemberCall for ConfigQuestion {
     const NAME: &'static str = "mail-config";
-    type Answer = ConfigProgress;
+    type Response = ConfigProgress;
 }
 
 /// Waits until the server follows the newest configuration. Returns whether the service runs.

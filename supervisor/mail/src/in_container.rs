@@ -103,7 +103,7 @@ pub struct ToolRequest {
 
 impl MemberCall for ToolRequest {
     const NAME: &'static str = "mail-tool";
-    type Answer = Result<String, ToolFailure>;
+    type Response = Result<String, ToolFailure>;
 }
 
 /// Why a command has failed where the service runs.

@@ -31,7 +31,7 @@ fn unreachable(error: impl std::fmt::Display) -> CommandError {
     CommandError::no_quorum(format!("this radiator's daemon does not answer: {error}"))
 }
 
-fn decode<A: Ask>(reply: Reply) -> Result<Option<A::Answer>, CommandError> {
+fn decode<A: Ask>(reply: Reply) -> Result<Option<A::Response>, CommandError> {
     match reply {
         Reply::Ok(response) => response.decode::<A>().map(Some).map_err(unreachable),
         Reply::Line(_) | Reply::Warning(_) => Ok(None),
@@ -62,7 +62,7 @@ impl Daemon {
         Ok(ReplyStream(BufReader::new(stream).lines()))
     }
 
-    pub async fn ask<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
+    pub async fn ask<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
         let exchange = async {
             let mut replies = self.follow(ask).await?;
             loop {
@@ -77,7 +77,7 @@ impl Daemon {
     }
 
     /// Makes a call without `await`, for rustls, whose signer is synchronous.
-    pub fn ask_blocking<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
+    pub fn ask_blocking<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
         let call = self.line(ask.into_table())?;
         let mut line = String::new();
 

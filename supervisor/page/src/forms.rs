@@ -10,7 +10,7 @@ use axum::http::header::{REFERER, SET_COOKIE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
-use thermidor_api::page::deed::{Deed, DeedReport};
+use thermidor_api::page::action::{Deed, DeedReport};
 use thermidor_api::page::{Act, HomeYaml, Invite, Mailboxes, OwnMailbox, Right, View, WhoAmI, YamlDraft};
 use thermidor_model::ServiceName;
 

@@ -5,7 +5,7 @@ use crate::screens::{Locale, Word, why_no_target};
 use crate::visit::fields;
 use serde_json::Value;
 use thermidor_api::CommandError;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::HomeView;
 use thermidor_model::mail::people::{APP_PASSWORDS_MAX, PASSWORD_MIN, is_guessable};
 use thermidor_model::{Problem, ProblemCode};

@@ -17,10 +17,10 @@
 
 #![forbid(unsafe_code)]
 
+mod admission;
 mod api;
 mod daemon;
 mod forms;
-mod guards;
 mod input;
 mod live;
 mod load;

@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use std::sync::Arc;
 use thermidor_api::CommandError;
-use thermidor_api::page::deed::{Deed, SPANS_MAX};
+use thermidor_api::page::action::{Deed, SPANS_MAX};
 use thermidor_api::page::view::HomeView;
 use thermidor_api::page::{Right, View};
 use thermidor_model::refusal::PageRefusal;

@@ -1,7 +1,7 @@
 //! Accepts connections, with TLS or without by their first byte, until nobody has come for a while or the daemon ends.
 
+use crate::admission::{self, Peer};
 use crate::daemon::Daemon;
-use crate::guards::{self, Peer};
 use crate::rates::REQUEST_INTERVAL;
 use crate::visit::Shared;
 use crate::{routes, tls};
@@ -113,7 +113,7 @@ struct ConnectionPermit {
 impl ConnectionPermit {
     fn take(shared: &Arc<Shared>, client: IpAddr) -> Option<Self> {
         // All who are outside of the LAN share one client's limits, so that they can't keep the family out.
-        let counted_as = if guards::is_in_lan(&shared.site.borrow(), client) {
+        let counted_as = if admission::is_in_lan(&shared.site.borrow(), client) {
             client
         } else {
             Ipv4Addr::UNSPECIFIED.into()
@@ -163,7 +163,7 @@ async fn serve_http(
     let service = hyper::service::service_fn(|request| {
         let shared = shared.clone();
         let router = router.clone();
-        async move { Ok::<_, Infallible>(guards::handle(shared, router, peer, request).await) }
+        async move { Ok::<_, Infallible>(admission::handle(shared, router, peer, request).await) }
     });
 
     let mut http = http1::Builder::new();

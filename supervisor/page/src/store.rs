@@ -11,7 +11,7 @@ use axum::response::Response;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use thermidor_api::CommandError;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::{Act, View};
 use thermidor_api::store::{AppOrder, StoreOffer};
 

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 pub trait MemberCall: Body + Send + 'static {
     /// Several calls may share a name if none can be read as another.
     const NAME: &'static str;
-    type Answer: Body;
+    type Response: Body;
 }
 
 /// The body of a request or a response. A type that serde knows is sent as JSON.
@@ -78,7 +78,7 @@ pub async fn call<C: MemberCall>(
     to: NodeId,
     request: &C,
     timeout: Duration,
-) -> Result<C::Answer, MemberError> {
+) -> Result<C::Response, MemberError> {
     let body = request.to_bytes()?;
     Ok(Body::from_bytes(node.call(to, C::NAME, body, timeout).await?)?)
 }
@@ -88,7 +88,7 @@ pub async fn call_leader<C: MemberCall>(
     node: &Node,
     request: &C,
     deadline: Instant,
-) -> Result<C::Answer, MemberError> {
+) -> Result<C::Response, MemberError> {
     let body = request.to_bytes()?;
     Ok(Body::from_bytes(node.call_leader(C::NAME, body, deadline).await?)?)
 }
@@ -109,7 +109,7 @@ impl<P: Send + Sync + 'static> Handlers<P> {
     where
         C: MemberCall,
         E: Into<anyhow::Error> + 'static,
-        F: Future<Output = Result<C::Answer, E>> + Send + 'static,
+        F: Future<Output = Result<C::Response, E>> + Send + 'static,
     {
         let parts = self.parts.clone();
         let same_name_handler = self.by_name.remove(C::NAME);
@@ -123,7 +123,7 @@ impl<P: Send + Sync + 'static> Handlers<P> {
 
             match (C::from_bytes(body.clone()), &same_name_handler) {
                 (Ok(request), _) => {
-                    handle(parts.clone(), from, request).map(encode_response::<C::Answer, E>).boxed()
+                    handle(parts.clone(), from, request).map(encode_response::<C::Response, E>).boxed()
                 }
                 (Err(_), Some(same_name_handler)) => same_name_handler(from, body),
                 (Err(e), None) => ready(Err(refusal(e))).boxed(),
@@ -165,7 +165,7 @@ mod tests {
 
     impl MemberCall for Halve {
         const NAME: &'static str = "shared";
-        type Answer = u64;
+        type Response = u64;
     }
 
     #[derive(Serialize, Deserialize)]
@@ -173,7 +173,7 @@ mod tests {
 
     impl MemberCall for Greet {
         const NAME: &'static str = "shared";
-        type Answer = Acknowledged;
+        type Response = Acknowledged;
     }
 
     #[tokio::test]

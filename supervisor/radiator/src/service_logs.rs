@@ -44,7 +44,7 @@ pub struct ReadLog {
 
 impl MemberCall for ReadLog {
     const NAME: &'static str = "logs";
-    type Answer = LogShare;
+    type Response = LogShare;
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -29,7 +29,7 @@ pub struct ListPackages(ServiceName);
 
 impl MemberCall for ListPackages {
     const NAME: &'static str = "packages";
-    type Answer = RawBytes;
+    type Response = RawBytes;
 }
 
 /// Where Debian lists the installed packages.

@@ -16,5 +16,5 @@ fn the_steps_of_an_upgrade_travel_as_in_released_versions() {
     assert!(member_calls::handlers(&Arc::default()).contains_key(UpgradeCall::NAME));
     assert_round_trip::<UpgradeCall>("\"inspect\"\n");
     assert_round_trip::<UpgradeCall>("{\"receive\":{\"file\":\"/a\",\"offset\":0}}\n!<arch>\n");
-    assert_round_trip::<<UpgradeCall as MemberCall>::Answer>(r#"{"later":1}"#);
+    assert_round_trip::<<UpgradeCall as MemberCall>::Response>(r#"{"later":1}"#);
 }

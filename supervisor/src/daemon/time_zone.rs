@@ -32,7 +32,7 @@ pub struct ShowMachineZone;
 
 impl MemberCall for ShowMachineZone {
     const NAME: &'static str = "machine-zone";
-    type Answer = HomeTimeZone;
+    type Response = HomeTimeZone;
 }
 
 pub fn of_machine() -> HomeTimeZone {

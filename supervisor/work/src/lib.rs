@@ -18,7 +18,7 @@
 pub mod access;
 mod crawl_plan;
 mod crawler;
-mod friends_door;
+mod friends_listener;
 mod image;
 mod job_run;
 mod lane;
@@ -50,6 +50,6 @@ pub fn spawn_workers(workers: &Workers, parts: WorkParts) {
     for lane in [Lane::Home, Lane::Friends, Lane::Anyway] {
         workers.spawn(lane::LaneRunner::new(parts.clone(), lane, problems.clone()));
     }
-    workers.spawn(friends_door::FriendsListener::new(parts.clone()));
+    workers.spawn(friends_listener::FriendsListener::new(parts.clone()));
     workers.spawn(crawler::CrawlerController::new(parts));
 }

@@ -3,7 +3,7 @@
 
 use super::Action;
 use super::view::View;
-use thermidor_model::folder_look::{FolderLook, KnownFolder};
+use thermidor_model::folder_observation::{FolderLook, KnownFolder};
 use thermidor_model::placement::Hindrance;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::{Command, NodeId, ServiceName};

@@ -1,8 +1,8 @@
 //! The primary's events and effects.
 
+use super::super::chunks::{PieceHashes, Pieces};
 use super::super::local_image::{LocalEffect, LocalEvent};
 use super::super::messages::{Frame, Op};
-use super::super::pieces::{PieceHashes, Pieces};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::command::Command;
 use thermidor_model::name::NodeId;

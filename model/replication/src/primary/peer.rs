@@ -1,7 +1,7 @@
 //! What the primary knows of one secondary, and the stream to it.
 
 use super::super::checkpoint::Checkpoint;
-use super::super::pieces::Pieces;
+use super::super::chunks::Pieces;
 use super::pause::RECONNECT_MS;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use thermidor_model::name::ReplicaId;

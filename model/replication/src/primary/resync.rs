@@ -2,8 +2,8 @@
 //! extents. The device can be written meanwhile.
 
 use super::super::checkpoint::{Checkpoint, CheckpointStep};
+use super::super::chunks::Pieces;
 use super::super::messages::{Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
-use super::super::pieces::Pieces;
 use super::peer::{Peer, Stream};
 use super::{IDLE_MS, Primary, PrimaryEffect, TAIL};
 use std::collections::{BTreeMap, BTreeSet};

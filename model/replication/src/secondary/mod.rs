@@ -3,9 +3,9 @@
 mod scrub;
 
 use super::checkpoint::Checkpoint;
+use super::chunks::PieceHashes;
 use super::local_image::{LocalEffect, LocalEvent, LocalImage, UNKNOWN};
 use super::messages::{Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION};
-use super::pieces::PieceHashes;
 use super::{Limits, Rules};
 use std::collections::VecDeque;
 use thermidor_model::replica::{EXTENT_BYTES, Position};

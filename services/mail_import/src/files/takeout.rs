@@ -6,7 +6,7 @@ use encodify::rfc2047::{decode_text, utf8_charset};
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::str::FromStr;
-use thermidor_imap::answer::printable;
+use thermidor_imap::response::printable;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LabelMeaning {

@@ -29,6 +29,7 @@ pub enum AddressStatus {
     /// The address is not on this radiator.
     Gone,
     /// The address could not be added or removed, for this reason. The controller tries again.
+    #[deprecated = "Trouble=>Failed"]
     Trouble(String),
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::mountinfo::{MountEntry, visible_mount};
 use thermidor_model::ServiceName;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::host_needs::host_paths;
 use thermidor_model::spec::{AppSpec, DeviceRequestSpec, MountSource};
 use thermidor_volume::host_path::look_at;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use thermidor_model::ServiceName;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::spec::{AppNetwork, MountSource, PartName, PartNetwork, PartSpec, Restart};
 
 /// The capabilities of `cap_add:` that a restore test keeps. They reach nothing outside of the container.

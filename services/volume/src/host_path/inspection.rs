@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use thermidor_host::mountinfo;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 
 /// A tree with more folders than this is not an empty mount point, even if no file was found in it.
 const FOLDERS_MAX: usize = 256;

@@ -3,6 +3,7 @@
 
 pub mod bitmap;
 pub mod checksums;
+mod chunk_hashes;
 mod copied_extents;
 pub mod delete;
 pub(crate) mod direct_read;
@@ -10,7 +11,6 @@ mod fill_ahead;
 pub mod header;
 mod length;
 pub(crate) mod open;
-mod piece_hashes;
 pub mod position;
 pub mod queued_copies;
 pub mod reuse;

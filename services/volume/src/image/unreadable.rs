@@ -203,17 +203,17 @@ impl Image {
                 tracing::warn!(extent, %error, "the disk can't read an extent: it is copied again");
                 Ok(vec![[0; 32]])
             }
-            bytes => Ok(piece_hashes::of(&bytes?)),
+            bytes => Ok(chunk_hashes::of(&bytes?)),
         }
     }
 
     /// Hashes an extent on the primary, for [`Self::differing_pieces`]. Fails if a part of it is unreadable.
     pub fn hash_to_compare(&self, extent: u64) -> io::Result<PieceHashes> {
         if let Ok(true) = self.is_hole(extent) {
-            return Ok(piece_hashes::of_hole().to_vec());
+            return Ok(chunk_hashes::of_hole().to_vec());
         }
         match self.read_whole_or_blocks(extent) {
-            (readable, None) => Ok(piece_hashes::of(&readable.bytes)),
+            (readable, None) => Ok(chunk_hashes::of(&readable.bytes)),
             (_, Some(error)) => Err(error),
         }
     }
@@ -226,14 +226,14 @@ impl Image {
         ours: io::Result<PieceHashes>,
         theirs: &[[u8; 32]],
     ) -> Pieces {
-        let theirs = if theirs.is_empty() { piece_hashes::of_hole() } else { theirs };
+        let theirs = if theirs.is_empty() { chunk_hashes::of_hole() } else { theirs };
         let error = match ours {
             Ok(ours) => return Pieces::differing(&ours, theirs),
             Err(error) => error,
         };
 
         let (_, length) = self.place(extent);
-        if let Some(hash) = piece_hashes::extent_hash(theirs)
+        if let Some(hash) = chunk_hashes::extent_hash(theirs)
             && let Ok(ChecksumState::Whole) = self.checksums.of(extent, length, &hash)
         {
             return Pieces::NONE;

@@ -1,7 +1,7 @@
 //! The sentences for events about the web page.
 
 use super::Wording;
-use crate::page::deed::command_line;
+use crate::page::action::command_line;
 use thermidor_model::event::PageEvent;
 
 pub(super) fn wording(event: &PageEvent) -> Wording {

@@ -1,6 +1,6 @@
 //! Requests of `thermidor mail dns` and `thermidor mail check`, and their answers.
 
-use crate::answer::requests;
+use crate::response::requests;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use thermidor_model::mail::dns_plan::PlannedRecord;

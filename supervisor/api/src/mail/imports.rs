@@ -1,6 +1,6 @@
 //! Requests of `thermidor mail import`, and their answers.
 
-use crate::answer::requests;
+use crate::response::requests;
 use serde::{Deserialize, Serialize};
 use thermidor_mail_import::MailboxAccess;
 use thermidor_model::mail::imports::{

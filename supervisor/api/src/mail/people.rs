@@ -1,6 +1,6 @@
 //! Requests about aliases, quotas and app passwords.
 
-use crate::answer::{Done, requests};
+use crate::response::{Done, requests};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::event::MailboxChangeKind;

@@ -1,6 +1,6 @@
 //! Requests of `thermidor mail queue` and `thermidor mail test`, and their answers.
 
-use crate::answer::requests;
+use crate::response::requests;
 use serde::{Deserialize, Serialize};
 
 requests! {

@@ -1,17 +1,17 @@
 //! What the web page's process asks the daemon, on a socket of its own. That process faces the network and is not
 //! trusted: each call brings its visitor's token, and the daemon judges it by [`PageRequest::needs`].
 
-pub mod deed;
+pub mod action;
 pub mod logins;
 pub mod view;
 
-use crate::answer::requests;
 use crate::history::HistoryPoint;
 use crate::mail::MailRequest;
 use crate::mail::people::{MailboxForm, MailboxOutcome, PeopleRequest};
 use crate::mail::queue::QueueRequest;
+use crate::response::requests;
 use crate::{CommandError, Request};
-use deed::{Deed, DeedReport};
+use action::{Deed, DeedReport};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -110,7 +110,7 @@ pub struct Relayed<A>(pub A);
 
 impl<A: crate::Ask<Table = Request>> crate::Ask for Relayed<A> {
     type Table = PageRequest;
-    type Answer = A::Answer;
+    type Response = A::Response;
 
     fn into_table(self) -> PageRequest {
         PageRequest::Relay { request: Box::new(self.0.into_table()) }

@@ -57,7 +57,7 @@ impl BackupRequest {
 
 impl MemberCall for BackupRequest {
     const NAME: &'static str = "backup";
-    type Answer = BackupProgress;
+    type Response = BackupProgress;
 }
 
 #[derive(Debug, thiserror::Error)]

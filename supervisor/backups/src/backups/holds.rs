@@ -44,7 +44,7 @@ pub enum HoldRequest {
 
 impl MemberCall for HoldRequest {
     const NAME: &'static str = "backup-hold";
-    type Answer = Acknowledged;
+    type Response = Acknowledged;
 }
 
 /// A hold that this radiator has asked for.

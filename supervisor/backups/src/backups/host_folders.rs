@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use thermidor_backup::place::TOP;
 use thermidor_model::ServiceName;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::host_needs::lack_words;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::app_paths::clean;

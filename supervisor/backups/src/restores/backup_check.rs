@@ -206,7 +206,7 @@ pub struct ShowPositions(Vec<VolumeName>);
 
 impl MemberCall for ShowPositions {
     const NAME: &'static str = "replica-positions";
-    type Answer = BTreeMap<VolumeName, Position>;
+    type Response = BTreeMap<VolumeName, Position>;
 }
 
 impl ShowPositions {

@@ -11,7 +11,7 @@ use std::path::Path;
 use thermidor_backup::restore;
 use thermidor_host::mountinfo;
 use thermidor_model::backup_sources::{folder_name, path_on_radiator};
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::host_needs::{accept_hint, lack_words};
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
 use thermidor_model::restore_impossible::{FolderObstacle, Impossible};

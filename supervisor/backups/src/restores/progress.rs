@@ -43,7 +43,7 @@ pub struct ShowProgress;
 
 impl MemberCall for ShowProgress {
     const NAME: &'static str = "restore";
-    type Answer = AllProgress;
+    type Response = AllProgress;
 }
 
 /// For each restore the bytes done, all bytes, and the seconds left.

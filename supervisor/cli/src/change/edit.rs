@@ -14,7 +14,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 use thermidor_api::format::listed;
-use thermidor_api::page::deed::schedule_revision;
+use thermidor_api::page::action::schedule_revision;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::refusal::PageRefusal;

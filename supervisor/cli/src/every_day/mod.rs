@@ -5,7 +5,7 @@ pub mod details;
 pub mod disk;
 pub mod doctor;
 pub mod page;
-pub mod page_deed;
+pub mod page_action;
 pub mod show;
 pub mod status_screen;
 pub mod top;

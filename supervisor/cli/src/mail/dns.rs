@@ -42,7 +42,7 @@ fn ask<A: Ask<Table = DnsRequest>>(
     paths: &Paths,
     service: &ServiceName,
     ask: A,
-) -> Result<A::Answer, CommandError> {
+) -> Result<A::Response, CommandError> {
     client::wait_for(paths, request::Mail { service: service.clone(), ask })
 }
 

@@ -58,7 +58,7 @@ fn ask<A: Ask<Table = QueueRequest>>(
     paths: &Paths,
     service: &ServiceName,
     ask: A,
-) -> Result<A::Answer, CommandError> {
+) -> Result<A::Response, CommandError> {
     client::ask(paths, request::Mail { service: service.clone(), ask })
 }
 

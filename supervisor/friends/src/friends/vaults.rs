@@ -179,7 +179,7 @@ pub struct ShowVault(ServiceName);
 
 impl MemberCall for ShowVault {
     const NAME: &'static str = "vault";
-    type Answer = Status;
+    type Response = Status;
 }
 
 /// Why the status of the home's vault is not known.

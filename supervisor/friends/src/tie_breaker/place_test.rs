@@ -53,7 +53,7 @@ enum Step {
 
 impl MemberCall for TestCall {
     const NAME: &'static str = "test-tie-breaker";
-    type Answer = bool;
+    type Response = bool;
 }
 
 struct Test<'a> {

@@ -3,6 +3,7 @@
 //! lowest.
 
 mod child;
+mod container;
 mod crawling;
 mod elastic;
 mod feedback;
@@ -12,12 +13,12 @@ pub mod process;
 mod process_stat;
 mod usage;
 mod wanted;
-mod worker;
 
 pub use wanted::{Filling, RunningService, Wanted};
 
 use crate::shared::{Lane, LaneShare, SharedHeat};
 use child::{ChildRole, FillerChild};
+use container::Worker;
 use crawling::Crawling;
 use elastic::{ElasticServices, is_crawler};
 use feedback::{Appetite, Consumer, Feedback, Moment};
@@ -34,7 +35,6 @@ use thermidor_model::spec::{FillerSpec, HeatClass};
 use thermidor_services::docker::Engine;
 use thermidor_services::recipe::{self, boinc};
 use usage::CpuUsage;
-use worker::Worker;
 
 /// How long the process of the plain load stays without work.
 const LOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ impl Filler {
         Self {
             feedback: Feedback::default(),
             elastic: ElasticServices::default(),
-            workers: recipe::worker::installed(&paths).into_iter().map(installed_worker).collect(),
+            workers: recipe::container::installed(&paths).into_iter().map(installed_worker).collect(),
             lanes: JobLanes::default(),
             crawling: Crawling::default(),
             floors: FloorsFile::new(&paths),

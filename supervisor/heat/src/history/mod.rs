@@ -53,7 +53,7 @@ pub struct ReadHistory {
 
 impl MemberCall for ReadHistory {
     const NAME: &'static str = "history";
-    type Answer = RawBytes;
+    type Response = RawBytes;
 }
 
 /// The points that are not on the disk yet.

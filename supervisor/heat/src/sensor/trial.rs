@@ -24,7 +24,7 @@ pub struct ShowSensors;
 
 impl MemberCall for ShowSensors {
     const NAME: &'static str = "sensors";
-    type Answer = Vec<SensorTest>;
+    type Response = Vec<SensorTest>;
 }
 
 /// How long a radiator may take to respond.

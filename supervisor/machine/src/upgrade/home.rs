@@ -80,7 +80,7 @@ struct PartialRequest<T>(Request, PhantomData<T>);
 
 impl<T: DeserializeOwned> Ask for PartialRequest<T> {
     type Table = Request;
-    type Answer = T;
+    type Response = T;
 
     fn into_table(self) -> Request {
         self.0

@@ -96,7 +96,7 @@ impl Peers {
         member: NodeId,
         step: A,
         deadline: Instant,
-    ) -> Result<A::Answer> {
+    ) -> Result<A::Response> {
         let mut line = serde_json::to_vec(&step.into_table())?;
         line.push(b'\n');
         Ok(serde_json::from_slice(&self.client.call_upgrade(member, line.into(), deadline).await?)?)

@@ -7,7 +7,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 use thermidor_api::page::Viewer;
-use thermidor_api::page::deed::DeedReport;
+use thermidor_api::page::action::DeedReport;
 use thermidor_model::page::PageRole;
 
 const FAILURES: [(u16, &str); 8] = [

@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use thermidor_api::backups::BackupLine;
 use thermidor_api::energy::EnergyReport;
 use thermidor_api::history::{HistoryPoint, STEP_MS};
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::{Act, Curve, Relayed, Right, View};
 use thermidor_api::request;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, Listing, VERSION};

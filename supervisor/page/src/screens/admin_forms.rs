@@ -3,7 +3,7 @@
 use super::scene::Scene;
 use super::widgets::{action, action_with};
 use maud::{Html, html};
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::people::PASSWORD_MIN;
 

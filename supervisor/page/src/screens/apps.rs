@@ -6,7 +6,7 @@ use super::translations::Word;
 use super::widgets::{action, action_with, app_icon, facts, icon, no_changes, sentence};
 use maud::{Html, html};
 use thermidor_api::format::bytes;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::{AppKind, Health};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::ServiceLine;

@@ -6,7 +6,7 @@ use super::widgets::{action, facts, icon, no_changes};
 use super::{problems, restores};
 use maud::{Html, html};
 use std::collections::BTreeMap;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::BackupRow;
 use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::{ProblemCode, ProblemSubject};

@@ -6,7 +6,7 @@ use super::outcome::output;
 use super::translations::Word;
 use maud::{Html, html};
 use thermidor_api::page::YamlDraft;
-use thermidor_api::page::deed::DeedReport;
+use thermidor_api::page::action::DeedReport;
 use thermidor_api::page::view::HomeView;
 
 /// Returns a hash of the text. The button Apply carries the hash of the text whose plan it stands under.

@@ -7,7 +7,7 @@ use super::{charts, forecast};
 use maud::{Html, html};
 use thermidor_api::history::{HistoryPoint, STEP_MS};
 use thermidor_api::page::Right;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::{AppKind, HomeView, RoomPlan};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::RadiatorLine;

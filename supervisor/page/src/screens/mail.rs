@@ -11,7 +11,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::mail::people::AliasLine;
 use thermidor_api::mail::queue::MailQueue;
 use thermidor_api::page::Right;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::MailboxView;
 use thermidor_api::status::AccountLine;
 use thermidor_model::mail::people::PASSWORD_MIN;

@@ -5,7 +5,7 @@ use super::locale::Locale;
 use super::translations::Word;
 use super::widgets::{copyable, qr_code};
 use maud::{Html, html};
-use thermidor_api::page::deed::DeedReport;
+use thermidor_api::page::action::DeedReport;
 use thermidor_api::page::logins::PageInvitation;
 use thermidor_api::page::{Right, SiteFacts, Viewer};
 

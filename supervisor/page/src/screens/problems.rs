@@ -8,7 +8,7 @@ use super::widgets::{action, icon, marked, sentence};
 use maud::{Html, html};
 use std::mem::discriminant;
 use thermidor_api::format::listed;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::{Health, HomeGlance};
 use thermidor_api::verdict::{survives_a_failure, titles};
 use thermidor_model::problem::marked_command;

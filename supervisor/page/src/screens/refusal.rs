@@ -122,7 +122,7 @@ fn framed(field: &str, heading: &str, details: Html) -> Html {
 mod tests {
     use super::super::locale::Language;
     use super::*;
-    use thermidor_api::page::deed::in_field;
+    use thermidor_api::page::action::in_field;
     use thermidor_model::heat::Mode;
 
     fn shown(error: impl Into<CommandError>, is_admin: bool) -> String {

@@ -5,7 +5,7 @@ use super::scene::Scene;
 use super::widgets::{action, action_with, sentence};
 use maud::{Html, html};
 use thermidor_api::format::listed;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::{MailboxView, PendingRestore};
 use thermidor_api::recovery::{RestoreLine, progress_text};
 use thermidor_model::ServiceName;

@@ -7,7 +7,7 @@ use super::translations::Word;
 use super::widgets::{action, deed_field, facts, no_changes, sentence, unavailable};
 use super::{charts, problems};
 use maud::{Html, html};
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::status::RadiatorLine;
 use thermidor_api::verdict::{failover_warning, not_off_yet, unplugging_caveat};

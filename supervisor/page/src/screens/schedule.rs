@@ -6,7 +6,7 @@ use super::scene::title;
 use super::translations::Word;
 use maud::{Html, html};
 use thermidor_api::page::Right;
-use thermidor_api::page::deed::{SPANS_MAX, schedule_revision};
+use thermidor_api::page::action::{SPANS_MAX, schedule_revision};
 use thermidor_api::page::view::HomeView;
 use thermidor_model::spec::units::clock_text;
 use thermidor_model::spec::{ComfortSpan, ComfortSpec};

@@ -7,7 +7,7 @@ use super::scene::title;
 use super::translations::Word;
 use super::widgets::icon;
 use maud::{Html, html};
-use thermidor_api::page::deed::DeedReport;
+use thermidor_api::page::action::DeedReport;
 use thermidor_api::page::view::HomeView;
 use thermidor_api::store::{AppOrder, StoreListing, StoreOffer, StoreQuestion};
 

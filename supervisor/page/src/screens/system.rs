@@ -8,7 +8,7 @@ use super::widgets::{action, facts, icon, marked, no_changes, unavailable};
 use maud::{Html, html};
 use thermidor_api::format::bytes;
 use thermidor_api::page::SiteFacts;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::verdict::is_unreachable;
 use thermidor_model::name::UnixMs;

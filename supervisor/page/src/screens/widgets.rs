@@ -6,7 +6,7 @@ use super::translations::Word;
 use maud::{Html, html};
 use qrcode::{Color, QrCode};
 use thermidor_api::CommandError;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::AppKind;
 
 /// An icon, and the parts of an app's name that suggest it.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::LazyLock;
 use thermidor_api::page::Right;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::page::view::PendingRestore;
 use thermidor_model::backup_check::Question;
 use thermidor_model::page::PageRole::{self, Admin, Family, Read};

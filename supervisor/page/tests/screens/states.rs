@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use thermidor_api::CommandError;
 use thermidor_api::history::HistoryPoint;
-use thermidor_api::page::deed::DeedReport;
+use thermidor_api::page::action::DeedReport;
 use thermidor_api::page::logins::{LoginList, PageInvitation};
 use thermidor_api::page::view::{AppKind, HomeView, MailboxView};
 use thermidor_api::page::{Right, SiteCertificates, SiteFacts, Viewer, YamlDraft};

@@ -21,7 +21,7 @@ pub struct ContainerNamesRequest {
 
 impl MemberCall for ContainerNamesRequest {
     const NAME: &'static str = "container-names";
-    type Answer = BTreeMap<PartName, String>;
+    type Response = BTreeMap<PartName, String>;
 }
 
 #[deprecated = "answer=>handle_request"]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::ticks::within;
-use thermidor_model::folder_look::{FolderLook, KnownFolder};
+use thermidor_model::folder_observation::{FolderLook, KnownFolder};
 use thermidor_model::state::Role;
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_worker::Worker;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_host::mountinfo;
 use thermidor_model::event::RestartCause;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::spec::{MountSource, Restart};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 

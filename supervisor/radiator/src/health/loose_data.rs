@@ -25,7 +25,7 @@ pub struct CheckLayers(ServiceName);
 
 impl MemberCall for CheckLayers {
     const NAME: &'static str = "check-layers";
-    type Answer = Option<LayerTie>;
+    type Response = Option<LayerTie>;
 }
 
 impl CheckLayers {

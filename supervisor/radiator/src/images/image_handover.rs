@@ -57,7 +57,7 @@ pub enum HasImage {
 
 impl MemberCall for HasImage {
     const NAME: &'static str = "image";
-    type Answer = Holding;
+    type Response = Holding;
 }
 
 /// Begins an export, in place of an earlier one of that image for this member.
@@ -69,7 +69,7 @@ pub enum ExportImage {
 
 impl MemberCall for ExportImage {
     const NAME: &'static str = "image";
-    type Answer = Acknowledged;
+    type Response = Acknowledged;
 }
 
 /// Requests the next chunk of an export. The response is `MORE` or `LAST`, followed by the next bytes.
@@ -82,7 +82,7 @@ pub enum NextPiece {
 
 impl MemberCall for NextPiece {
     const NAME: &'static str = "image";
-    type Answer = RawBytes;
+    type Response = RawBytes;
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -64,12 +64,12 @@ impl From<LeaderError> for CommandError {
 
 impl MemberCall for LeaseRequest {
     const NAME: &'static str = "lease";
-    type Answer = LeaseGrant;
+    type Response = LeaseGrant;
 }
 
 impl MemberCall for Report {
     const NAME: &'static str = "report";
-    type Answer = Acknowledged;
+    type Response = Acknowledged;
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -77,7 +77,7 @@ pub struct RemoveMember(NodeId);
 
 impl MemberCall for RemoveMember {
     const NAME: &'static str = "leave";
-    type Answer = Acknowledged;
+    type Response = Acknowledged;
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ pub struct ShowView;
 
 impl MemberCall for ShowView {
     const NAME: &'static str = "view";
-    type Answer = LeaderView;
+    type Response = LeaderView;
 }
 
 impl Leader {

@@ -22,7 +22,7 @@ pub struct LendChannels;
 
 impl MemberCall for LendChannels {
     const NAME: &'static str = "channels";
-    type Answer = SealedValues;
+    type Response = SealedValues;
 }
 
 /// Returns the URLs of the channels as the state stores them. The heartbeat is left out, because a witness that is

@@ -5,7 +5,7 @@ use reqwest::StatusCode;
 use std::error::Error;
 use std::io;
 use thermidor_api::CommandError;
-use thermidor_api::page::deed::in_field;
+use thermidor_api::page::action::in_field;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TopicFailure {

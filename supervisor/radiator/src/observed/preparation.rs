@@ -4,7 +4,7 @@ use super::{Observed, SharedObserved};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
 use thermidor_model::failure::Failure;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::telemetry::Readiness;
 use tracing::debug;
 

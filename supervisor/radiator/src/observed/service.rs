@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::PageLease;
 use thermidor_model::failure::Failure;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{CrawlerReport, Readiness};
 use thermidor_model::{Backoff, ServiceName};

@@ -39,7 +39,7 @@ pub struct SurveyDisks {
 
 impl MemberCall for SurveyDisks {
     const NAME: &'static str = "disks";
-    type Answer = Option<DiskSurvey>;
+    type Response = Option<DiskSurvey>;
 }
 
 /// Surveys the disks of the named radiator, or of this one if none is named.

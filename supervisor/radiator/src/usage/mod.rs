@@ -48,7 +48,7 @@ pub struct MeasureUsage;
 
 impl MemberCall for MeasureUsage {
     const NAME: &'static str = "usage";
-    type Answer = HomeUsage;
+    type Response = HomeUsage;
 }
 
 /// Asks the radiators that have something to measure.

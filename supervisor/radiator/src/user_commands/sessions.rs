@@ -42,7 +42,7 @@ pub struct SessionCall(pub(super) u64, pub(super) StreamMessage);
 
 impl MemberCall for SessionCall {
     const NAME: &'static str = "command";
-    type Answer = RawBytes;
+    type Response = RawBytes;
 }
 
 impl Body for SessionCall {

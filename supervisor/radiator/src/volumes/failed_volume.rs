@@ -27,7 +27,7 @@ pub struct ReplicaQuery(VolumeName, Option<CheckOptions>);
 
 impl MemberCall for ReplicaQuery {
     const NAME: &'static str = "check-image";
-    type Answer = ImageCheck;
+    type Response = ImageCheck;
 }
 
 /// Handles the request of another member.

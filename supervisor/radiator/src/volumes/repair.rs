@@ -42,7 +42,7 @@ pub struct RepairQuery(VolumeName, Option<FullCheck>);
 
 impl MemberCall for RepairQuery {
     const NAME: &'static str = "repair";
-    type Answer = RepairStatus;
+    type Response = RepairStatus;
 }
 
 type RepairStatus = (Health, Option<LostAndFound>, Option<RepairLosses>);

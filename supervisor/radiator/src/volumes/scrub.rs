@@ -37,7 +37,7 @@ pub struct BeginCheck(VolumeName);
 
 impl MemberCall for BeginCheck {
     const NAME: &'static str = "check";
-    type Answer = u64;
+    type Response = u64;
 }
 
 /// Starts comparing a volume's replicas, and returns a [`StartedCheck::Pass`].

@@ -33,7 +33,7 @@ pub struct SnapshotRequest {
 
 impl MemberCall for SnapshotRequest {
     const NAME: &'static str = "snapshot";
-    type Answer = SnapshotAnswer;
+    type Response = SnapshotAnswer;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

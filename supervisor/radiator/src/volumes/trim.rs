@@ -20,7 +20,7 @@ pub struct TrimVolume(VolumeName);
 
 impl MemberCall for TrimVolume {
     const NAME: &'static str = "trim";
-    type Answer = u64;
+    type Response = u64;
 }
 
 /// Handles the request of another member.

@@ -73,7 +73,7 @@ pub struct WriteBack {
 
 impl MemberCall for WriteBack {
     const NAME: &'static str = "write-back";
-    type Answer = Acknowledged;
+    type Response = Acknowledged;
 }
 
 /// Handles the request of a member.

@@ -85,8 +85,8 @@ pub(super) async fn serve_all(parts: &PageParts, listener: UnixListener) -> anyh
     let handler = Arc::new(CallHandler {
         parts: parts.clone(),
         status: Mutex::default(),
-        family_commands: Arc::new(Semaphore::new(deeds::RUNNING_MAX)),
-        other_commands: Arc::new(Semaphore::new(deeds::RUNNING_MAX)),
+        family_commands: Arc::new(Semaphore::new(actions::RUNNING_MAX)),
+        other_commands: Arc::new(Semaphore::new(actions::RUNNING_MAX)),
         one_curve: Mutex::default(),
     });
 
@@ -250,7 +250,7 @@ impl CallHandler {
             }
             PageRequest::Invite { person, reply } => {
                 let made = logins.invite(person.clone(), PageRole::Family, INVITATION_S).await?;
-                deeds::record(node, PageEvent::Invited { by: viewer.person, person });
+                actions::record(node, PageEvent::Invited { by: viewer.person, person });
                 reply.with(made)
             }
             PageRequest::HomeYaml(reply) => {
@@ -265,8 +265,8 @@ impl CallHandler {
             PageRequest::Act { deed, reply } => {
                 let permits =
                     if deed.needs() == Right::Heat { &self.family_commands } else { &self.other_commands };
-                let permit = permits.clone().try_acquire_owned().map_err(|_| deeds::too_many())?;
-                reply.with(deeds::run(node, paths, viewer, deed, permit).await?)
+                let permit = permits.clone().try_acquire_owned().map_err(|_| actions::too_many())?;
+                reply.with(actions::run(node, paths, viewer, deed, permit).await?)
             }
             PageRequest::Changes(_) | PageRequest::Relay { .. } => {
                 Err(CommandError::new("this call has several answers"))

@@ -18,7 +18,7 @@ async fn query_mail<A: Ask<Table = PeopleRequest>>(
     parts: &MailParts,
     service: &ServiceName,
     request: A,
-) -> Result<A::Answer, CommandError> {
+) -> Result<A::Response, CommandError> {
     let answer = thermidor_mail::answer(parts, service.clone(), request.into_table().into()).await?;
     answer.decode::<A>().map_err(|error| CommandError::new(error.to_string()))
 }

@@ -1,9 +1,9 @@
 //! The daemon's side of the web page. It holds the port, starts the page's process at the first connection, and serves
 //! that process. While nobody visits the page there is no process, and nothing here has a timer.
 
+mod actions;
 mod calls;
 mod clients;
-mod deeds;
 mod local_name;
 mod logins;
 mod mailboxes;

@@ -25,7 +25,7 @@ pub struct FetchImages(pub u64);
 
 impl MemberCall for FetchImages {
     const NAME: &'static str = "update-images";
-    type Answer = ImageProgress;
+    type Response = ImageProgress;
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

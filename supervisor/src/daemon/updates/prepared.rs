@@ -26,7 +26,7 @@ pub struct PreparedQuestion {
 
 impl MemberCall for PreparedQuestion {
     const NAME: &'static str = "update-images";
-    type Answer = Option<String>;
+    type Response = Option<String>;
 }
 
 impl Updates {

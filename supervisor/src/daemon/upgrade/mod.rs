@@ -58,7 +58,7 @@ impl Body for UpgradeCall {
 impl MemberCall for UpgradeCall {
     const NAME: &'static str = "upgrade";
     /// Each step names the type that its response is decoded to.
-    type Answer = EncodedAnswer;
+    type Response = EncodedAnswer;
 }
 
 /// How much of a package is sent at once.

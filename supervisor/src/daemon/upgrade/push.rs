@@ -87,7 +87,7 @@ impl Worker for PackagePusher {
 }
 
 impl Upgrades {
-    async fn request<A: Ask<Table = UpgradeStep>>(&self, member: NodeId, step: A) -> Result<A::Answer> {
+    async fn request<A: Ask<Table = UpgradeStep>>(&self, member: NodeId, step: A) -> Result<A::Response> {
         Ok(send(&self.node, member, step.into_table()).await?.decode::<A>()?)
     }
 

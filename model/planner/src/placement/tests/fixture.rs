@@ -4,7 +4,7 @@ use crate::placement::{Action, Now, Plan, plan};
 use crate::simulate::obedient::{healthy_report, replica_change};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::command::ActivationReason;
-use thermidor_model::folder_look::FolderLook;
+use thermidor_model::folder_observation::FolderLook;
 use thermidor_model::heat::HeatReport;
 use thermidor_model::name::HomeName;
 use thermidor_model::placement::{StartReason, StopReason};

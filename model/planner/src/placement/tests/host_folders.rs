@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use thermidor_model::failure::Failure;
-use thermidor_model::folder_look::{FolderLook, KnownFolder};
+use thermidor_model::folder_observation::{FolderLook, KnownFolder};
 use thermidor_model::spec::{AppSpec, HomeSpec, MountSource, PartMount, PartSpec};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, testing};

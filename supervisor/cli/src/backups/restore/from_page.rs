@@ -4,7 +4,7 @@
 use super::{POLL_INTERVAL, moment_s, past_start_s, replaced_text, wait_until_visible};
 use crate::apps::container_path::for_restore;
 use thermidor_api::events::Wording;
-use thermidor_api::page::deed::in_field;
+use thermidor_api::page::action::in_field;
 use thermidor_api::{CommandError, RestoreRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};

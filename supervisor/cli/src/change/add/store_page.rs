@@ -9,7 +9,7 @@ use crate::change::home_yaml::HomeCopy;
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::console::output::print_line;
 use std::path::Path;
-use thermidor_api::page::deed::in_field;
+use thermidor_api::page::action::in_field;
 use thermidor_api::store::{AppOrder, StoreApp, StoreListing, StoreOffer};
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_store::{AppChoices, MediaChoice};

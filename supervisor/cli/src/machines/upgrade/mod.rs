@@ -255,7 +255,7 @@ fn failed(paths: &Paths, reason: String) -> CommandError {
 }
 
 impl UpgradedMember<'_> {
-    fn ask<A: Ask<Table = UpgradeStep>>(&self, step: A) -> Result<A::Answer, CommandError> {
+    fn ask<A: Ask<Table = UpgradeStep>>(&self, step: A) -> Result<A::Response, CommandError> {
         client::ask(self.paths, request::Upgrade { radiator: Some(self.name.clone()), step })
     }
 

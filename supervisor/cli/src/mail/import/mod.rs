@@ -68,7 +68,7 @@ struct AccountImports<'a> {
 }
 
 impl AccountImports<'_> {
-    fn ask<A: Ask<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Answer, CommandError> {
+    fn ask<A: Ask<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
         client::ask(self.paths, request::Mail { service: self.service.clone(), ask })
     }
 }

@@ -36,7 +36,7 @@ impl Body for EncodedCopyRequest {
 impl MemberCall for EncodedCopyRequest {
     const NAME: &'static str = "app-data";
     /// A [`CopyAnswer`], which the member in between passes on without reading it.
-    type Answer = RawBytes;
+    type Response = RawBytes;
 }
 
 #[deprecated = "answer=>handle_copy_request"]

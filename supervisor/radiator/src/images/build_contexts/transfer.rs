@@ -45,7 +45,7 @@ pub enum ReadContext {
 
 impl MemberCall for ReadContext {
     const NAME: &'static str = "build-context";
-    type Answer = RawBytes;
+    type Response = RawBytes;
 }
 
 /// Asks a radiator to store a context. The response comes once the context is on the disk.
@@ -57,7 +57,7 @@ pub enum HoldContext {
 
 impl MemberCall for HoldContext {
     const NAME: &'static str = "build-context";
-    type Answer = Acknowledged;
+    type Response = Acknowledged;
 }
 
 /// The other radiators: `first`, then those that are on.

@@ -15,7 +15,7 @@ const COMMAND_WARNINGS: &str = "command_warnings";
 pub trait Ask {
     /// The enum in which the request travels.
     type Table;
-    type Answer: DeserializeOwned;
+    type Response: DeserializeOwned;
 
     fn into_table(self) -> Self::Table;
 }
@@ -71,7 +71,7 @@ impl EncodedAnswer {
         all.into_iter().flatten().filter_map(|warning| warning.as_str())
     }
 
-    pub fn decode<A: Ask>(self) -> serde_json::Result<A::Answer> {
+    pub fn decode<A: Ask>(self) -> serde_json::Result<A::Response> {
         serde_json::from_value(self.0)
     }
 }
@@ -133,7 +133,7 @@ macro_rules! requests {
 
         impl $crate::Ask for $name {
             type Table = $table;
-            type Answer = $answer;
+            type Response = $answer;
 
             fn into_table(self) -> $table {
                 $table::$name(Default::default())
@@ -156,7 +156,7 @@ macro_rules! requests {
 
         impl $crate::Ask for $name {
             type Table = $table;
-            type Answer = $answer;
+            type Response = $answer;
 
             fn into_table(self) -> $table {
                 $table::$name { $($field: self.$field,)+ reply: Default::default() }

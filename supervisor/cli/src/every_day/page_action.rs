@@ -7,7 +7,7 @@ use crate::change::{edit, notify};
 use crate::mail::accounts;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_host::paths::Paths;
 use thermidor_model::restore::RestoreOptions;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::events::Wording;
-use thermidor_api::page::deed::{Deed, DeedReport, SPANS_MAX};
+use thermidor_api::page::action::{Deed, DeedReport, SPANS_MAX};
 use thermidor_api::page::{Right, Viewer};
 use thermidor_host::paths::Paths;
 use thermidor_model::event::PageEvent;
