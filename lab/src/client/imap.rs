@@ -22,7 +22,7 @@ pub enum ImapError {
 }
 
 /// All lines of an answer, including the final `OK`.
-pub type Response = Vec<String>;
+pub type Answer = Vec<String>;
 
 /// A message, as IMAP shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

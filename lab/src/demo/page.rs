@@ -6,7 +6,7 @@ use crate::command::output;
 use crate::home::{Home, Status};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_model::spec::PAGE_PORT;
 
 const PERSON: &str = "marie";

@@ -1,5 +1,6 @@
 //! Calls between members. Each call is a type that gives the caller and the handler its name and its response type.
 
+use tracing::Instrument as _;
 use bytes::Bytes;
 use futures::FutureExt;
 use serde::de::DeserializeOwned;
@@ -123,7 +124,9 @@ impl<P: Send + Sync + 'static> Handlers<P> {
 
             match (C::from_bytes(body.clone()), &same_name_handler) {
                 (Ok(request), _) => {
-                    handle(parts.clone(), from, request).map(encode_response::<C::Response, E>).boxed()
+                    let span = tracing::error_span!(parent: None, "call", name = %C::NAME, from);
+                    let response = handle(parts.clone(), from, request).instrument(span);
+                    response.map(encode_response::<C::Response, E>).boxed()
                 }
                 (Err(_), Some(same_name_handler)) => same_name_handler(from, body),
                 (Err(e), None) => ready(Err(refusal(e))).boxed(),

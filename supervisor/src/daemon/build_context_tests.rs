@@ -1,7 +1,7 @@
 //! Tests build contexts between members in one process, which have the daemon's handlers but none of its workers.
 
 use crate::daemon::context::Context;
-use crate::daemon::{RunOptions, commands, handlers};
+use crate::daemon::{RunOptions, commands, member_calls};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! Pins the only call that members of different versions make to one another.
 
-use super::handlers;
+use super::member_calls;
 use super::upgrade::UpgradeCall;
 use std::sync::Arc;
 use thermidor_radiator::member_call::{Body, MemberCall};

@@ -164,6 +164,19 @@ fn the_modules_of_backup_use_one_another_in_no_circle() {
     assert_eq!(uses, BTreeMap::new());
 }
 
+/// A task that tokio starts has no span, so its log lines would name no worker.
+#[test]
+fn the_daemon_starts_its_tasks_as_workers_or_parts_of_one() {
+    let crates = ["src", "radiator", "heat", "friends", "backups", "domain", "mail", "work"];
+    let is_in_daemon = |path: &Path| crates.iter().any(|it| path.starts_with(Path::new("supervisor").join(it)));
+    let nameless: Vec<_> = rust()
+        .filter(|(path, _)| is_in_daemon(path) && !path.to_string_lossy().ends_with("tests.rs"))
+        .filter(|(_, text)| code(text).contains("tokio::spawn("))
+        .map(|(path, _)| path)
+        .collect();
+    assert_eq!(nameless, Vec::<PathBuf>::new(), "use `Workers::spawn` or `thermidor_worker::spawn`");
+}
+
 #[test]
 fn every_file_opens_with_what_lives_there() {
     let silent: Vec<_> = rust().filter(|(_, text)| !text.starts_with("//! ")).map(|(path, _)| path).collect();

@@ -12,6 +12,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
 use thermidor_lab::{ClientProcess, Radiator};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
+use thermidor_tests::homes::timeline;
 
 fn ask(radiator: &Radiator, line: &str) -> Output {
     let args: Vec<&str> = line.split(' ').collect();
@@ -338,6 +339,7 @@ fn every_verb_does_what_it_says() {
     let home = RecordHome::form("verbs").unwrap();
     let active = home.active().unwrap();
     reading_verbs_answer_in_three_forms(&home, &active);
+    workers_are_listed_and_named_in_the_log(home.radiator(&active).unwrap());
     replicas_are_compared_from_wherever_one_sits(&home);
     what_needs_no_home_is_there(&home);
     refusals_have_their_code_and_name_the_next_command(&home);
@@ -369,6 +371,29 @@ fn every_verb_does_what_it_says() {
     assert_eq!((&shown["quorum"], &shown["services"][0]["name"]), (&false.into(), &SERVICE.into()));
     let (code, said) = code_and_stderr(salon, "doctor");
     assert!(code == Some(1) && !said.is_empty(), "{said}");
+    until(Duration::from_secs(20), "the reporter's error", || {
+        let reporter = worker(salon, "reporter");
+        let error = reporter["last_error"]["text"].as_str().unwrap_or_default();
+        Ok((reporter["failures"].as_u64() > Some(0) && error.contains("can't send the report")).then_some(()))
+    })
+    .unwrap();
+}
+
+fn worker(radiator: &Radiator, name: &str) -> Value {
+    let workers = json(radiator, "doctor --workers");
+    let worker = workers["items"].as_array().unwrap().iter().find(|it| it["name"] == name);
+    worker.unwrap_or_else(|| panic!("no {name} in {workers}")).clone()
+}
+
+fn workers_are_listed_and_named_in_the_log(active: &Radiator) {
+    let table = out(&ask(active, "doctor --workers"));
+    println!("{table}");
+    assert!(table.starts_with("WORKER") && table.lines().count() > 60, "{table}");
+    assert!(worker(active, "reconciler")["rounds"].as_u64() > Some(0));
+
+    let log = timeline::logged(active);
+    let (_, start) = log.iter().find(|(_, line)| line.contains("started its container")).unwrap();
+    assert!(start.contains("worker{name=reconciler}"), "{start}");
 }
 
 fn image(home: &RecordHome, radiator: &str) -> Result<bool> {

@@ -7,7 +7,7 @@ use serde_json::json;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
-use thermidor_api::page::deed::Deed;
+use thermidor_api::page::action::Deed;
 use thermidor_api::{client, request};
 use thermidor_lab::home::Home;
 use thermidor_model::State;

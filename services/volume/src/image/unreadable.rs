@@ -2,7 +2,7 @@
 //! without them: a replica that receives such an extent keeps its own bytes there.
 
 use super::header::DATA_OFFSET;
-use super::{EXTENT_BYTES, Image, SLOT_BYTES, piece_hashes};
+use super::{EXTENT_BYTES, Image, SLOT_BYTES, chunk_hashes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use thermidor_model::NodeId;

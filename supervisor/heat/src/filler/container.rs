@@ -16,7 +16,7 @@ use thermidor_model::ServiceName;
 use thermidor_radiator::Measured;
 use thermidor_services::docker::{Cgroup, Engine, cgroup_of};
 use thermidor_services::recipe::boinc::{self, BoincFolders};
-use thermidor_services::recipe::container::{self, Work};
+use thermidor_services::recipe::worker::{self, Work};
 use tokio::task::JoinHandle;
 
 /// The quota of a paused worker, in cores.
@@ -76,7 +76,7 @@ pub(super) struct Worker {
 
 impl Worker {
     pub fn new(engine: Engine, paths: &Paths, name: ServiceName) -> Self {
-        let folders = container::folders(paths, &name);
+        let folders = worker::folders(paths, &name);
         Self {
             may_run: name != boinc::name() && folders.data.exists(),
             mean_cores: (1.0, Instant::now()),

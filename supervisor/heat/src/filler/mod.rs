@@ -64,7 +64,7 @@ impl Filler {
         Self {
             feedback: Feedback::default(),
             elastic: ElasticServices::default(),
-            workers: recipe::container::installed(&paths).into_iter().map(installed_worker).collect(),
+            workers: recipe::worker::installed(&paths).into_iter().map(installed_worker).collect(),
             lanes: JobLanes::default(),
             crawling: Crawling::default(),
             floors: FloorsFile::new(&paths),

@@ -6,7 +6,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::heat::ByClass;
 use thermidor_model::spec::{HomeSpec, RadiatorSpec};
 use thermidor_radiator::Measured;
-use thermidor_services::recipe::container::Work;
+use thermidor_services::recipe::worker::Work;
 
 /// One round of the radiator's control loop.
 pub struct Wanted<'a> {

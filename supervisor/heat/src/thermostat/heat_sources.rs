@@ -17,7 +17,7 @@ use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::cgroup_of;
 use thermidor_services::recipe::boinc::{self, BoincAccount};
-use thermidor_services::recipe::container::Work;
+use thermidor_services::recipe::worker::Work;
 
 /// The least time between two rounds of filler; the thermostat's ticks make it 2 s.
 const ROUND_INTERVAL_MIN: Duration = Duration::from_millis(1750);

@@ -1,6 +1,6 @@
 //! The socket of the page's process: checks each call's token, and handles the call.
 
-use super::{PageParts, deeds, mailboxes};
+use super::{PageParts, actions, mailboxes};
 use crate::daemon::home_watch;
 use anyhow::Context as _;
 use futures::StreamExt;

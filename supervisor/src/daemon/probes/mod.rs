@@ -14,7 +14,7 @@ use thermidor_host::slowness;
 use thermidor_mail::config::probe_password;
 use thermidor_model::spec::{JOBS_PORT, MailSpec, PROBE_ACCOUNT, RecipeSpec, ServiceSpec, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
-use thermidor_radiator::health::probe_health::{Health, ProbeSchedule};
+use thermidor_radiator::health::probe_health::ProbeSchedule;
 use thermidor_radiator::ingress::routes::client_address;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
@@ -24,7 +24,6 @@ use thermidor_services::recipe::mail::{PROXY_OFFSET, mail_authority};
 use thermidor_services::recipe::{jobs, yacy};
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::mpsc;
-use tracing::{debug, info};
 
 /// How often the scheduler checks for probes that are due.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
